@@ -13,9 +13,9 @@ from quorate.etcd.members import HashKV
 from quorate.inventory.machines import Member
 from quorate.node.free_space import format_mib
 from quorate.node.probe import NodeState
-from quorate.restore.maintain_gates import list_maintain_gates
 from quorate.restore.node_plans import build_node_plan
-from quorate.restore.rolling_gates import RollingContext
+from quorate.rolling.maintain_gates import list_maintain_gates
+from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 

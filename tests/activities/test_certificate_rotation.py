@@ -17,7 +17,7 @@ from activities.adapters.credential_files import LocalCredentialFiles
 from activities.adapters.local_secrets import LocalSecrets
 from activities.adapters.x509 import X509Reader
 from activities.adapters.x509_renewal import X509Composer
-from activities.restore.certificate_rotation import CertificateActivities, list_served_pairs
+from activities.rolling.certificate_rotation import CertificateActivities, list_served_pairs
 from deploy.lab.kubeconfig import kubeconfig
 from deploy.lab.pki import Authority, authority
 from quorate.converge import Receipt

@@ -12,8 +12,8 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.etcd_metrics import EtcdMetrics
-from activities.restore.member_maintenance import MaintenanceActivities
-from activities.restore.rolling_cluster import RollingServices
+from activities.rolling.member_maintenance import MaintenanceActivities
+from activities.rolling.rolling_cluster import RollingServices
 from quorate.cluster.state import ClusterState
 from quorate.engine.plan import Plan
 from quorate.errors import Busy, DidNotConverge, Failed, NoAnswer, NoSpace

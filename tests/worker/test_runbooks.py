@@ -8,8 +8,9 @@ import pytest
 from quorate.engine.plan import HoldChoice
 from quorate.errors import list_error_kinds
 from quorate.inventory.machines import Component, EtcdSettings
-from quorate.restore import certificate_gates, maintain_gates, replace_gates
+from quorate.restore import replace_gates
 from quorate.restore.gates import RESTORE_GATE_IDS, RESTORE_GATES
+from quorate.rolling import certificate_gates, maintain_gates
 from quorate.runbooks import (
     backup,
     freeze,

@@ -63,7 +63,7 @@ def build_maintain_request(
     from dataclasses import replace
 
     from quorate.backup.request import build_backup_request
-    from quorate.restore.maintain_gates import MAINTAIN_GATE_IDS
+    from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS
 
     request = build_cluster_request(settings, VERB, cluster, who)
     check_gates(gates, MAINTAIN_GATE_IDS, reason)

@@ -71,7 +71,7 @@ def build_rotation_request(
     """Build the request. BadInput for an unknown gate, or an override without a reason."""
     from dataclasses import replace
 
-    from quorate.restore.certificate_gates import ROTATION_GATE_IDS
+    from quorate.rolling.certificate_gates import ROTATION_GATE_IDS
 
     request = build_cluster_request(settings, "rotate-certificates", cluster, who)
     check_gates(gates, ROTATION_GATE_IDS, reason)

@@ -17,16 +17,16 @@ from activities.drill.removable_files import RemovableFilesActivities
 from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.approvals import ApprovalActivities, PreapprovalActivities
-from activities.restore.certificate_rotation import CertificateActivities
 from activities.restore.cluster_verification import ClusterActivities
 from activities.restore.control_plane_check import ControlPlaneActivities
 from activities.restore.key_lists import KeyListActivities
 from activities.restore.lost_node_files import LostFilesActivities
-from activities.restore.member_maintenance import MaintenanceActivities
 from activities.restore.member_replacement import MemberReplacementActivities
 from activities.restore.member_snapshot import MemberSnapshotActivities
 from activities.restore.node_activities import ACTIVITY_METHODS, NodeActivities
-from activities.restore.rolling_cluster import RollingServices
+from activities.rolling.certificate_rotation import CertificateActivities
+from activities.rolling.member_maintenance import MaintenanceActivities
+from activities.rolling.rolling_cluster import RollingServices
 from quorate.engine.runbook import Runbook
 from quorate.runbooks import list_runbooks
 from worker.runtime.temporal_connection import order_search_attributes

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from temporalio import activity
 
 from activities.restore.node_activities import build_node_ticket
-from activities.restore.rolling_cluster import RollingCluster, RollingServices
+from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
@@ -27,7 +27,7 @@ from quorate.etcd.space_usage import describe_largest_kinds, sample_keys
 from quorate.node.free_space import format_mib
 from quorate.node.probe import Probe
 from quorate.ports import RevisionSamples
-from quorate.restore.maintain_gates import COPY_FACTOR
+from quorate.rolling.maintain_gates import COPY_FACTOR
 
 AGAIN_S = 2.0
 

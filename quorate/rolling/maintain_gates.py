@@ -7,7 +7,7 @@ from quorate.etcd.defragmentation import is_defragmentation_worthwhile
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.etcd.readiness import LAG_MAX
 from quorate.node.free_space import format_mib
-from quorate.restore.rolling_gates import ROLLING_GATES, RollingCheck, RollingContext
+from quorate.rolling.rolling_gates import ROLLING_GATES, RollingCheck, RollingContext
 
 COPY_FACTOR = 1.1  # of the data: etcd writes it into a second file, and goes on writing meanwhile
 COPY_FACTOR_NOSPACE = 0.1  # old revisions fill most of the file then, and are removed before the copy is made

@@ -1,0 +1,1 @@
+"""The steps of work on one member after another."""
