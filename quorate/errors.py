@@ -30,7 +30,7 @@
 A code never changes its meaning (docs/cli.md, "Exit codes"); an unknown code is a failure.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import ClassVar
 
 
@@ -186,6 +186,7 @@ class NoAnswer:
 
     reason: str
     kind: str = Unreachable.kind
+    late: bool = field(default=False, compare=False)  # there was no error yet when the wait for it ended
 
     def __str__(self) -> str:
         return self.reason

@@ -35,7 +35,8 @@ def collect_answers(
     wait(asked.values(), None if within_s is None else max(0.0, began + within_s - time.monotonic()))
     late = f"did not answer within {within_s or 0:g} s"
     return {
-        name: each.result() if each.done() else NoAnswer(instead or f"{name} {late}") for name, each in asked.items()
+        name: each.result() if each.done() else NoAnswer(instead or f"{name} {late}", late=True)
+        for name, each in asked.items()
     }
 
 

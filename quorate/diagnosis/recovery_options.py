@@ -27,7 +27,7 @@ from quorate.diagnosis.lost_files import format_lay_command
 from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem
 from quorate.diagnosis.startup import is_member_starting
 from quorate.engine.plan import NO_LOSS, RecoveryOption
-from quorate.errors import BadInput
+from quorate.errors import BadInput, NoAnswer
 from quorate.restore.outage import format_age
 from quorate.runbooks.restore import describe_backup_losses
 
@@ -170,9 +170,28 @@ def offer_replacement(case: DiagnosisContext, name: str, why: str) -> RecoveryOp
 def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     """Offer a member's own data before the newest backup. Without either, offer databases without logs."""
     taken, backup = choose_restore_member(case), offer_backup_restore(case)
-    member = offer_hanging_member(case, taken) or (offer_member_restore(case, *taken) if taken else None)
+    member = offer_hanging_member(case, taken) or (
+        offer_member_restore(case, *taken) if taken else offer_slow_member(case)
+    )
     found = tuple(way for way in (member, backup, *offer_uncompared_members(case)) if way)
     return found or offer_database_only(case)
+
+
+def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
+    """Offer a member whose node or log was not read in time: the backup would lose what only it holds.
+
+    The restore waits longer for it, and judges its data before anything is changed.
+    """
+    seen, foreign = case.seen, find_foreign_members(case.seen)
+    corrupt = {name for name, each in seen.answering.items() if (each.member_id, "CORRUPT") in each.alarms}
+    answers = (*seen.nodes.items(), *seen.disks.items())
+    slow = {name for name, each in answers if isinstance(each, NoAnswer) and each.late} - {*foreign, *corrupt}
+    if not slow or seen.store:
+        return None
+    name = max(sorted(slow), key=lambda each: seen.answering[each].revision if each in seen.answering else 0)
+    what = f"restore from {name}, whose node is slow: its data is compared when the restore is planned"
+    command = f"quorate restore {case.name} --from-member {name}"
+    return RecoveryOption("from-member", what, f"every write that {name} does not hold", command, name)
 
 
 def offer_hanging_member(

@@ -21,6 +21,7 @@ from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.member_states import STOPPED_NODE, cluster_of, serving_cluster_of
 
 NO_BACKUP: dict[str, object] = {"manifests": ()}
+LATE = NoAnswer("it did not answer within 10 s", late=True)
 NO_LOG = NoAnswer("no such file", CommandFailed.kind)
 
 
@@ -39,6 +40,8 @@ def found(seen: ClusterState, tmp_path: Path) -> list[tuple[str, str]]:
     ("seen", "ranked"),
     [
         (HEALTHY, []),
+        (replace(QUORUM_LOST, nodes={**QUORUM_LOST.nodes, "a": LATE}), [("from-member", "a"), ("backup", "")]),
+        (cluster_of("wws", disks={"c": LATE}), [("from-member", "c"), ("backup", "")]),
         (serving_cluster_of("rrs"), [("start", "c")]),
         (serving_cluster_of("rrw"), [("replace-member", "c")]),
         (serving_cluster_of("rrc"), [("remove-cause", "c")]),
