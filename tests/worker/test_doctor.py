@@ -1,5 +1,6 @@
 """What `quorate doctor` asks of a node."""
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -31,6 +32,17 @@ def test_doctor_skips_tool_and_space_checks_for_distributions(
     asked = {each.id for each in checks(cast(Wiring, None), node("a"), cluster, seen, "")}
     assert {"ssh", "sudo", "clock"} <= asked
     assert ({"restore-tool", "space"} <= asked, "restore-tool" in asked) == (restores, restores)
+
+
+@pytest.mark.parametrize(("off_s", "ok"), [(-200, False), (-99, True), (0, True), (600, False)])
+def test_slow_survey_is_not_taken_for_a_wrong_clock(off_s: int, ok: bool, tmp_path: Path) -> None:
+    cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"distribution": "rke2"})
+    seen = ClusterState(
+        nodes={"a": NodeState(now=time.time() + off_s)}, etcd={"a": etcd_status("1")}, asked_at=time.time() - 100
+    )
+    assert [each.ok for each in checks(cast(Wiring, None), node("a"), cluster, seen, "") if each.id == "clock"] == [
+        ok
+    ]
 
 
 class Hosts:

@@ -59,7 +59,8 @@ def check_node(
         yield check_restore_tool(wiring, at, cluster, seen)
         yield from check_crictl_installed(at, cluster, seen)
         yield from check_node_disk_space(cluster, name, seen)
-    skew_s = there.now - datetime.now(UTC).timestamp()
+    now = datetime.now(UTC).timestamp()  # the node has read its clock at some moment since it was asked
+    skew_s = max(there.now - now, 0.0) + min(there.now - (seen.asked_at or now), 0.0)
     ok = abs(skew_s) <= SKEW_S_MAX
     yield DoctorCheck(
         "clock",
