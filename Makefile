@@ -7,6 +7,7 @@ ETCD ?= 3.6
 CONTROL_PLANE ?=
 SHAPE ?= plain
 SANDBOX ?=
+SPARES ?= 0
 RUNS ?= 20
 SEED ?= 1
 ONLY ?=
@@ -76,8 +77,8 @@ robustness: setup  ## restores with a fault or two each, judged by the cluster a
 	@$(BIN)/python -m deploy.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost)
 
-lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved) SANDBOX=
-	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) \
+lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved) SANDBOX= SPARES=0
+	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) \
 		$(if $(CONTROL_PLANE),--control-plane $(CONTROL_PLANE)) $(if $(SANDBOX),--sandbox)
 
 lab-down: setup  ## remove it: LAB=demo

@@ -49,6 +49,7 @@ def add_options(verb: str, one: argparse.ArgumentParser) -> None:
         one.add_argument("--shape", default="plain", choices=SHAPES)
         one.add_argument("--control-plane", choices=CONTROL_PLANES, help="what fits the shape when left out")
         one.add_argument("--sandbox", action="store_true", help="one more machine, where backups are proved")
+        one.add_argument("--spares", type=int, default=0, choices=range(7), help="machines that may become members")
         one.add_argument("--data-tmpfs-mib", type=int, help="bound the data filesystem, for fill-disk")
         one.add_argument("--quota-mib", type=int, default=8192, help="the quota of etcd's database")
     if verb == "load":
@@ -70,6 +71,7 @@ def up(asked: argparse.Namespace) -> None:
         asked.sandbox,
         asked.shape,
         asked.quota_mib,
+        asked.spares,
     )
     labs.up(spec, say)
 

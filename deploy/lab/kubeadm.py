@@ -44,6 +44,17 @@ def kubeadm_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Tr
     ]
 
 
+def blank_files() -> list[NodeFile]:
+    """Programs and images. A container fails kubeadm's checks of the machine, so a join leaves them out."""
+    wrapper = b'#!/bin/sh\n[ "$1" != join ] || set -- "$@" --skip-phases=preflight\nexec /opt/kubelet/kubeadm "$@"\n'
+    images_only = b"[Service]\nExecStart=\nExecStart=/usr/local/sbin/import-images\n"
+    return [
+        *(each for each in program_links("/usr/local/bin") if not each.path.endswith("kubeadm")),
+        NodeFile("/usr/local/bin/kubeadm", wrapper, 0o755),
+        NodeFile("/etc/systemd/system/kubeadm.service.d/blank.conf", images_only),
+    ]
+
+
 def program_links(folder: str) -> list[NodeFile]:
     return [
         NodeFile(f"{folder}/{program}", target=f"/opt/{part}/{program}")
@@ -94,6 +105,8 @@ def configuration(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> str:
         "networking": {"serviceSubnet": SERVICE_NETWORK},
         "etcd": {"local": {"imageTag": etcd_tag(spec), "extraArgs": arguments(etcd_arguments(spec, nodes))}},
     }
+    if spec.spares:
+        cluster["controlPlaneEndpoint"] = f"{nodes[0].address}:6443"
     documents = [
         {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "InitConfiguration", **init},
         {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", **cluster},
@@ -103,7 +116,9 @@ def configuration(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> str:
 
 
 def etcd_arguments(spec: LabSpec, nodes: tuple[Node, ...]) -> dict[str, str]:
-    """No token: kubeadm gives none."""
+    """No token: kubeadm gives none. Nodes that join get these flags too, so such a lab names no members."""
+    if spec.spares:
+        return {"quota-backend-bytes": str(spec.quota_mib << 20)}
     return {
         "initial-cluster": ",".join(f"{member.name}={member.peer_url}" for member in nodes),
         "initial-cluster-state": "new",

@@ -5,17 +5,18 @@ from __future__ import annotations
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from docker.errors import APIError, DockerException, NotFound
 
-from deploy.lab import addresses, age, engine, image, machine, parts, pod_images, s3
+from deploy.lab import addresses, age, engine, image, kubeadm, machine, parts, pod_images, s3
 from deploy.lab.cache import held
 from deploy.lab.digest import Digest, digest
 from deploy.lab.errors import LabError
 from deploy.lab.kubeconfig import kubeconfig
 from deploy.lab.load import load
-from deploy.lab.node_files import Trust, node_files, outside_files, sandbox_files
+from deploy.lab.node_files import Trust, node_files, outside_files, sandbox_files, spare_files
 from deploy.lab.pki import authority, signing_pair, write_secret
 from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.ready import ADMINS, await_ready, missing
@@ -105,9 +106,10 @@ def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
         Node(f"{spec.name}-{number}", addresses.address(subnet, number), f"quorate-{spec.name}-{number}")
         for number in range(1, spec.machines + 1)
     )
-    nodes, beside = machines[: spec.members], machines[spec.members :]
+    taken = spec.machines - spec.spares
+    nodes, beside, spares = machines[: spec.members], machines[spec.members : taken], machines[taken:]
     outside, sandbox = beside[: spec.outside], next(iter(beside[spec.outside :]), None)
-    lab = write_lab(spec, nodes, outside, trust := new_trust(), sandbox)
+    lab = replace(write_lab(spec, nodes, outside, trust := new_trust(), sandbox), spares=spares)
     machine.network(spec, subnet)
     host_keys = [ssh_key() for _ in machines]
     write_known_hosts(spec.folder / "ssh", {node.address: key for node, key in zip(machines, host_keys, strict=True)})
@@ -117,6 +119,8 @@ def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
         programs = parts.node_programs(spec)
         if node == sandbox:
             files, programs = sandbox_files(spec, trust, host_key), parts.sandbox_programs(spec)
+        elif node in spares:
+            files = spare_files(spec, nodes, node, trust, host_key)
         elif node in nodes:
             files = node_files(spec, number, nodes, trust, host_key)
         else:
@@ -131,6 +135,8 @@ def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     await_ready(lab, READY_S, new=True)
     if spec.shape == "moved":
         leave_old_data(lab)
+    if spares and spec.control_plane == "static-pods":
+        do(lab, nodes[0], "kubeadm", "init", "phase", "bootstrap-token", "--config", kubeadm.CONFIG)
     lab.save()
     return lab
 

@@ -8,7 +8,7 @@ from uuid import uuid4
 
 from deploy.lab.etcd_release import program_folder
 from deploy.lab.hardened import hardened_files
-from deploy.lab.kubeadm import kubeadm_files
+from deploy.lab.kubeadm import blank_files, kubeadm_files
 from deploy.lab.kubeconfig import kubeconfig
 from deploy.lab.machine import NodeFile
 from deploy.lab.packaged import PACKAGES
@@ -58,6 +58,14 @@ def node_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Trust
     if spec.control_plane == "systemd":
         files += control_plane_files(nodes[number - 1], number, nodes, trust)
     return files
+
+
+def spare_files(spec: LabSpec, nodes: tuple[Node, ...], node: Node, trust: Trust, host_key: SshKey) -> list[NodeFile]:
+    """A node whose units are not enabled, or one on which kubeadm has not run."""
+    if spec.control_plane == "static-pods":
+        return identity(spec, trust, host_key) + blank_files()
+    files = node_files(spec, len(nodes) + 1, (*nodes, node), trust, host_key)
+    return [each for each in files if ".wants/" not in each.path]
 
 
 def outside_files(

@@ -40,6 +40,7 @@ class LabSpec:
     sandbox: bool = False  # one more machine, where backups are proved
     shape: str = "plain"
     quota_mib: int = 8192  # of etcd's database
+    spares: int = 0  # machines that are prepared to become members
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -57,6 +58,8 @@ class LabSpec:
             )
         if self.control_plane == "static-pods" and self.etcd == "3.4":
             raise LabError("static pods need etcd 3.5 or later: kubeadm asks /livez of it, which 3.4 does not answer")
+        if self.control_plane == "static-pods" and self.spares and self.members > 1:
+            raise LabError("a lab of static pods with spare machines begins with one member")
         if self.shape == "moved" and self.data_tmpfs_mib is not None:
             raise LabError("a lab of shape moved has its data outside the filesystem that can be bounded")
 
@@ -67,7 +70,7 @@ class LabSpec:
 
     @property
     def machines(self) -> int:
-        return self.members + self.outside + int(self.sandbox)
+        return self.members + self.outside + int(self.sandbox) + self.spares
 
     @property
     def account(self) -> str:
@@ -141,10 +144,11 @@ class Lab:
     kubeconfig: str | None
     outside: tuple[Node, ...] = ()  # with a control plane, and no etcd
     sandbox: Node | None = None  # with etcd's programs, and no cluster
+    spares: tuple[Node, ...] = ()  # installed as the nodes are; nothing runs, and the inventory lacks them
 
     @property
     def machines(self) -> tuple[Node, ...]:
-        return self.nodes + self.outside + ((self.sandbox,) if self.sandbox else ())
+        return self.nodes + self.outside + ((self.sandbox,) if self.sandbox else ()) + self.spares
 
     @property
     def api_nodes(self) -> tuple[Node, ...]:
@@ -193,4 +197,5 @@ def load_lab(name: str) -> Lab:
         said["kubeconfig"],
         tuple(Node(**node) for node in said.get("outside", ())),
         Node(**said["sandbox"]) if said.get("sandbox") else None,
+        tuple(Node(**node) for node in said.get("spares", ())),
     )
