@@ -12,11 +12,13 @@ from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
+from quorate.etcd.membership import ClusterView
 from quorate.etcd.revision_clock import RevisionSample as ClockTick
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.node.certificates import Certificate
+from quorate.node.etcd_release import ReleaseProgram
 from quorate.node.probe import NodeState, Probe
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.known_hosts import HostKey
@@ -55,12 +57,16 @@ class CertificateComposer(Protocol):
         """Describe the kind of a certificate's key, such as `rsa:2048`, `ec:secp256r1` or `ed25519`."""
 
     def compose(
-        self, old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float
+        self, old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float, successor: str = ""
     ) -> UnsignedCertificate:
         """Compose a certificate like `old` for another key; `adds` are further names and addresses.
 
-        Refusal if the authority of `old` is not among `authorities`, or has expired.
+        Its issuer is `successor`, or else the authority of `old`. Refusal if that is not among `authorities`, or if
+        the issuer has expired.
         """
+
+    def make_authority(self, old: str, now: float) -> tuple[bytes, str]:
+        """Make an authority like a present one, under a name of its own; return key and certificate in PEM."""
 
     def sign(self, body: bytes, key: bytes) -> bytes:
         """Sign the body of a certificate with an authority's key in PEM; Denied if the key cannot be used."""
@@ -80,8 +86,24 @@ class CredentialFiles(Protocol):
     def put_back(self, paths: Iterable[str], operation: str) -> None:
         """Restore the files that this operation has replaced."""
 
+    def write(self, path: str, data: bytes, *, like: str) -> None:
+        """Write a further file, with owner and mode of another one."""
+
+    def remove(self, path: str) -> None:
+        """Remove a file that `write` has made, if it exists."""
+
     def is_replaced(self, path: str, operation: str) -> bool:
         """Tell whether this operation has replaced the file."""
+
+
+class ReleaseFiles(Protocol):
+    """Releases of etcd on this machine."""
+
+    def list_programs(self, source: str) -> tuple[ReleaseProgram, ...]:
+        """List the programs in an archive or a directory; BadInput if it is unreadable or has no etcd."""
+
+    def read_program(self, source: str, program: ReleaseProgram) -> Iterator[bytes]:
+        """Read one; BadInput if it has changed since it was listed."""
 
 
 class RemoteNode(ConvergeTarget[NodeState, Command], Protocol):
@@ -180,6 +202,15 @@ class EtcdClient(Protocol):
     def promote(self, member_id: str) -> None:
         """Promote a learner to voter; Failed if it has not caught up or has a vote already."""
 
+    def update_peer_urls(self, member_id: str, peer_urls: tuple[str, ...]) -> None:
+        """Give a member other peer URLs. The others dial them at once; etcd does not check that they answer."""
+
+    def enable_downgrade(self, minor_version: str) -> None:
+        """Lower the cluster's version, so that members of the minor version before may run. From 3.6 on."""
+
+    def cancel_downgrade(self) -> None:
+        """End a downgrade. It is no error if none is enabled."""
+
     def compact(self, revision: int) -> None: ...
 
     def defragment(self) -> None:
@@ -211,6 +242,13 @@ class LatencyReader(Protocol):
 
     def latencies(self, target: EtcdTarget) -> MemberLatencies:
         """Read them within a few seconds; Unreachable or Denied if the member does not serve them."""
+
+
+class ClusterViewReader(Protocol):
+    """What the metrics of a member say about its cluster."""
+
+    def read_cluster_view(self, target: EtcdTarget) -> ClusterView:
+        """Read it within a few seconds; Unreachable or Denied if the member does not serve its metrics."""
 
 
 class RevisionSamples(Protocol):
@@ -396,6 +434,7 @@ class KubeNode:
 
     name: str
     addresses: tuple[str, ...]
+    zone: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -426,6 +465,12 @@ class ApiServerClient(Protocol):
 
     def free(self, name: str, lease: ControllerLease) -> bool:
         """Clear the holder as the holder itself would; False if the Lease was written since it was read."""
+
+    def read_kubeadm_config(self) -> str:
+        """Return kubeadm's ClusterConfiguration; "" if kubeadm has not made this cluster."""
+
+    def write_kubeadm_config(self, text: str) -> None:
+        """Replace kubeadm's ClusterConfiguration."""
 
     def missing_rights(self) -> tuple[str, ...]:
         """List the permissions that this client needs and its user lacks, such as `create leases in kube-system`."""

@@ -34,11 +34,23 @@ class LocalCredentialFiles:
     def put_back(self, paths: Iterable[str], operation: str) -> None:
         try:
             for path in (Path(each).resolve() for each in paths):
-                name_staged(path, operation).unlink(missing_ok=True)
+                remove_if_present(name_staged(path, operation))
                 if name_kept(path, operation).exists():
                     name_kept(path, operation).replace(path)
         except OSError as error:
             raise Denied(f"{error.filename}: {error.strerror}") from error
+
+    def write(self, path: str, data: bytes, *, like: str) -> None:
+        try:
+            write_like(Path(like), Path(path), data)
+        except OSError as error:
+            raise Denied(f"{error.filename}: {error.strerror}") from error
+
+    def remove(self, path: str) -> None:
+        try:
+            remove_if_present(Path(path))
+        except OSError as error:
+            raise Denied(f"{path}: {error.strerror}") from error
 
     def is_replaced(self, path: str, operation: str) -> bool:
         real = Path(path).resolve()
@@ -71,3 +83,9 @@ def remove_older(path: Path) -> None:
     for each in path.parent.iterdir():
         if each.name.startswith(f"{path.name}.before-rotate-certificates-"):
             each.unlink()
+
+
+def remove_if_present(path: Path) -> None:
+    """Remove a file. A read-only file system refuses even to unlink a missing one, which would fail an undo."""
+    if path.exists():
+        path.unlink()

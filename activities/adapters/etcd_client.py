@@ -136,6 +136,7 @@ class GrpcEtcd:
             db_in_use_bytes=status.dbSizeInUse,
             learner=status.isLearner,
             quota_bytes=status.dbSizeQuota,
+            storage_version=status.storageVersion,
             errors=tuple(status.errors),
             alarms=parse_alarms(status.errors),
             members=tuple(build_member(each) for each in listed.members),
@@ -297,6 +298,25 @@ class GrpcEtcd:
     def promote(self, member_id: str) -> None:
         request = rpc.MemberPromoteRequest(ID=int(member_id, 16))
         self._call("Cluster/MemberPromote", request, rpc.MemberPromoteResponse, self.call_s)
+
+    def update_peer_urls(self, member_id: str, peer_urls: tuple[str, ...]) -> None:
+        request = rpc.MemberUpdateRequest(ID=int(member_id, 16), peerURLs=peer_urls)
+        self._call("Cluster/MemberUpdate", request, rpc.MemberUpdateResponse, self.call_s)
+
+    def enable_downgrade(self, minor_version: str) -> None:
+        request = rpc.DowngradeRequest(action=rpc.DowngradeRequest.ENABLE, version=minor_version)
+        self._downgrade(request, done="downgrade job in progress")
+
+    def cancel_downgrade(self) -> None:
+        self._downgrade(rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL), done="no inflight downgrade job")
+
+    def _downgrade(self, request: rpc.DowngradeRequest, *, done: str) -> None:
+        """Send the request; `done` is etcd's error if an earlier one has had its effect."""
+        try:
+            self._call("Maintenance/Downgrade", request, rpc.DowngradeResponse, self.call_s)
+        except Failed as error:
+            if done not in str(error):
+                raise
 
     def compact(self, revision: int) -> None:
         """Compact, and wait until it is on disk. An earlier compaction counts as done."""

@@ -11,15 +11,14 @@ import urllib3
 from activities.adapters.memory_file import open_memory_file
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.disk_latency import DiskStats
-from quorate.etcd.latencies import HistogramBuckets, MemberLatencies
+from quorate.etcd.latencies import FSYNC, MemberLatencies, parse_latencies
 from quorate.etcd.members import EtcdTarget
+from quorate.etcd.membership import ClusterView
 from quorate.ports import SecretResolver
 
 TIMEOUT = urllib3.Timeout(connect=2.0, read=2.0)
-FSYNC = "etcd_disk_wal_fsync_duration_seconds"
-COMMIT = "etcd_disk_backend_commit_duration_seconds"
-PEER = "etcd_network_peer_round_trip_time_seconds"
-BUCKET = re.compile(rf'^({FSYNC}|{COMMIT}|{PEER})_bucket{{(?:To="([0-9a-f]+)",)?le="([^"]+)"}} (\S+)$', re.MULTILINE)
+CLUSTER_VERSION = re.compile(r'^etcd_cluster_version{cluster_version="([^"]+)"} 1$', re.MULTILINE)
+ACTIVE_PEER = re.compile(r'^etcd_network_active_peers{.*Remote="([0-9a-f]+)"} 1$', re.MULTILINE)
 DISK_METRICS = (
     f"{FSYNC}_count",
     f"{FSYNC}_sum",
@@ -30,7 +29,7 @@ DISK_METRICS = (
 
 @dataclass(frozen=True, slots=True)
 class EtcdMetrics:
-    """Implements the ports Disks and Meters."""
+    """Implements the ports DiskStatsReader, LatencyReader and ClusterViewReader."""
 
     secrets: SecretResolver
 
@@ -39,6 +38,10 @@ class EtcdMetrics:
 
     def latencies(self, target: EtcdTarget) -> MemberLatencies:
         return parse_latencies(self._told(target))
+
+    def read_cluster_view(self, target: EtcdTarget) -> ClusterView:
+        text = self._told(target)
+        return ClusterView(next(iter(CLUSTER_VERSION.findall(text)), ""), frozenset(ACTIVE_PEER.findall(text)))
 
     def _told(self, target: EtcdTarget) -> str:
         parts = urlsplit(target.url)
@@ -80,15 +83,3 @@ def parse_disk(text: str, what: str) -> DiskStats:
     except KeyError as error:
         raise Denied(f"{what}: the metric {error} is missing") from error
     return DiskStats(fsyncs, fsyncs_s, found.get(DISK_METRICS[2], 0.0) > 0, int(found.get(DISK_METRICS[3], 0.0)))
-
-
-def parse_latencies(text: str) -> MemberLatencies:
-    """Parse latencies. A missing metric is empty: a single member has no peers."""
-    found: dict[tuple[str, str], HistogramBuckets] = {}
-    for what, peer, bound, count in BUCKET.findall(text):
-        found[what, peer] = (*found.get((what, peer), ()), (float(bound), float(count)))
-    return MemberLatencies(
-        found.get((FSYNC, ""), ()),
-        found.get((COMMIT, ""), ()),
-        {peer: buckets for (what, peer), buckets in found.items() if what == PEER},
-    )

@@ -19,6 +19,8 @@ from quorate.ports import ApiServerClient, ControllerLease, KubeNode, SecretReso
 NAMESPACES = "/apis/coordination.k8s.io/v1/namespaces"
 LEASES = f"{NAMESPACES}/kube-system/leases"
 SECRETS = "/api/v1/secrets?limit=500"
+KUBEADM_CONFIG, KUBEADM_KEY = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config", "ClusterConfiguration"
+ZONE_LABEL = "topology.kubernetes.io/zone"
 ACCESS_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 NEEDED_RIGHTS = (  # verb, group, resource, namespace
     ("get", "coordination.k8s.io", "leases", "kube-system"),
@@ -82,6 +84,7 @@ class KubeApi:
             KubeNode(
                 each["metadata"]["name"],
                 tuple(found["address"] for found in each.get("status", {}).get("addresses", [])),
+                each["metadata"].get("labels", {}).get(ZONE_LABEL, ""),
             )
             for each in listed
         )
@@ -103,6 +106,13 @@ class KubeApi:
         spec = {"holderIdentity": "", "leaseDurationSeconds": 1, "renewTime": now, "acquireTime": now}
         there["spec"] = {**there["spec"], **spec}
         return self._call("PUT", build_lease_path(name), there, fine=409) is not None
+
+    def read_kubeadm_config(self) -> str:
+        return str((self._call("GET", KUBEADM_CONFIG, fine=404) or {}).get("data", {}).get(KUBEADM_KEY, ""))
+
+    def write_kubeadm_config(self, text: str) -> None:
+        there = self._call("GET", KUBEADM_CONFIG) or {}
+        self._call("PUT", KUBEADM_CONFIG, {**there, "data": {**there.get("data", {}), KUBEADM_KEY: text}})
 
     def missing_rights(self) -> tuple[str, ...]:
         return tuple(

@@ -61,7 +61,7 @@ class SshHosts(SshConnections):
         with map_ssh_errors(node):
             channel = self.transport(node, "bulk").open_session(timeout=node.ssh.connect_timeout_s)
             try:
-                channel.settimeout(node.ssh.connect_timeout_s)
+                channel.settimeout(max(node.ssh.connect_timeout_s, command.silence_s))
                 channel.exec_command(quote(add_sudo(node, marks.enclose(str(command), with_errors=False))))
                 yield from marks.filter(read_output(channel, marks, f"{node.name}: `{command}`"))
             finally:

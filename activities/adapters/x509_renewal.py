@@ -1,5 +1,6 @@
 """Compose a certificate like an old one, for a new key, so that any program may sign it (cryptography)."""
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -9,11 +10,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
-from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes, PublicKeyTypes
+from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes, PublicKeyTypes
 
 from activities.adapters.x509 import UNREADABLE_ERRORS, has_signed, parse_certificates
 from quorate.errors import Corrupt, Denied, Refusal
-from quorate.node.certificates import Validity, choose_validity
+from quorate.node.certificates import CLOCK_ALLOWANCE_S, YEAR_S, Validity, choose_validity
 from quorate.node.leaf_renewal import RSA_BITS_MIN
 
 SEQUENCE, BIT_STRING = 0x30, 0x03
@@ -55,9 +56,31 @@ class X509Composer:
         return "ed25519"
 
     def compose(
-        self, old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float
+        self, old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float, successor: str = ""
     ) -> UnsignedCertificate:
-        return compose_certificate(old, public_key, authorities, adds, now)
+        return compose_certificate(old, public_key, authorities, adds, now, successor)
+
+    def make_authority(self, old: str, now: float) -> tuple[bytes, str]:
+        former = x509.load_pem_x509_certificate(old.encode())
+        key, name, valid = (
+            make_key_like(former.public_key()),
+            rename_authority(former.subject, now),
+            read_validity(former),
+        )
+        builder = (
+            x509.CertificateBuilder()
+            .subject_name(name)
+            .issuer_name(name)
+            .public_key(key.public_key())
+            .serial_number(x509.random_serial_number())
+            .not_valid_before(datetime.fromtimestamp(now - CLOCK_ALLOWANCE_S, UTC))
+            .not_valid_after(datetime.fromtimestamp(now + max(valid.ends - valid.begins, YEAR_S), UTC))
+            .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        )
+        for extension in former.extensions:
+            if not isinstance(extension.value, KEY_IDENTIFIERS):
+                builder = builder.add_extension(extension.value, extension.critical)
+        return encode_private_key(key), sign_with(builder, key).public_bytes(serialization.Encoding.PEM).decode()
 
     def sign(self, body: bytes, key: bytes) -> bytes:
         try:
@@ -74,17 +97,14 @@ class X509Composer:
 
     def make_key(self, old: str) -> tuple[bytes, bytes]:
         key = make_key_like(x509.load_pem_x509_certificate(old.encode()).public_key())
-        private = key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        )
         public = key.public_key().public_bytes(
             serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
         )
-        return private, public
+        return encode_private_key(key), public
 
 
 def compose_certificate(
-    old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float
+    old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float, successor: str = ""
 ) -> UnsignedCertificate:
     """Compose a certificate like `old` for another key; `adds` are further names and addresses.
 
@@ -94,7 +114,10 @@ def compose_certificate(
     authority = next((each for each in parse_certificates((authorities.encode(),)) if has_signed(each, leaf)), None)
     if authority is None:
         raise Refusal("the authority that has signed the old certificate is not there")
-    valid = choose_validity(read_validity(leaf), read_validity(authority), now)
+    begins = read_validity(authority).begins
+    if successor:
+        authority, chain = x509.load_pem_x509_certificate(successor.encode()), []
+    valid = choose_validity(read_validity(leaf), Validity(begins, read_validity(authority).ends), now)
     if valid.ends <= now:
         raise Refusal("the authority itself has expired")
     dummy = make_key_like(authority.public_key())  # its signature is replaced; the algorithm's name is needed
@@ -111,7 +134,7 @@ def compose_certificate(
         if not isinstance(extension.value, KEY_IDENTIFIERS):
             builder = builder.add_extension(add_names(extension.value, adds), extension.critical)
     builder = builder.add_extension(build_authority_identifier(authority), critical=False)
-    made = builder.sign(dummy, None if isinstance(dummy, ed25519.Ed25519PrivateKey) else hashes.SHA256())  # type: ignore[arg-type]
+    made = sign_with(builder, dummy)
     body = made.tbs_certificate_bytes
     rest = made.public_bytes(serialization.Encoding.DER).partition(body)[2]
     return UnsignedCertificate(
@@ -122,11 +145,31 @@ def compose_certificate(
     )
 
 
+def sign_with(builder: x509.CertificateBuilder, key: CertificateIssuerPrivateKeyTypes) -> x509.Certificate:
+    return builder.sign(key, None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
+
+
+def encode_private_key(key: CertificateIssuerPrivateKeyTypes) -> bytes:
+    return key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+
+
+def rename_authority(subject: x509.Name, now: float) -> x509.Name:
+    """Put the time into the common name: some clients try only the first of two authorities with one subject."""
+    common = x509.NameOID.COMMON_NAME
+    former = next((str(each.value) for each in subject if each.oid == common), "etcd-ca")
+    stem = re.sub(r"@\d+$", "", former).encode()[:50].decode(errors="ignore")  # a common name has 64 bytes
+    return x509.Name(
+        [*(each for each in subject if each.oid != common), x509.NameAttribute(common, f"{stem}@{now:.0f}")]
+    )
+
+
 def read_validity(found: x509.Certificate) -> Validity:
     return Validity(found.not_valid_before_utc.timestamp(), found.not_valid_after_utc.timestamp())
 
 
-def make_key_like(key: PublicKeyTypes) -> PrivateKeyTypes:
+def make_key_like(key: PublicKeyTypes) -> CertificateIssuerPrivateKeyTypes:
     if isinstance(key, rsa.RSAPublicKey):
         return rsa.generate_private_key(public_exponent=65537, key_size=max(key.key_size, RSA_BITS_MIN))
     if isinstance(key, ec.EllipticCurvePublicKey):

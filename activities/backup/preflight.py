@@ -74,7 +74,7 @@ class PreflightActivities:
 
 @dataclass(frozen=True, slots=True)
 class RunningOperation:
-    """An operation that has not ended. While it is held no step of it runs."""
+    """An operation that has not ended. `held` means that no step of it runs: it waits for a person or a time."""
 
     name: str
     held: bool = False
@@ -104,4 +104,5 @@ async def find_running_operation(client: Client, workflow: str) -> RunningOperat
     if seen.status is not WorkflowExecutionStatus.RUNNING:
         return None
     name = str(await seen.memo_value("operation", default="an operation"))
-    return RunningOperation(name, held=bool(await seen.memo_value("hold", default=None)))
+    idle = [await seen.memo_value(key, default=None) for key in ("hold", "waits", "awaiting")]
+    return RunningOperation(name, held=any(idle))

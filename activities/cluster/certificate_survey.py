@@ -9,6 +9,7 @@ from quorate.cluster.state import ClusterState
 from quorate.errors import BadInput, NoAnswer, QuorateError, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
+from quorate.node.authority_files import PEM_BLOCK
 from quorate.node.certificates import Certificate
 from quorate.node.leaf_files import (
     LeafCertificate,
@@ -23,9 +24,7 @@ from quorate.node.leaf_files import (
 )
 from quorate.node.leaf_renewal import AuthorityKey
 from quorate.ports import Certificates, RemoteNodes, SecretResolver
-from quorate.remote.command import build_node, get_reference_path
-
-PEM_END = "-----END CERTIFICATE-----\n"
+from quorate.remote.command import get_reference_path, list_machines
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +35,7 @@ class CertificateSurveyor:
 
     def survey(self, name: str, settings: Cluster, seen: ClusterState) -> dict[str, NodeLeaves]:
         """Read the files of every reachable node; Unreachable if one has stopped answering."""
-        nodes = {each.name: build_node(name, settings, each) for each in settings.members}
+        nodes = {each.name: each for each in list_machines(name, settings)}
 
         def read(member: str) -> NodeLeaves:
             node = seen.reachable[member]
@@ -93,15 +92,29 @@ class CertificateSurveyor:
             for each in places
             if each.cert in files.reals or each.certain
         )
-        return NodeLeaves(leaves, dict(self._find_signers(member, files, authorities)), files.openssl)
+        blocks = {path: PEM_BLOCK.findall(pems) for path, pems in authorities.items()}
+        return NodeLeaves(
+            leaves,
+            dict(self._find_signers(member, files, authorities)),
+            files.openssl,
+            trusted={
+                path: tuple(each.public_key for each in map(self.certificates.read, pems) if each)
+                for path, pems in blocks.items()
+            },
+            roots=frozenset(self.certificates.find_issuer(pem, [pem]) for pems in blocks.values() for pem in pems),
+        )
 
     def _find_signers(
         self, member: str, files: LeafFiles, authorities: dict[str, str]
     ) -> Iterator[tuple[str, AuthorityKey]]:
         """Yield each authority whose key is on the node, by the hash of its public key."""
         for path, pems in authorities.items():
-            keys = {files.public_keys[key]: key for key in list_authority_keys(path) if key in files.public_keys}
-            for pem in pems.split(PEM_END):
-                found = self.certificates.read(pem + PEM_END)
+            keys = {
+                files.public_keys[key]: files.reals.get(key, key)
+                for key in list_authority_keys(path)
+                if key in files.public_keys
+            }
+            for pem in PEM_BLOCK.findall(pems):
+                found = self.certificates.read(pem)
                 if found and found.public_key in keys:
                     yield found.public_key, AuthorityKey(path, keys[found.public_key], member)

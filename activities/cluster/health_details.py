@@ -4,7 +4,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from activities.cluster.tunnels import ForwardedApis, Tunnels, tunnel_to_member
+from activities.cluster.tunnels import ForwardedApis, Tunnels, read_metrics
 from quorate.errors import QuorateError, Unreachable
 from quorate.etcd.latencies import ClusterVitals, MemberLatencies
 from quorate.etcd.members import EtcdTarget, build_etcd_target
@@ -71,10 +71,7 @@ class HealthDetails:
         return asked
 
     def _latencies(self, member: EtcdTarget) -> MemberLatencies:
-        if member.through is None:
-            return self.meters.latencies(member)
-        with tunnel_to_member(self.tunnels, member.through, member) as dialled:
-            return self.meters.latencies(dialled)
+        return read_metrics(self.tunnels, member, self.meters.latencies)
 
     def _nodes(self, member: EtcdTarget) -> int:
         with self.etcds.at(member) as etcd:

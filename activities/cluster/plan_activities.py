@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
 from temporalio import activity
@@ -10,6 +10,7 @@ from temporalio import activity
 from activities.cluster.certificate_survey import CertificateSurveyor
 from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.restore_survey import RestoreSurveyor
+from activities.cluster.rolling_survey import add_api_machines, read_hashes
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.cluster.state import ClusterState
 from quorate.converge import Clock
@@ -19,12 +20,10 @@ from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Runbook
-from quorate.errors import NoAnswer, Refusal
-from quorate.etcd.defragmentation import list_nospace_members
-from quorate.etcd.members import EtcdTarget, HashKV, build_etcd_target
+from quorate.errors import Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.freeze_note import FreezeNote
-from quorate.node.leaf_files import LeafPlace, list_leaf_places
+from quorate.node.leaf_files import list_replaced_files
 from quorate.node.leftovers import (
     Leftover,
     build_kept_pair_listing,
@@ -61,6 +60,7 @@ class PlanActivities:
     hosts: RemoteNodes
     clock: Clock
     secrets: SecretResolver
+    rolling: Mapping[str, Callable[[RestoreRequest], Plan]] = field(default_factory=dict)  # planners, by runbook
 
     def make_activity(self, runbook: Runbook) -> Callable[[RestoreRequest], Plan]:
         """Make the activity `plan.NAME`. Its heartbeats cover reads that wait: without a quorum they take long."""
@@ -82,6 +82,7 @@ class PlanActivities:
             "lay": self.lay,
             "maintain": self.maintain,
             "rotate-certificates": self.rotate_certificates,
+            **self.rolling,
         }
         if planner := planners.get(runbook.name):
             return planner(request)
@@ -115,7 +116,7 @@ class PlanActivities:
     def replace_member(self, request: RestoreRequest) -> Plan:
         """Plan the replacement. For a refusal add other ways to repair the member."""
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
-        plan = replace_member.plan_replace_member(request, seen, self._hashes(request, seen))
+        plan = replace_member.plan_replace_member(request, seen, read_hashes(self.surveyor.etcds, request, seen))
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         member = plan.chosen.replaced.member if plan.chosen.replaced else ""
         return replace(
@@ -125,7 +126,7 @@ class PlanActivities:
 
     def maintain(self, request: RestoreRequest) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
-        return maintain.plan_maintain(request, seen, self._hashes(request, seen))
+        return maintain.plan_maintain(request, seen, read_hashes(self.surveyor.etcds, request, seen))
 
     def lay(self, request: RestoreRequest) -> Plan:
         """Plan the restore of files.
@@ -138,33 +139,16 @@ class PlanActivities:
 
     def rotate_certificates(self, request: RestoreRequest) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
+        seen = add_api_machines(self.hosts, request, seen)
         reader = CertificateSurveyor(self.hosts, self.surveyor.certificates, self.secrets)
         found = reader.survey(request.cluster, request.settings, seen)
         own, given = reader.read_own(request.settings), reader.read_given(request.settings)
         return rotate_certificates.plan_rotation(request, seen, found, own, given)
 
-    def _hashes(self, request: RestoreRequest, seen: ClusterState) -> dict[str, HashKV | NoAnswer]:
-        """Request hashes at a common revision, one after another, because each blocks its member's writes.
-
-        Under NOSPACE there are no writes to block, and all members hash at once: each may have to read its whole
-        database from disk.
-        """
-        members = {m.name: m for m in request.settings.members if m.name in seen.answering}
-        revision = min((each.revision for each in seen.answering.values()), default=0)
-        with ThreadPoolExecutor(PARALLEL if list_nospace_members(seen.answering) else 1) as pool:
-            found = pool.map(
-                lambda m: try_asking(self._hash, build_etcd_target(request.settings, m), revision), members.values()
-            )
-            return dict(zip(members, found, strict=True))
-
-    def _hash(self, member: EtcdTarget, revision: int) -> HashKV:
-        with self.surveyor.etcds.at(member) as etcd:
-            return etcd.hash_kv(revision)
-
     def _kept(self, name: str, cluster: Cluster, seen: ClusterState) -> tuple[Leftover, ...]:
         """Return the data, certificates and keys that are kept on every node that answers."""
         lives = list_live_paths(cluster.etcd.data_dir)
-        pairs = {member: list_leaf_places(cluster, node) for member, node in seen.reachable.items()}
+        pairs = {member: list_replaced_files(cluster, node) for member, node in seen.reachable.items()}
         with ThreadPoolExecutor(PARALLEL) as pool:
             asked = {
                 node.name: pool.submit(try_asking, self._list_leftovers, node, lives, pairs[node.name])
@@ -174,13 +158,11 @@ class PlanActivities:
             each for future in asked.values() if isinstance(found := future.result(), tuple) for each in found
         )
 
-    def _list_leftovers(
-        self, node: Node, lives: tuple[str, ...], pairs: tuple[LeafPlace, ...]
-    ) -> tuple[Leftover, ...]:
+    def _list_leftovers(self, node: Node, lives: tuple[str, ...], pairs: tuple[str, ...]) -> tuple[Leftover, ...]:
         found = parse_leftovers(node.name, self._read(node, build_leftover_listing(lives)), lives)
         if not pairs:
             return found
-        files = build_kept_pair_listing(path for each in pairs for path in (each.cert, each.key))
+        files = build_kept_pair_listing(pairs)
         return (*found, *parse_kept_pairs(node.name, self._read(node, files)))
 
     def _read(self, node: Node, command: Command) -> str:

@@ -25,6 +25,7 @@ from quorate.database.wal import LogPosition, build_last_segment_command, read_l
 from quorate.engine.operation_records import load_lineages
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget, build_etcd_target, compute_quorum
+from quorate.etcd.membership import get_member_list
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
@@ -286,7 +287,9 @@ def has_too_few_running(
     perhaps = [
         m for m in cluster.members if isinstance(heard[m.name], EtcdStatus) or not is_stopped(m, cluster, nodes)
     ]
-    return len(perhaps) < compute_quorum(len(cluster.members))
+    rows = get_member_list({name: each for name, each in heard.items() if isinstance(each, EtcdStatus)})
+    voters = sum(not row.learner for row in rows) or len(cluster.members)  # the inventory may list future members
+    return len(perhaps) < compute_quorum(min(voters, len(cluster.members)))
 
 
 def may_be_electing(seen: ClusterState, read: Mapping[str, int | NoAnswer]) -> bool:

@@ -1,15 +1,17 @@
 """Reach members and API servers through their nodes, because their ports may be closed to other machines."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
-from typing import Protocol
+from typing import Protocol, TypeVar
 from urllib.parse import urlsplit
 
 from quorate.errors import NotForwarded, QuorateError
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import ApiServerClient, ApiServerClients, EtcdClient, EtcdClients
 from quorate.remote.command import Node
+
+T = TypeVar("T")
 
 
 class Tunnels(Protocol):
@@ -24,6 +26,14 @@ def tunnel_to_member(tunnels: Tunnels, node: Node, target: EtcdTarget, host: str
     assert url.port
     with tunnels.tunnel(node, host or url.hostname, url.port) as dial:
         yield replace(target, dial=dial)
+
+
+def read_metrics(tunnels: Tunnels, target: EtcdTarget, read: Callable[[EtcdTarget], T]) -> T:
+    """Read a member's metrics, through its node if the inventory says so."""
+    if target.through is None:
+        return read(target)
+    with tunnel_to_member(tunnels, target.through, target) as dialled:
+        return read(dialled)
 
 
 def forwarding_refusal(tunnels: Tunnels, node: Node, host: str, port: int) -> str:

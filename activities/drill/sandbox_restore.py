@@ -2,7 +2,7 @@
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TypeVar
 
@@ -57,6 +57,8 @@ T = TypeVar("T")
 class SandboxActivities:
     services: Services
     ticket: Callable[[ProveStepInput], Ticket] = build_ticket
+    etcd_version: str = ""  # if an upgrade rehearses another one than that of the backup
+    etcd_flags: tuple[str, ...] = ()
 
     @activity.defn(name="sandbox.choose", no_thread_cancel_exception=True)
     def choose(self, task: ProveStepInput) -> ProofBackup:
@@ -145,7 +147,9 @@ class SandboxActivities:
 
     def _fit(self, request: ProveRequest, manifest: Manifest, host: RemoteNode, tick: Heartbeat) -> None:
         (ran, *_) = host.do((build_version_command(request.etcd),), tick).ran
-        check_etcd_version(ran.tail if ran.exit == 0 else "", manifest.version, request.etcd, request.node.name)
+        check_etcd_version(
+            ran.tail if ran.exit == 0 else "", self.etcd_version or manifest.version, request.etcd, request.node.name
+        )
 
     def _tool(
         self, task: ProveStepInput, manifest: Manifest, seen: NodeState, ticket: Ticket, tick: Heartbeat
@@ -199,7 +203,7 @@ class SandboxActivities:
         manifest, trial = self._manifest(task, ticket), task.request.trial
         host = self._host(task, ticket, trial.look())
         try:
-            converge(host, trial.start, 600, self.services.clock, tick)
+            converge(host, replace(trial, flags=self.etcd_flags).start, 600, self.services.clock, tick)
             (answer,) = require_success(host.do((trial.ask(manifest.revision),), tick)).ran
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((build_journal_command(trial.unit),), tick).ran[0].tail

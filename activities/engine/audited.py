@@ -206,6 +206,17 @@ class AuditedEtcd:
     def promote(self, member_id: str) -> None:
         self.pen.called(("etcd", "member", "promote", member_id), lambda: self.etcd.promote(member_id))
 
+    def update_peer_urls(self, member_id: str, peer_urls: tuple[str, ...]) -> None:
+        argv = ("etcd", "member", "update", member_id, ",".join(peer_urls))
+        self.pen.called(argv, lambda: self.etcd.update_peer_urls(member_id, peer_urls))
+
+    def enable_downgrade(self, minor_version: str) -> None:
+        argv = ("etcd", "downgrade", "enable", minor_version)
+        self.pen.called(argv, lambda: self.etcd.enable_downgrade(minor_version))
+
+    def cancel_downgrade(self) -> None:
+        self.pen.called(("etcd", "downgrade", "cancel"), self.etcd.cancel_downgrade)
+
     def compact(self, revision: int) -> None:
         self.pen.called(("etcd", "compact", str(revision)), lambda: self.etcd.compact(revision))
 

@@ -55,6 +55,7 @@ ACTIVITY_METHODS = (
     "inherit",
     "check",
     "join",
+    "unjoin",
 )
 
 
@@ -289,6 +290,10 @@ class NodeActivities:
             said = host.do((joining.journal(),), self.services.tick).ran[0].tail
             raise DidNotConverge(f"{error}; its journal ends: {said}") from error
         return replace(done.receipt, ran=done.receipt.ran + self._settle(task.data.folders, host, done))
+
+    @define_activity("nodes.unjoin")
+    def unjoin(self, task: NodeStepInput) -> Receipt:
+        return self._converge(task, task.joining.look(), task.joining.undo)
 
     def _converge(self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
         return self._loop(task, self._host(task, look), decide).receipt

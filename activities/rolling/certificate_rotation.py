@@ -42,12 +42,13 @@ class CertificateActivities:
     composer: CertificateComposer
     files: CredentialFiles
     secrets: SecretResolver
+    successor: str = ""  # the certificate of a new authority that signs instead of the present one
 
     @activity.defn(name="certificates.sign", no_thread_cancel_exception=True)
     def sign(self, task: ClusterStepInput) -> Receipt:
         """Make and sign the new pairs of all nodes beside the old ones."""
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        run_with_heartbeat(lambda tick: self._sign_all(task, ticket, tick), self.services.tick)
+        run_with_heartbeat(lambda tick: self.sign_all(task, ticket, tick), self.services.tick)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 
     @activity.defn(name="certificates.discard", no_thread_cancel_exception=True)
@@ -64,7 +65,7 @@ class CertificateActivities:
     def renew_own(self, task: ClusterStepInput) -> Receipt:
         """Renew Quorate's own certificates in files of this machine. One that cannot be renewed here is reported."""
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        left = run_with_heartbeat(lambda _tick: tuple(self._renew_all_own(task, ticket)), self.services.tick)
+        left = run_with_heartbeat(lambda _tick: tuple(self.renew_all_own(task, ticket)), self.services.tick)
         facts = {"left": "; ".join(left)} if left else {}
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
@@ -75,7 +76,7 @@ class CertificateActivities:
             self.files.put_back(credential, task.operation)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 
-    def _renew_all_own(self, task: ClusterStepInput, ticket: Ticket) -> Iterator[str]:
+    def renew_all_own(self, task: ClusterStepInput, ticket: Ticket) -> Iterator[str]:
         """Renew each credential, and describe those that stay as they are."""
         journal = self.services.journals(task.operation)
         for paths in list_own_credentials(task):
@@ -106,9 +107,11 @@ class CertificateActivities:
         nodes = {share.member: share.node for share in task.shares}
         known = (*(each for share in task.shares for each in share.authorities), *list_signers(task))
         for signer in dict.fromkeys(known):
-            authorities = self._read_authorities(nodes, signer)
+            authorities = self.read_authorities(nodes, signer)
             if self.services.certificates.find_issuer(old, [authorities]):
-                unsigned = self.composer.compose(old, public, authorities, (), self.services.clock.time())
+                unsigned = self.composer.compose(
+                    old, public, authorities, (), self.services.clock.time(), self.successor
+                )
                 return unsigned.complete(self._sign(nodes, signer, unsigned, ticket))
         raise Refusal("neither a node nor the inventory has the key of its authority")
 
@@ -135,7 +138,7 @@ class CertificateActivities:
             tick(wrong)
             self.services.clock.sleep(POLL_S)
 
-    def _sign_all(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> None:
+    def sign_all(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> None:
         nodes = {share.member: share.node for share in task.shares}
         for share in task.shares:
             for renewal in share.renews:
@@ -156,9 +159,9 @@ class CertificateActivities:
         if pair.staged(renewal.cert) in seen.paths:
             return
         key = b"".join(self.services.hosts.read(node, build_public_key_command(pair.staged(renewal.key))))
-        authorities = self._read_authorities(nodes, renewal.signer)
+        authorities = self.read_authorities(nodes, renewal.signer)
         now = self.services.clock.time()
-        unsigned = self.composer.compose(old, key, authorities, renewal.adds, now)
+        unsigned = self.composer.compose(old, key, authorities, renewal.adds, now, self.successor)
         signed = unsigned.complete(self._sign(nodes, renewal.signer, unsigned, ticket))
         require_success(host.do(pair.write_certificate(seen, signed), tick))
 
@@ -167,7 +170,7 @@ class CertificateActivities:
         printed = b"".join(self.services.hosts.read(node, build_leaf_listing((path,), ())))
         return parse_leaf_listing(printed.decode()).pems.get(path, "")
 
-    def _read_authorities(self, nodes: dict[str, Node], signer: AuthorityKey) -> str:
+    def read_authorities(self, nodes: dict[str, Node], signer: AuthorityKey) -> str:
         if signer.member:
             return self._read_certificates(nodes[signer.member], signer.cert)
         return self.secrets.resolve(signer.cert).decode(errors="replace")

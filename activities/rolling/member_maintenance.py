@@ -1,13 +1,10 @@
 """Free space in the databases of a cluster, one member after another."""
 
-from collections.abc import Callable
 from dataclasses import dataclass
 
 from temporalio import activity
 
-from activities.restore.node_activities import build_node_ticket
-from activities.rolling.rolling_cluster import RollingCluster, RollingServices
-from activities.streams.pipeline import run_with_heartbeat
+from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Failed, NoSpace, Unreachable
@@ -40,12 +37,12 @@ class MaintenanceActivities:
     @activity.defn(name="members.compact", no_thread_cancel_exception=True)
     def compact(self, task: ClusterStepInput) -> Receipt:
         """Remove old revisions, and wait until every member has done it."""
-        return self._run(task, self._compacted)
+        return self.rolling.run(task, self._compacted)
 
     @activity.defn(name="members.defragment", no_thread_cancel_exception=True)
     def defragment(self, task: ClusterStepInput) -> Receipt:
         """Defragment one member while another one leads. One that has no free pages left is not blocked again."""
-        return self._run(task, self._defragmented)
+        return self.rolling.run(task, self._defragmented)
 
     @activity.defn(name="members.disarm", no_thread_cancel_exception=True)
     def disarm(self, task: ClusterStepInput) -> Receipt:
@@ -53,21 +50,12 @@ class MaintenanceActivities:
 
         Otherwise the fact `full` says what fills it. The fact `tight` does so if it will soon be full again.
         """
-        return self._run(task, self._disarmed)
+        return self.rolling.run(task, self._disarmed)
 
     @activity.defn(name="members.compare", no_thread_cancel_exception=True)
     def compare(self, task: ClusterStepInput) -> Receipt:
         """Write through every member, and compare what they hold."""
-        return self._run(task, self._compared)
-
-    def _run(self, task: ClusterStepInput, work: Callable[[RollingCluster], dict[str, str]]) -> Receipt:
-        """Work in a thread: a member that is blocked answers nothing, and the step has to send heartbeats."""
-        clock, ticket = self.rolling.services.clock, build_node_ticket(task)
-        started, began = clock.time(), clock.monotonic()
-        facts = run_with_heartbeat(
-            lambda tick: work(RollingCluster(self.rolling, task, ticket, tick)), self.rolling.services.tick
-        )
-        return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts)
+        return self.rolling.run(task, self._compared)
 
     def _compacted(self, cluster: RollingCluster) -> dict[str, str]:
         seen = cluster.statuses()
@@ -146,11 +134,6 @@ class MaintenanceActivities:
             if len({each.compact_revision for each in hashes.values()}) == 1 or clock.monotonic() >= until:
                 raise Failed(f"the members differ: {wrong}")
             clock.sleep(AGAIN_S)
-
-
-def find_leader(seen: dict[str, EtcdStatus]) -> str:
-    """Return the leader, or else any member that answers."""
-    return max(seen, key=lambda name: (seen[name].leads, name))
 
 
 def get_quotas(readings: dict[str, MemberReading]) -> dict[str, int]:

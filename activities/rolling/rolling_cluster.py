@@ -1,26 +1,30 @@
 """The members of a cluster during rolling work: one is blocked or restarted while the others serve."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from functools import cached_property
+from typing import TypeVar
 
-from activities.cluster.tunnels import Tunnels, tunnel_to_member
+from activities.cluster.tunnels import Tunnels, read_metrics
 from activities.engine.services import Services
-from quorate.converge import Heartbeat
+from activities.restore.node_activities import build_node_ticket
+from activities.streams.pipeline import run_with_heartbeat
+from quorate.converge import Decide, Heartbeat, Receipt, converge, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import DidNotConverge, Failed, NoAnswer, QuorateError, Unreachable
+from quorate.errors import CommandFailed, DidNotConverge, Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.disk_latency import NO_FSYNCS, DiskStats
 from quorate.etcd.leadership import choose_successor
 from quorate.etcd.members import EtcdStatus, HashKV
 from quorate.etcd.membership import order_leader_last
 from quorate.etcd.readiness import MemberReading, find_unrest, get_statuses
 from quorate.node.probe import NodeState, Probe
-from quorate.ports import DiskStatsReader, EtcdClient
-from quorate.remote.command import Ticket
+from quorate.ports import DiskStatsReader, EtcdClient, RemoteNode
+from quorate.remote.command import Command, Ticket
 
+T = TypeVar("T")
 POLL_S = 1.0
 BACK_S = 180.0  # for a member to serve again and to catch up
 
@@ -33,10 +37,23 @@ class RollingServices:
     disks: DiskStatsReader
     tunnels: Tunnels
 
+    def run(self, task: ClusterStepInput, work: "Callable[[RollingCluster], dict[str, str] | None]") -> Receipt:
+        """Work in a thread: a member that is blocked answers nothing, and the step has to send heartbeats."""
+        clock, ticket = self.services.clock, build_node_ticket(task)
+        started, began = clock.time(), clock.monotonic()
+
+        def attempt(tick: Heartbeat) -> dict[str, str] | None:
+            cluster = RollingCluster(self, task, ticket, tick)
+            cluster.record_step()
+            return work(cluster)
+
+        facts = run_with_heartbeat(attempt, self.services.tick)
+        return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts or {})
+
 
 @dataclass
 class RollingCluster:
-    """The members that have steps of their own, during one attempt at a step."""
+    """The members that serve, during one attempt at a step."""
 
     with_: RollingServices
     task: ClusterStepInput
@@ -52,11 +69,23 @@ class RollingCluster:
     def shares(self) -> dict[str, NodePlan]:
         return {share.member: share for share in self.task.shares if share.member in self.task.members}
 
+    def without(self, name: str) -> "RollingCluster":
+        """Return the other members."""
+        others = tuple(each for each in self.task.members if each != name)
+        return replace(self, task=replace(self.task, members=others), before={})
+
+    def including(self, name: str) -> "RollingCluster":
+        return replace(self, task=replace(self.task, members=(*self.without(name).task.members, name)), before={})
+
+    def before_move(self) -> "RollingCluster":
+        """Return the members at the addresses that they have before the step."""
+        return replace(self, task=self.task.before_move(), before={})
+
     @property
     def done(self) -> tuple[str, ...]:
         """The members whose turn is over."""
         names = self.task.members
-        return names[: names.index(self.task.member)] if self.task.member else names
+        return names[: names.index(self.task.member)] if self.task.member in names else names
 
     @contextmanager
     def member(self, name: str) -> Iterator[EtcdClient]:
@@ -65,13 +94,65 @@ class RollingCluster:
 
     def claim(self, name: str, look: Probe) -> NodeState:
         """Look at a member's node, and write the present step into its claim: an adoption goes on there."""
-        share = self.shares[name]
-        home = self.task.get_claim(share)
-        return self.services.hosts.at(share.node, home.look() | look, self.ticket).look()
+        return self.open_node(name, look).look()
+
+    def record_step(self) -> None:
+        """Write the step into the claims, and learn there whether another operation has adopted this one."""
+        for name in self.shares:
+            with suppress(Unreachable):  # a node that is lost must not prevent an undo
+                self.claim(name, Probe())
+
+    def get_home(self, name: str = "") -> str:
+        """Return the operation's directory on a node."""
+        return self.task.get_claim(self.task.get_share(name)).home
+
+    def open_node(self, name: str, look: Probe) -> RemoteNode:
+        share = self.task.get_share(name)
+        return self.services.hosts.at(share.node, self.task.get_claim(share).look() | look, self.ticket)
+
+    def converge(self, name: str, look: Probe, decide: Decide[NodeState, Command]) -> NodeState:
+        return converge(self.open_node(name, look), decide, self.task.patience_s, self.services.clock, self.tick).seen
+
+    def run_commands(self, name: str, *commands: Command) -> None:
+        """Run commands that change a node and may be repeated; CommandFailed unless all succeed."""
+        if commands:
+            node = self.open_node(name, Probe())
+            node.look()
+            if (last := require_success(node.do(commands, self.tick)).ran[-1]).exit is None:
+                raise CommandFailed(f"{name}: `{last.act}` did not run, because a file or the claim is missing")
+
+    def read_output(self, name: str, command: Command) -> str:
+        """Return what a command prints. The audit trail has the command, and not its output."""
+        patient = replace(command, silence_s=self.task.patience_s)
+        printed = self.services.hosts.read_output(self.task.get_share(name).node, patient, self.ticket)
+        return printed.decode(errors="replace")
+
+    @contextmanager
+    def leader(self) -> Iterator[EtcdClient]:
+        """Connect to the leader, or else to any member that answers."""
+        if not (seen := self.statuses()):
+            raise Unreachable("no member answers")
+        with self.member(find_leader(seen)) as etcd:
+            yield etcd
+
+    def insist(self, ask: Callable[[], T]) -> T:
+        """Repeat a request within the step's time: etcd refuses most changes for some seconds after another one."""
+        clock = self.services.clock
+        until = clock.monotonic() + self.task.patience_s
+        while True:
+            try:
+                return ask()
+            except (Failed, Unreachable) as error:
+                if not error.retryable:
+                    raise
+                if clock.monotonic() >= until:
+                    raise DidNotConverge(f"after {self.task.patience_s:.0f} s: {error}") from error
+                self.tick(str(error))
+                clock.sleep(POLL_S)
 
     def look(self) -> dict[str, MemberReading]:
         """Ask all members at the same time."""
-        with ThreadPoolExecutor(len(self.shares)) as pool:
+        with ThreadPoolExecutor(len(self.shares) or 1) as pool:
             return dict(zip(self.shares, pool.map(self._read, self.shares.values()), strict=True))
 
     def statuses(self) -> dict[str, EtcdStatus]:
@@ -140,10 +221,7 @@ class RollingCluster:
     def _read_disk(self, share: NodePlan) -> DiskStats:
         """Read the metrics; a member may not serve them."""
         try:
-            if share.target.through is None:
-                return self.with_.disks.read(share.target)
-            with tunnel_to_member(self.with_.tunnels, share.target.through, share.target) as dialled:
-                return self.with_.disks.read(dialled)
+            return read_metrics(self.with_.tunnels, share.target, self.with_.disks.read)
         except QuorateError:
             return NO_FSYNCS
 
@@ -155,3 +233,8 @@ def find_read_error(etcd: EtcdClient) -> str:
     except (Unreachable, Failed) as error:
         return str(error)
     return ""
+
+
+def find_leader(seen: dict[str, EtcdStatus]) -> str:
+    """Return the leader, or else any member that answers."""
+    return max(seen, key=lambda name: (seen[name].leads, name))

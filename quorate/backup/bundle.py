@@ -36,7 +36,10 @@ EXCLUDED_DIRECTORIES = (
     "/var/lib/quorate/",
     "/usr/bin/",
 )
-QUORATE_FILES = re.compile(r"/\d\d-quorate-[a-z-]+\.conf$|\.quorate-fenced$|\.quorate-(?:lay|drill)-\w+$")
+QUORATE_FILES = re.compile(
+    r"/\d\d-quorate-[a-z-]+\.conf$|\.quorate-fenced$|\.quorate-(?:lay|drill)-\w+$"
+    r"|\.(?:quorate|before)-rotate-authority-"  # a key whose authority no file has would not be recognised as one
+)
 CA_KEY_FILE = re.compile(r"(^|[/.-])ca(-key\.pem|\.key)$")
 SIGNING_KEY_OPTION = re.compile(r"^cluster-signing-.*key-file$")
 UNIT_FILE_PROPERTIES = "Id,FragmentPath,DropInPaths,EnvironmentFiles,User,Group,UnitFileState"

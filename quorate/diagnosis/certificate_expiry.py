@@ -25,9 +25,9 @@ def find_first_expiry(seen: ClusterState, name: str) -> tuple[str, Certificate] 
 
 def format_etcd_renewal(case: DiagnosisContext, name: str, path: str, found: Certificate) -> str:
     """Format the command that renews a certificate in etcd's flags."""
-    if found.authority or case.settings.distribution:
+    if case.settings.distribution:
         return f"{case.at(name)} {format_renewal_command(case.settings.etcd.process, path)}"
-    return format_rotation_command(case.name)
+    return f"quorate rotate-authority {case.name}" if found.authority else format_rotation_command(case.name)
 
 
 def diagnose_certificate_expiry(case: DiagnosisContext) -> Iterator[Finding]:
@@ -37,7 +37,7 @@ def diagnose_certificate_expiry(case: DiagnosisContext) -> Iterator[Finding]:
             if CERTIFICATE_DAYS_MIN <= (left := found.days_left(node.now)) < EXPIRY_NOTICE_DAYS:
                 message = f"{name}: {path} expires in {left:.0f} days"
                 evidence = (
-                    "it has signed the others: a new one takes a restart of each member"
+                    "it has signed the others: a new one takes two restarts of each member"
                     if found.authority
                     else "a new one takes no restart"
                 )

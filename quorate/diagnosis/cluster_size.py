@@ -7,6 +7,7 @@ from quorate.cluster.outage_causes import format_space_command
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, format_page_command, join_names
 from quorate.etcd.latencies import MemberLatencies
+from quorate.etcd.members import EtcdStatus
 from quorate.node.free_space import compute_staging_bytes
 
 GIB, MIB = 2**30, 2**20
@@ -71,7 +72,13 @@ def diagnose_latency(case: DiagnosisContext) -> Iterator[Finding]:
                 f"99th percentile since the member started; up to {1000 * mark.good_s:.0f} ms is good, above "
                 f"{1000 * mark.bad_s:.0f} ms an alert fires; do not restore because of it"
             )
-            yield Finding(mark.id, "NOTE", message, evidence, format_page_command(mark.alert))
+            yield Finding(
+                mark.id,
+                "NOTE",
+                message,
+                evidence,
+                f"quorate preflight {case.name}  # measures it now; causes: {format_page_command(mark.alert)}",
+            )
 
 
 def diagnose_disk_space(case: DiagnosisContext) -> Iterator[Finding]:
@@ -98,11 +105,15 @@ def diagnose_lagging_members(case: DiagnosisContext) -> Iterator[Finding]:
             yield Finding("member-behind", "WARN", message, evidence, format_page_command("EtcdSlowApplies"))
 
 
+def is_fragmented(etcd: EtcdStatus) -> bool:
+    return etcd.db_bytes >= FRAGMENTED_BYTES_MIN and etcd.db_in_use_bytes < FRAGMENTED_PART * etcd.db_bytes
+
+
 def diagnose_fragmentation(case: DiagnosisContext) -> Iterator[Finding]:
     loose = {
         name: f"{name} uses {etcd.db_in_use_bytes // MIB} of {etcd.db_bytes // MIB} MiB"
         for name, etcd in sorted(case.seen.answering.items())
-        if etcd.db_bytes >= FRAGMENTED_BYTES_MIN and etcd.db_in_use_bytes < FRAGMENTED_PART * etcd.db_bytes
+        if is_fragmented(etcd)
     }
     if loose:
         message = f"more than half of the database is empty: {', '.join(loose.values())}"
@@ -112,7 +123,7 @@ def diagnose_fragmentation(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_member_count(case: DiagnosisContext) -> Iterator[Finding]:
     voters, nodes = len(case.settings.members), case.seen.vitals.nodes or 0
-    aid = "quorate config schema  # clusters.*.members: the fields of a member"
+    aid = "quorate page scale  # how members are added and removed"
     if voters == 1:
         evidence = "if its machine is lost, everything written since the newest backup is lost"
         yield Finding("members", "NOTE", "with a single member, the loss of one machine is an outage", evidence, aid)

@@ -5,6 +5,19 @@ from dataclasses import dataclass
 from typing import Literal
 
 from quorate.engine.plan import RecoveryOption
+from quorate.inventory.remedy_policy import FaultKind
+
+
+@dataclass(frozen=True, slots=True)
+class Remedy:
+    """The runbook that mends a fault. Its command shows the whole plan and asks for the confirmation."""
+
+    fault: FaultKind
+    member: str
+    runbook: str
+    mode: str  # propose | act
+    command: str
+    steps: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,6 +28,7 @@ class Finding:
     evidence: str
     next: str
     ways: tuple[RecoveryOption, ...] = ()  # recovery options, the least loss first
+    remedy: Remedy | None = None
 
 
 def format_page_command(alert: str) -> str:

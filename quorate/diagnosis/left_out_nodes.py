@@ -1,6 +1,6 @@
 """Findings about nodes that a restore has left out. All other findings ignore these nodes."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import TypeVar
 
@@ -13,7 +13,11 @@ T = TypeVar("T")
 
 def exclude_left_out_nodes(case: DiagnosisContext) -> DiagnosisContext:
     """Return the context without the nodes that a restore has left out."""
-    out, seen = case.seen.left_out_by, case.seen
+    return exclude_nodes(case, case.seen.left_out_by)
+
+
+def exclude_nodes(case: DiagnosisContext, out: Collection[str]) -> DiagnosisContext:
+    seen = case.seen
     if not out:
         return case
 

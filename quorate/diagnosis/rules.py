@@ -11,6 +11,7 @@ from quorate.diagnosis import (
     config_advice,
     control_plane,
     left_out_nodes,
+    membership,
     quorum,
     versions,
 )
@@ -18,6 +19,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_deleted_data
 from quorate.diagnosis.merge import merge_findings
+from quorate.diagnosis.remedies import attach_remedies
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.probe import NodeState
 from quorate.node.static_pod import FROZEN_STATE
@@ -163,6 +165,7 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     diagnose_data_mismatch,
     diagnose_alarms,
     diagnose_silent_nodes,
+    membership.diagnose_learners,
     diagnose_quota,
     cluster_size.diagnose_disk_space,
     cluster_size.diagnose_lagging_members,
@@ -189,6 +192,8 @@ ADVICE_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     config_advice.diagnose_disabled_units,
     config_advice.diagnose_cron_jobs,
     cluster_size.diagnose_member_count,
+    membership.diagnose_moved_members,
+    membership.diagnose_zones,
     cluster_size.diagnose_machine_size,
 )
 
@@ -199,10 +204,11 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     While an operation claims the nodes, every next command is to watch it. Frozen processes are not started by hand,
     since their bar would refuse it.
     """
-    members = left_out_nodes.exclude_left_out_nodes(case)
+    members = membership.select_members(case)
     found = [
         *left_out_nodes.diagnose_left_out_nodes(case),
-        *(finding for rule in FINDING_RULES for finding in rule(members)),
+        *membership.diagnose_future_members(case),
+        *attach_remedies(members, [finding for rule in FINDING_RULES for finding in rule(members)]),
     ]
     if case.claim:
         found = [replace(finding, next=f"quorate watch {case.claim}") for finding in found]
@@ -214,5 +220,6 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
 
 def collect_advice(case: DiagnosisContext) -> tuple[Finding, ...]:
     """Collect advice; none while an operation claims the nodes."""
-    members = left_out_nodes.exclude_left_out_nodes(case)
-    return () if case.claim else merge_findings(finding for rule in ADVICE_RULES for finding in rule(members))
+    members = membership.select_members(case)
+    found = [] if case.claim else [finding for rule in ADVICE_RULES for finding in rule(members)]
+    return merge_findings(attach_remedies(members, found))

@@ -5,7 +5,7 @@ from itertools import chain
 
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
-from quorate.etcd.members import get_minor_version, parse_vendor_version
+from quorate.etcd.members import CORRUPTING_VERSIONS, get_minor_version, parse_vendor_version
 from quorate.node.probe import NodeState
 
 # Up to 1.32 the lowest recommended version, later the one that kubeadm installs with the first release.
@@ -22,8 +22,6 @@ ETCD_MIN_BY_KUBERNETES = {
     "1.34": "3.6.4",
     "1.35": "3.6.6",
 }
-# Members may hold different data after a crash under load (fixed in 3.5.3): etcd's CHANGELOG-3.5.md.
-CORRUPTING_VERSIONS = ("3.5.0", "3.5.1", "3.5.2")
 # In earlier patches a defragmentation, or an upgrade to 3.6, has damaged members: etcd's changelogs.
 FIXED_VERSIONS = {"3.4": "3.4.38", "3.5": "3.5.26", "3.6": "3.6.6"}
 
@@ -65,6 +63,18 @@ def describe_versions(found: dict[str, str]) -> str:
     return "; ".join(f"{version} on {', '.join(names)}" for version, names in group_by_version(found).items())
 
 
+def format_upgrade_command(case: DiagnosisContext, version: str) -> str:
+    """Format the plan of an upgrade. Under systemd a person has to fetch the release first."""
+    if case.settings.distribution:
+        return f"quorate backup {case.name}  # then upgrade the distribution"
+    command = f"quorate upgrade {case.name} {version}"
+    return (
+        f"{command} --dry-run"
+        if case.settings.etcd.manifest
+        else f"quorate page upgrade  # then: {command} --release FILE"
+    )
+
+
 def diagnose_mixed_versions(case: DiagnosisContext) -> Iterator[Finding]:
     """Report mixed etcd versions. During an upgrade a lost member cannot be replaced by one of the other version."""
     found = get_etcd_versions(case)
@@ -73,9 +83,9 @@ def diagnose_mixed_versions(case: DiagnosisContext) -> Iterator[Finding]:
         message = f"an upgrade of etcd has stopped halfway: {describe_versions(found)}"
         evidence = (
             "the cluster uses the older version's features until every member has the newer one; once all run "
-            f"{newest}, the only way back is a backup from before"
+            f"{newest}, the way back is a downgrade or a backup"
         )
-        aid = f"quorate backup {case.name}  # then upgrade the others to {newest}, one after another"
+        aid = format_upgrade_command(case, newest)
         yield Finding("version-skew", "WARN", message, evidence, aid)
 
 
@@ -85,7 +95,7 @@ def diagnose_corrupting_versions(case: DiagnosisContext) -> Iterator[Finding]:
     }:
         message = f"this version of etcd can damage its data: {describe_versions(found)}"
         evidence = "3.5.0 to 3.5.2 can leave members with different data after a crash; fixed in 3.5.3"
-        aid = f"quorate backup {case.name}  # compares the members; then upgrade"
+        aid = format_upgrade_command(case, FIXED_VERSIONS["3.5"])
         yield Finding("version-corrupts", "WARN", message, evidence, aid)
 
 
@@ -97,7 +107,15 @@ def diagnose_old_versions(case: DiagnosisContext) -> Iterator[Finding]:
         marks = join_names({FIXED_VERSIONS[get_minor_version(each)] for each in below.values()})
         message = f"a later patch of etcd fixes faults that damage members: {describe_versions(below)}"
         evidence = f"before {marks} a defragmentation or an upgrade could damage members"
-        yield Finding("version-old", "NOTE", message, evidence, f"quorate backup {case.name}  # then upgrade")
+        yield Finding(
+            "version-old",
+            "NOTE",
+            message,
+            evidence,
+            format_upgrade_command(
+                case, FIXED_VERSIONS[get_minor_version(max(below.values(), key=parse_vendor_version))]
+            ),
+        )
     served = max(get_kubernetes_versions(case).values(), key=parse_vendor_version, default="")
     wanted = ETCD_MIN_BY_KUBERNETES.get(get_minor_version(served), "")
     late = {
@@ -108,7 +126,7 @@ def diagnose_old_versions(case: DiagnosisContext) -> Iterator[Finding]:
     if late:
         message = f"etcd is too old for Kubernetes {served}: {describe_versions(late)}"
         evidence = f"Kubernetes {get_minor_version(served)} needs etcd {wanted} or later"
-        aid = f"quorate backup {case.name}  # then upgrade etcd before Kubernetes"
+        aid = format_upgrade_command(case, wanted)
         yield Finding("version-kubernetes", "NOTE", message, evidence, aid)
 
 

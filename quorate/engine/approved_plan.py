@@ -6,6 +6,7 @@ from typing import Any, Literal
 
 from quorate.audit import canonical_json
 from quorate.cluster.data_source import MemberSource
+from quorate.engine.step_detail import StepDetail
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.stores import Store
 from quorate.node.block_removed import BlockedAddresses
@@ -26,7 +27,7 @@ StepPlace = Literal["node", "cluster", "source", "rehearsal", "member"]
 # Fields added after the first release. The digest leaves them out when empty, since plans were approved without them.
 ADDED_TO_TARGET = ("user", "password")
 ADDED_TO_SSH = ("certificate", "forward", "jump")
-ADDED_TO_STEP = ("admits", "keeps", "may_skip", "member")
+ADDED_TO_STEP = ("admits", "keeps", "may_skip", "member", "detail")
 ADDED_TO_CHOSEN = ("signers", "source", "powered_off", "without", "absent", "rehearsal", "replaced", "bundle")
 ADDED_TO_SNAPSHOT = ("recipients", "identities")
 ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member")
@@ -71,6 +72,7 @@ class Step:
     keeps: bool = False
     may_skip: bool = False
     member: str = ""  # the only one that the step is about
+    detail: StepDetail | None = None
 
 
 @dataclass(frozen=True, slots=True)

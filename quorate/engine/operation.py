@@ -33,6 +33,16 @@ class AdoptedOperation:
 
 
 @dataclass(frozen=True, slots=True)
+class UpgradeTarget:
+    """The version of etcd that a person asks for, and where it comes from."""
+
+    version: str
+    release: str = ""  # archive or directory with its programs, on this machine
+    image: str = ""  # for static pods; "" is the present image with the version in its tag
+    soak_s: float = 0.0  # wait before the last member
+
+
+@dataclass(frozen=True, slots=True)
 class RestoreRequest:
     """The request of an operation.
 
@@ -59,6 +69,9 @@ class RestoreRequest:
     member: str = ""  # to replace ("" = the one whose data differs from the others), or to lay files for
     backup: BackupRequest | None = None  # for a runbook that takes a backup first
     confirmed: bool = False  # a confirmed drill, or a schedule of the inventory, approves whatever plan it makes
+    remove: tuple[str, ...] = ()  # members that leave the cluster
+    only_remove: bool = False  # members of the inventory that the cluster lacks are not added
+    upgrade: UpgradeTarget | None = None
 
 
 @dataclass(frozen=True, slots=True)

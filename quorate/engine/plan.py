@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from quorate.cluster.data_source import MemberSource
-from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
+from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef, Step
+from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 
 
@@ -77,6 +78,7 @@ class Plan:
     quorum: tuple[str, ...] = ()  # number of voters, and of those that answer, step by step
     size_bytes: int = 0  # of the database that a joining member receives from the others; measured
     recent_backup: str = ""  # so young that the step `backup` takes no other; measured
+    changes: tuple[str, ...] = ()  # what is different afterwards, for the person who approves
 
     @property
     def snapshot(self) -> SnapshotRef:
@@ -84,8 +86,8 @@ class Plan:
 
     @property
     def moves_data(self) -> bool:
-        """Whether a data directory is replaced."""
-        return any(step.verb == "nodes.swap" for step in self.chosen.steps)
+        """Whether the data directory of a present member is replaced."""
+        return any(step.verb == "nodes.swap" and not step.member for step in self.chosen.steps)
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -159,7 +161,8 @@ class Plan:
     def _describe_lasting_steps(self, step: Step) -> str:
         """Name the steps of rolling work that have no undo. Other runbooks that move no data can be rolled back."""
         lasting = [each.key for each in self.begun(step) if self.members and each.commits and not each.undo]
-        return f"no rollback: {', '.join(lasting)} cannot be undone; `skip` leaves a step out" if lasting else ""
+        skip = "; `skip` leaves a step out" if step.may_skip else ""
+        return f"no rollback: {', '.join(lasting)} cannot be undone{skip}" if lasting else ""
 
     def final(self, step: Step) -> bool:
         """Tell whether a failure of this step, or of a later one, can no longer be rolled back."""
@@ -184,6 +187,12 @@ class Plan:
         """Return the member that a step is about, if it is about only one."""
         return {"source": self.chosen.source, "rehearsal": self.chosen.rehearsal}.get(step.place)
 
+    def _get_joining(self, step: Step) -> MemberReplacement | None:
+        """Return the member that joins in a step: a new one, or one that is replaced."""
+        if step.detail and step.detail.joiner:
+            return MemberReplacement(step.member, "", step.detail.joiner)
+        return self.chosen.replaced if step.place == "member" else None
+
     def _node_task(self, step: Step, turn: int, actor: str, share: NodePlan) -> NodeStepInput:
         return NodeStepInput(
             operation=self.operation,
@@ -200,7 +209,7 @@ class Plan:
             patience_s=step.patience_s,
             source=self._one(step),
             absent=self.chosen.absent if step.key in {"shut-out", "check"} else None,
-            replaced=self.chosen.replaced if step.place == "member" else None,
+            replaced=self._get_joining(step),
             size_bytes=self.size_bytes,
             bundle=self.chosen.bundle,
         )
@@ -225,5 +234,6 @@ class Plan:
             rehearsal=self.chosen.rehearsal,
             replaced=self.chosen.replaced,
             member=step.member,
-            members=self.members,
+            members=step.detail.serving if step.detail else self.members,
+            detail=step.detail or StepDetail(),
         )

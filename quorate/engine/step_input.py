@@ -1,9 +1,11 @@
 """The input of one step: at a node, or about the whole cluster."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from quorate.cluster.data_source import BARE, STAGED, MemberSource
 from quorate.engine.approved_plan import BundleRef, MemberReplacement, NodePlan, SnapshotRef
+from quorate.engine.step_detail import StepDetail
+from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.node.block_removed import BlockedAddresses, BlockRule
 from quorate.node.data_directory import DataDir, NodeClaim, OperationFiles
@@ -65,7 +67,7 @@ class NodeStepInput:
 
     @property
     def joining(self) -> MemberJoin:
-        assert self.replaced, "this step exists only in a plan that replaces a member"
+        assert self.replaced, "this step exists only in a plan in which a member joins"
         joiner, share = self.replaced.joiner, self.share
         if joiner.binary == IMAGE_ETCD:
             joiner = replace(joiner, binary=self.copied.path(IMAGE_ETCD))
@@ -160,7 +162,24 @@ class ClusterStepInput:
     rehearsal: MemberSource | None = None
     replaced: MemberReplacement | None = None
     member: str = ""  # the only one that the step is about
-    members: tuple[str, ...] = ()  # those that have steps of their own, in their order
+    members: tuple[str, ...] = ()  # those that serve during the step, in the order of their turns
+    detail: StepDetail = field(default_factory=StepDetail)
+    settings: Cluster | None = None  # only for a step in the sandbox
+
+    def get_share(self, name: str = "") -> NodePlan:
+        """Return the plan of a node; by default of the one that the step is about."""
+        return next(share for share in self.shares if share.member == (name or self.member))
+
+    def before_move(self) -> "ClusterStepInput":
+        """Return the input with the client URL that a member has before it gets another address."""
+        moved = self.detail.moved
+        if moved is None or not moved.client_url:
+            return self
+        shares = tuple(
+            replace(each, target=replace(each.target, url=moved.client_url)) if each.member == moved.member else each
+            for each in self.shares
+        )
+        return replace(self, shares=shares)
 
     def get_claim(self, share: NodePlan) -> NodeClaim:
         return NodeClaim(share.node.lock_dir, share.node.cluster, self.operation)

@@ -1,8 +1,13 @@
 """Figures that `quorate inspect` shows beside a survey: latencies of members, API servers, number of nodes."""
 
+import re
 from dataclasses import dataclass, field
 from math import inf
 
+FSYNC = "etcd_disk_wal_fsync_duration_seconds"
+COMMIT = "etcd_disk_backend_commit_duration_seconds"
+PEER = "etcd_network_peer_round_trip_time_seconds"
+BUCKET = re.compile(rf'^({FSYNC}|{COMMIT}|{PEER})_bucket{{(?:To="([0-9a-f]+)",)?le="([^"]+)"}} (\S+)$', re.MULTILINE)
 HistogramBuckets = tuple[
     tuple[float, float], ...
 ]  # (bound in seconds, count up to it), rising; the last bound is infinite
@@ -68,3 +73,22 @@ def estimate_quantile_s(buckets: HistogramBuckets, part: float) -> float | None:
 
 def estimate_p99_s(buckets: HistogramBuckets) -> float | None:
     return estimate_quantile_s(buckets, 0.99)
+
+
+def subtract_buckets(now: HistogramBuckets, before: HistogramBuckets) -> HistogramBuckets:
+    """Return what was counted between two readings; all of `now` if the member has restarted meanwhile."""
+    if len(before) != len(now) or (now and now[-1][1] < before[-1][1]):
+        return now
+    return tuple((bound, count - earlier) for (bound, count), (_, earlier) in zip(now, before, strict=True))
+
+
+def parse_latencies(text: str) -> MemberLatencies:
+    """Parse latencies. A missing metric is empty: a single member has no peers."""
+    found: dict[tuple[str, str], HistogramBuckets] = {}
+    for what, peer, bound, count in BUCKET.findall(text):
+        found[what, peer] = (*found.get((what, peer), ()), (float(bound), float(count)))
+    return MemberLatencies(
+        found.get((FSYNC, ""), ()),
+        found.get((COMMIT, ""), ()),
+        {peer: buckets for (what, peer), buckets in found.items() if what == PEER},
+    )

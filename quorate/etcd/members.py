@@ -8,6 +8,8 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.remote.command import Node, build_node
 
+# Members may hold different data after a crash under load (fixed in 3.5.3): etcd's CHANGELOG-3.5.md.
+CORRUPTING_VERSIONS = ("3.5.0", "3.5.1", "3.5.2")
 BUMP_MIN = 1_000_000_000  # etcd's op-guide/recovery.md: a week of less than 1,500 writes a second
 BUMP_MARGIN = 1_000_000
 BUMP_STEP = 10_000_000  # rounding: the plan stays the same while a running cluster goes on writing
@@ -43,6 +45,7 @@ class EtcdStatus:
     errors: tuple[str, ...] = ()
     alarms: tuple[tuple[str, str], ...] = ()  # (member id, NOSPACE | CORRUPT)
     members: tuple[ListedMember, ...] = ()
+    storage_version: str = ""  # of its files; reported from 3.6 on
 
     @property
     def leads(self) -> bool:

@@ -1,6 +1,7 @@
 """Members and votes of a cluster, and what is left without one member."""
 
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
@@ -31,6 +32,14 @@ class VoteCount:
     def __str__(self) -> str:
         spare = f"{self.spare} more may fail" if self.spare > 0 else "no other one may fail meanwhile"
         return f"{self.up} of {self.voters} voters are up, {self.quorum} are needed: {spare}"
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterView:
+    """The cluster as one member sees it: the version that all have agreed on, and the ids of its connected peers."""
+
+    version: str = ""
+    peers: frozenset[str] = frozenset()
 
 
 def get_member_list(seen: Mapping[str, EtcdStatus]) -> tuple[ListedMember, ...]:
@@ -91,3 +100,13 @@ def find_membership_problem(seen: Mapping[str, EtcdStatus], former: str) -> str:
 def order_leader_last(seen: Mapping[str, EtcdStatus]) -> tuple[str, ...]:
     """Order members with the leader last. HashKV blocks writes on its member, so one is queried after another."""
     return tuple(sorted(seen, key=lambda name: seen[name].leads))
+
+
+def describe_deciding_zones(zones: Sequence[str]) -> str:
+    """Name the zones without which there is no quorum; `zones` has that of each voter, "" if it is unknown."""
+    size = len(zones)
+    return "; ".join(
+        f"with {votes} of {size} votes in zone {zone}, its loss stops the cluster"
+        for zone, votes in sorted(Counter(zones).items())
+        if zone and size > 1 and size - votes < compute_quorum(size)
+    )

@@ -68,6 +68,11 @@ def check_absolute_path(value: str) -> str:
     return value
 
 
+def is_unset(value: object) -> bool:
+    """Tell whether a later field is left out of payloads, so that older versions read them and digests stay."""
+    return value is None or value == ()
+
+
 ResourceName = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$")]
 UnitName = Annotated[str, Field(pattern=r"^[A-Za-z0-9@_.-]{1,200}\.service$")]
 AbsolutePath = Annotated[str, AfterValidator(check_absolute_path)]

@@ -1,6 +1,6 @@
 """Machines: how to reach them and what runs on them."""
 
-from typing import Annotated, Self
+from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, model_validator
@@ -18,6 +18,7 @@ from quorate.inventory.fields import (
     UnitName,
     Url,
     User,
+    is_unset,
 )
 
 
@@ -114,6 +115,7 @@ class Member(StrictModel):
     host: Host
     peer_urls: tuple[OriginUrl, ...] = Field(min_length=1)
     client_urls: tuple[OriginUrl, ...] = Field(min_length=1)
+    zone: str | None = Field(default=None, min_length=1, max_length=63, exclude_if=is_unset)
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -159,6 +161,15 @@ class Component(StrictModel):
         return self.unit or self.manifest or ""
 
 
+class ApiServer(Component):
+    """An API server on a machine that has no member. It is reached over SSH as the members are."""
+
+    role: Literal["kube-apiserver"] = "kube-apiserver"
+    name: ResourceName
+    host: Host
+
+
 class Kubernetes(StrictModel):
     kubeconfig: Reference
     api_urls: tuple[OriginUrl, ...] = Field(min_length=1)
+    api_servers: tuple[ApiServer, ...] = Field(default=(), exclude_if=is_unset)

@@ -9,16 +9,13 @@ from quorate.inventory.backup_policy import Backup
 from quorate.inventory.daemon_settings import Metrics, Notify, Temporal
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID, DistributionId, describe_distribution_support
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
-from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel
-from quorate.inventory.machines import Component, EtcdSettings, Kubernetes, Member, Sandbox, Ssh
+from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset
+from quorate.inventory.machines import ApiServer, Component, EtcdSettings, Kubernetes, Member, Sandbox, Ssh
 from quorate.inventory.maintenance_policy import Maintenance
 from quorate.inventory.people import Approval, Assigned, Objectives
+from quorate.inventory.remedy_policy import Remedies, RemedyMode, expand_mode
 from quorate.inventory.stores import Store
 from quorate.ssh_signatures import parse_public_key
-
-
-def is_none(value: object) -> bool:
-    return value is None
 
 
 class Cluster(StrictModel):
@@ -30,7 +27,10 @@ class Cluster(StrictModel):
     control_plane: tuple[Component, ...] = ()
     kubernetes: Kubernetes | None = None
     backup: Backup
-    maintenance: Maintenance | None = Field(default=None, exclude_if=is_none)  # older schedules keep their digest
+    maintenance: Maintenance | None = Field(default=None, exclude_if=is_unset)
+    remedies: Annotated[
+        Remedies | None, BeforeValidator(expand_mode, json_schema_input_type=Remedies | RemedyMode | None)
+    ] = Field(default=None, exclude_if=is_unset)
     objectives: Objectives | None = None
     findings: Assigned | None = None
     approval: Approval = Approval()
@@ -42,6 +42,21 @@ class Cluster(StrictModel):
         Drills | None,
         BeforeValidator(expand_drills_allowed, json_schema_input_type=Drills | Literal["allowed"] | None),
     ] = None
+
+    @property
+    def api_servers(self) -> tuple[ApiServer, ...]:
+        """The API servers on machines that have no member."""
+        return self.kubernetes.api_servers if self.kubernetes else ()
+
+    @property
+    def api_processes(self) -> tuple[str, ...]:
+        """The units and manifests of API servers, on any machine."""
+        beside = (each.process for each in self.control_plane if each.role == "kube-apiserver")
+        return tuple(dict.fromkeys((*beside, *(each.process for each in self.api_servers))))
+
+    @property
+    def remedy_policy(self) -> Remedies:
+        return self.remedies or Remedies()
 
     def check_managed(self, cluster: str) -> None:
         """Raise Refusal if a distribution starts and stops etcd itself: it would undo Quorate's changes."""
@@ -64,8 +79,8 @@ class Cluster(StrictModel):
     @model_validator(mode="after")
     def check_names(self) -> Self:
         for what, values in (
-            ("name", [m.name for m in self.members]),
-            ("host", [m.host for m in self.members]),
+            ("name", [m.name for m in self.members] + [each.name for each in self.api_servers]),
+            ("host", [m.host for m in self.members] + [each.host for each in self.api_servers]),
             ("peer URL", [u for m in self.members for u in m.peer_urls]),
             ("client URL", [u for m in self.members for u in m.client_urls]),
         ):

@@ -13,6 +13,7 @@ WebhookForm = Literal["json", "slack", "pagerduty"]
 Severity = Literal["critical", "warning"]
 
 APPROVAL_OUTCOME = "awaiting-approval"
+PROPOSED_OUTCOME, MENDING_OUTCOME = "proposed", "mending"  # of a remedy
 SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "failed": "critical",
     "suspect": "critical",
@@ -21,6 +22,8 @@ SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "full": "critical",
     "fenced": "critical",
     APPROVAL_OUTCOME: "warning",
+    PROPOSED_OUTCOME: "warning",
+    MENDING_OUTCOME: "warning",
     "undone": "warning",
     "degraded": "warning",
     "incomplete": "warning",
@@ -42,6 +45,7 @@ class Notification:
     outcome: str
     why: str = ""
     snapshot: str = ""
+    command: str = ""  # of a proposal, which has no operation yet
 
     @property
     def severity(self) -> Severity:
@@ -53,6 +57,8 @@ class Notification:
             return f"{self.cluster}: {self.kind} is held and waits for a person"
         if self.outcome == APPROVAL_OUTCOME:
             return f"{self.cluster}: {self.kind} waits for approval"
+        if self.outcome == MENDING_OUTCOME:
+            return f"{self.cluster}: the daemon has started {self.kind} as a remedy"
         if self.outcome == "fenced":
             return f"{self.cluster}: a node that a restore had left out came back and was stopped"
         return f"{self.cluster}: {self.kind} {self.outcome}"
@@ -60,7 +66,7 @@ class Notification:
     @property
     def next(self) -> str:
         verb = {"held": "watch", APPROVAL_OUTCOME: "approve"}.get(self.outcome, "operations show")
-        return f"quorate {verb} {self.operation}"
+        return self.command or f"quorate {verb} {self.operation}"
 
     @property
     def time(self) -> str:
@@ -125,7 +131,7 @@ def build_pagerduty_event(notice: Notification, key: str) -> dict[str, Any]:
     return {
         "routing_key": key,
         "event_action": "trigger",
-        "dedup_key": notice.operation,
+        "dedup_key": notice.operation or notice.id,
         "payload": {
             "summary": notice.title,
             "source": notice.cluster,

@@ -11,7 +11,6 @@ from quorate.inventory.models import Cluster
 from quorate.node.certificates import Certificate
 from quorate.node.leaf_renewal import AuthorityKey
 from quorate.node.probe import NodeState, UnitState
-from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.remote.command import Command
 
 SERVER, PEER, CLIENT = "server", "peer", "client"
@@ -56,9 +55,8 @@ class LeafPlace:
 def list_leaf_places(settings: Cluster, node: NodeState) -> tuple[LeafPlace, ...]:
     """List the pairs named by the flags of etcd and of the API server, and kubeadm's client for health checks."""
     found = [*_read_pairs(get_unit(settings.etcd.process, node), ETCD_PAIRS)]
-    for each in settings.control_plane:
-        if each.role == API_SERVER_PROGRAM:
-            found += _read_pairs(get_unit(each.process, node), (API_SERVER_PAIR,))
+    for process in settings.api_processes:
+        found += _read_pairs(get_unit(process, node), (API_SERVER_PAIR,))
     if settings.etcd.manifest:
         stems = {
             f"{PurePosixPath(path).parent}/{HEALTH_CHECK_CLIENT}" for path in list_authority_files(settings, node)
@@ -68,18 +66,28 @@ def list_leaf_places(settings: Cluster, node: NodeState) -> tuple[LeafPlace, ...
 
 
 def list_authority_files(settings: Cluster, node: NodeState) -> tuple[str, ...]:
-    """List the files of authorities in etcd's flags, and of the one that signs for clients of the API server."""
+    """List the files of etcd's authorities, and of the one that signs for clients of the API server."""
     unit = get_unit(settings.etcd.process, node)
     found = [_read_path(unit, names) for names in ETCD_AUTHORITIES]
-    apis = (get_unit(each.process, node) for each in settings.control_plane if each.role == API_SERVER_PROGRAM)
-    found.extend(_read_path(each, (API_CLIENT_AUTHORITY,)) for each in apis)
-    return tuple(dict.fromkeys(filter(None, found)))
+    found += (_read_path(get_unit(each, node), ("etcd-cafile",)) for each in settings.api_processes)
+    return tuple(dict.fromkeys(filter(None, (*found, *list_kubernetes_authorities(settings, node)))))
+
+
+def list_kubernetes_authorities(settings: Cluster, node: NodeState) -> tuple[str, ...]:
+    found = (_read_path(get_unit(each, node), (API_CLIENT_AUTHORITY,)) for each in settings.api_processes)
+    return tuple(filter(None, found))
 
 
 def list_authority_keys(cert: str) -> tuple[str, ...]:
     """List the places where the key of an authority usually is: `ca.key`, or `ca-key.pem` as cfssl names it."""
     stem = PurePosixPath(cert).with_suffix("")
     return f"{stem}.key", f"{stem}-key.pem"
+
+
+def list_replaced_files(settings: Cluster, node: NodeState) -> tuple[str, ...]:
+    """List the files beside which a rotation keeps the former ones."""
+    pairs = (path for each in list_leaf_places(settings, node) for path in (each.cert, each.key))
+    return (*pairs, *(key for each in list_authority_files(settings, node) for key in list_authority_keys(each)))
 
 
 def get_unit(process: str, node: NodeState) -> UnitState:
@@ -119,6 +127,8 @@ class NodeLeaves:
     leaves: tuple[LeafCertificate, ...] = ()
     signers: dict[str, AuthorityKey] = field(default_factory=dict)
     openssl: str = ""  # its version; "" if it is missing
+    trusted: dict[str, tuple[str, ...]] = field(default_factory=dict)  # the authorities in each file
+    roots: frozenset[str] = frozenset()  # those that have signed themselves
 
 
 @dataclass(frozen=True, slots=True)

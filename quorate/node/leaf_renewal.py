@@ -18,7 +18,9 @@ from quorate.node.probe import NodeState, Probe
 from quorate.operation_ids import ULID_LETTERS
 from quorate.remote.command import Command
 
-KEPT_PAIR_NAME = re.compile(rf"/.+\.before-(rotate-certificates-[0-7][{ULID_LETTERS}]{{25}})")
+KEPT_PAIR_NAME = re.compile(
+    rf"/.+\.before-((?:rotate-certificates|rotate-authority|update-member)-[0-7][{ULID_LETTERS}]{{25}})"
+)
 RSA_BITS_MIN = 2048
 CURVES = {"secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"}  # as openssl calls them
 

@@ -15,7 +15,7 @@ from quorate.remote.command import Command
 
 CERTIFICATE = "certificate"  # kind of a leftover
 LEFTOVER_NAME = re.compile(
-    rf"\.(before-|quorate-)((?:restore|replace-member)-[0-7][{ULID_LETTERS}]{{25}})(-g[0-9]+)?"
+    rf"\.(before-|quorate-)((?:restore|replace-member|scale|migrate)-[0-7][{ULID_LETTERS}]{{25}})(-g[0-9]+)?"
 )
 
 
@@ -69,8 +69,7 @@ def parse_leftovers(node: str, printed: str, lives: tuple[str, ...]) -> tuple[Le
 def build_kept_pair_listing(paths: Iterable[str]) -> Command:
     """List size and path of replaced certificates and keys. They lie beside the real files, wherever links lead."""
     script = (
-        'for f; do r=$(readlink -f -- "$f"); for k in "$r".before-rotate-certificates-*; do '
-        '[ ! -f "$k" ] || du -B1 -- "$k"; done; done'
+        'for f; do r=$(readlink -f -- "$f"); for k in "$r".before-*; do [ ! -f "$k" ] || du -B1 -- "$k"; done; done'
     )
     return Command(("sh", "-c", script, "list", *paths))
 

@@ -98,6 +98,12 @@ class MemberJoin:
             return Wait("etcd joins the cluster and receives its data", POLL_S)
         return Command(("systemctl", "stop", self.unit)), *data.finished(self.db, self.wal, seen)
 
+    def undo(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        """Stop the joining etcd, and remove its copy of the data."""
+        if not seen.units.get(self.unit, UnitState(self.unit)).gone:
+            return (Command(("systemctl", "stop", self.unit)),)
+        return self.forget(seen) or self.data.discard(seen, waited_s)
+
     def checks(self) -> tuple[Command, ...]:
         """Check, before anything is stopped, that there is room for database and WAL and that the program runs."""
         return (*self._rooms(), Command((self.joiner.binary, "--version")))

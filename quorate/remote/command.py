@@ -4,7 +4,7 @@ import shlex
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from quorate.inventory.machines import Member, Ssh
+from quorate.inventory.machines import ApiServer, Member, Ssh
 from quorate.inventory.models import Cluster
 
 JUMP_HOST_PREFIX = "jump host "
@@ -21,6 +21,7 @@ class Command:
     argv: tuple[str, ...]
     given: tuple[str, ...] = ()
     stdin: str = ""
+    silence_s: float = 0.0  # how long one that is only read may print nothing, if longer than a connection may take
 
     def __str__(self) -> str:
         return shlex.join(self.argv)
@@ -58,8 +59,8 @@ class Node:
     cluster: str
 
 
-def build_node(cluster: str, settings: Cluster, member: Member) -> Node:
-    """Build the node of a member from the inventory."""
+def build_node(cluster: str, settings: Cluster, member: Member | ApiServer) -> Node:
+    """Build the node of a member or an API server from the inventory."""
     return Node(member.name, member.host, settings.ssh, settings.lock_dir, cluster)
 
 
@@ -84,6 +85,7 @@ def get_jump_host(node: Node) -> Node | None:
 def list_machines(cluster: str, settings: Cluster) -> tuple[Node, ...]:
     """List every machine that Quorate logs in to, the jump host first."""
     members = tuple(build_node(cluster, settings, member) for member in settings.members)
+    members += tuple(build_node(cluster, settings, each) for each in settings.api_servers)
     jump = get_jump_host(members[0])
     return (jump, *members) if jump else members
 

@@ -128,6 +128,7 @@ def check_unknown_clients(cluster: Cluster, seen: ClusterState) -> str:
 def list_known_addresses(cluster: Cluster, seen: ClusterState) -> set[str]:
     apis = cluster.kubernetes.api_urls if cluster.kubernetes else ()
     said = {urlsplit(url).hostname or "" for url in apis} | {host for m in cluster.members for host in m.hosts}
+    said |= {each.host for each in cluster.api_servers}
     signs = [node.signs for node in seen.reachable.values()]
     inside = {address for each in signs for address in each.addresses}
     return {normalize_address(each) for each in said} | {each.us for each in signs} | inside | seen.us

@@ -1,19 +1,23 @@
 """The gates of all work on one member after another: reasons to refuse it before the first is touched."""
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import TypeVar
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster import history
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import RestoreRequest
+from quorate.engine.plan import Gate
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.hash_comparison import describe_hashes, has_hash_mismatch
-from quorate.etcd.members import EtcdStatus, HashKV
+from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, get_minor_version
 from quorate.etcd.membership import get_member_list
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
+from quorate.node.probe import NodeState, UnitState
+from quorate.restore.environment_gates import check_crictl, check_duplicate_manifests, check_kubelets
 
 RECENT_BACKUP_S = 3600.0
 
@@ -25,6 +29,25 @@ class RollingContext:
     request: RestoreRequest
     seen: ClusterState
     hashes: Mapping[str, HashKV | NoAnswer]
+    files: Mapping[tuple[str, str], Mapping[str, str]] = field(default_factory=dict)  # settings, by node and process
+    kubeadm_config: str = ""
+
+    @property
+    def rows(self) -> tuple[ListedMember, ...]:
+        return get_member_list(self.up)
+
+    @property
+    def serving(self) -> tuple[str, ...]:
+        """The names of the members that answer, in the order of their turns."""
+        return tuple(sorted(self.up))
+
+    def get_node(self, name: str) -> NodeState:
+        return self.seen.reachable.get(name, NodeState())
+
+    def get_unit(self, name: str, process: str = "") -> UnitState:
+        """Return the state of a process on a node; by default of etcd."""
+        process = process or self.settings.etcd.process
+        return self.get_node(name).units.get(process, UnitState(process))
 
     @property
     def settings(self) -> Cluster:
@@ -56,6 +79,17 @@ class RollingContext:
 
 
 RollingCheck = Callable[[RollingContext], str]
+C = TypeVar("C")
+GateTable = tuple[tuple[str, Callable[[C], str], bool], ...]  # id, check, whether it can be overridden
+
+
+def list_gates(table: GateTable[C], case: C) -> Iterator[Gate]:
+    """List every gate of a table that refuses."""
+    return (Gate(key, said, may) for key, check, may in table if (said := check(case)))
+
+
+def omit_gates(table: GateTable[C], *keys: str) -> GateTable[C]:
+    return tuple(row for row in table if row[0] not in keys)
 
 
 def check_quorum(case: RollingContext) -> str:
@@ -104,7 +138,8 @@ def check_voters_up(case: RollingContext) -> str:
 
 def check_nodes_reachable(case: RollingContext) -> str:
     """Refuse if the node of a member that answers is unreachable: it could not be claimed."""
-    silent = {name: each for name, each in case.seen.unreachable.items() if name in case.up}
+    needed = {*case.up, *(each.name for each in case.settings.api_servers)}
+    silent = {name: each for name, each in case.seen.unreachable.items() if name in needed}
     return "; ".join(each.reason for _, each in sorted(silent.items()))
 
 
@@ -127,3 +162,35 @@ ROLLING_GATES: tuple[tuple[str, RollingCheck, bool], ...] = (
     ("node-unreachable", check_nodes_reachable, False),
     ("no-backup", check_backup_possible, True),
 )
+
+
+def check_space_alarm(case: RollingContext) -> str:
+    command = f"quorate maintain {case.request.cluster}"
+    return f"etcd refuses every write (alarm NOSPACE); `{command}` frees space" if case.nospace else ""
+
+
+def check_one_version(case: RollingContext) -> str:
+    found = {get_minor_version(each.version) for each in case.up.values()}
+    return f"the members run etcd {' and '.join(sorted(found))}: finish that upgrade first" if len(found) > 1 else ""
+
+
+def check_static_pods(case: RollingContext) -> str:
+    """Refuse if a static pod of a member could not be stopped, or would not start again."""
+    seen = replace(case.seen, nodes={name: each for name, each in case.seen.nodes.items() if name in case.up})
+    found = (check(case.settings, seen) for check in (check_crictl, check_kubelets, check_duplicate_manifests))
+    return "; ".join(filter(None, found))
+
+
+def check_restart_keeps_quorum(case: RollingContext) -> str:
+    voters = sum(not row.learner for row in case.rows)
+    return f"with {voters} voting, every restart of a member stops reads and writes" if 0 < voters < 3 else ""
+
+
+# Of runbooks that change the members, or restart them.
+CHANGE_GATES: GateTable[RollingContext] = (
+    *ROLLING_GATES,
+    ("nospace", check_space_alarm, False),
+    ("version-skew", check_one_version, False),
+    ("static-pods", check_static_pods, False),
+)
+RESTART_GATES: GateTable[RollingContext] = (*CHANGE_GATES, ("single-member", check_restart_keeps_quorum, True))

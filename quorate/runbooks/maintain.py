@@ -4,22 +4,20 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from quorate.cluster.state import ClusterState
-from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.approved_plan import Step
 from quorate.engine.operation import RestoreRequest, RestoreResult
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import NoAnswer
 from quorate.etcd.members import HashKV
-from quorate.inventory.machines import Member
 from quorate.node.free_space import format_mib
 from quorate.node.probe import NodeState
-from quorate.restore.node_plans import build_node_plan
 from quorate.rolling.maintain_gates import list_maintain_gates
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
+from quorate.runbooks.rolling_plan import BACKUP_STEP, COMPARE_STEP, READY_STEP, build_member_plan
 
-BACKUP_STEP = Step("backup", "Back up the cluster", "backup", "cluster", patience_s=3600, expected_s=10)
 DEFRAGMENT_STEP = Step(
     "defrag",
     "Defragment one member after another",
@@ -44,8 +42,8 @@ MAINTAIN_STEPS = (
     ),
     DEFRAGMENT_STEP,
     Step("disarm", "Disarm the alarm NOSPACE", "members.disarm", "cluster", patience_s=60, may_skip=True),
-    Step("verify", "Verify the members", "members.compare", "cluster", patience_s=300, expected_s=2, may_skip=True),
-    Step("ready", "Write through the API servers", "kubernetes.ready", "cluster", patience_s=120, may_skip=True),
+    COMPARE_STEP,
+    READY_STEP,
     RELEASE_STEP,
 )
 FULL_OUTCOME = "full"
@@ -71,13 +69,6 @@ def plan_maintain(request: RestoreRequest, seen: ClusterState, hashes: Mapping[s
         losses=("no key, only former values of keys: clients that watch from an older revision list all keys again",),
         recent_backup=case.recent_backup.id if case.recent_backup else "",
     )
-
-
-def build_member_plan(case: RollingContext, member: Member) -> NodePlan:
-    """Plan one node. It is claimed, and none of its processes is stopped."""
-    made = build_node_plan(case.request, member, case.seen)
-    clients = replace(made.clients, firewall=False)
-    return replace(made, control=(), clients=clients, image="", programs=(), pushed=None, inherits="")
 
 
 def select_maintain_steps(case: RollingContext, *, backs_up: bool) -> Iterator[Step]:

@@ -22,8 +22,10 @@ from quorate.node.leaf_files import PEER, SERVER, LeafCertificate, NodeLeaves
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import get_reference_path
 from quorate.rolling.certificate_gates import RotationContext, list_rotation_gates
+from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
+from quorate.runbooks.rolling_plan import list_node_plans
 
 SIGN_STEP = Step(
     "sign",
@@ -83,6 +85,8 @@ def plan_rotation(
         raise Refusal(f"etcd of {request.cluster} is given no certificates; nothing was changed")
     refusals, overridden = split_gates(list_rotation_gates(case), request.overrides)
     shares = build_fence_node_plans(request, seen, {}, lambda each, _: add_renewals(case, each))
+    outside = list_node_plans(RollingContext(request, seen, {}), ())
+    shares += tuple(add_renewals(case, each) for each in outside)
     steps = tuple(order_rotation_steps(case, tuple(share.member for share in shares if share.renews)))
     whole = build_fence_plan(request, seen, "rotate-certificates", steps, shares, asks_api=True)
     return replace(
@@ -97,22 +101,23 @@ def plan_rotation(
 
 def add_renewals(case: RotationContext, share: NodePlan) -> NodePlan:
     """Add the renewals of a node. No process is stopped there, so no firewall rule is needed."""
-    member = case.request.settings.member(share.member, case.request.cluster)
     clients = replace(share.clients, firewall=False)
     authorities = tuple(sorted(case.found[share.member].signers.values(), key=lambda each: each.cert))
-    return replace(share, clients=clients, renews=tuple(build_renewals(case, member)), authorities=authorities)
+    return replace(share, clients=clients, renews=tuple(build_renewals(case, share.member)), authorities=authorities)
 
 
-def build_renewals(case: RotationContext, member: Member) -> Iterator[LeafRenewal]:
+def build_renewals(case: RotationContext, name: str) -> Iterator[LeafRenewal]:
     """Build one renewal for each pair of files, for all its uses; none for a file that a gate refuses."""
+    member = next((each for each in case.request.settings.members if each.name == name), None)
     pairs: dict[tuple[str, str], list[LeafCertificate]] = {}
-    for leaf in case.found[member.name].leaves:
+    for leaf in case.found[name].leaves:
         pairs.setdefault((leaf.place.cert, leaf.place.key), []).append(leaf)
     for (cert, key), leaves in pairs.items():
         first, uses = leaves[0], tuple(dict.fromkeys(leaf.place.use for leaf in leaves))
-        signer = case.find_signer(member.name, first)
+        signer = case.find_signer(name, first)
         if first.certificate and signer:
-            adds = tuple(host for host in list_shown_hosts(member, uses) if not first.certificate.covers(host))
+            shown = list_shown_hosts(member, uses) if member else ()
+            adds = tuple(host for host in shown if not first.certificate.covers(host))
             yield LeafRenewal(uses, cert, key, first.certificate.serial, signer, adds)
 
 
@@ -138,8 +143,9 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
     checks = [
         replace(check, key=f"check:{name}", title=f"Check that {name} serves with them", member=name)
         for name in members
+        if name in case.seen.etcd
     ]
-    in_turn = [step for pair in zip(lays, checks, strict=True) for step in pair]
+    in_turn = [step for name in members for step in (*lays, *checks) if step.member == name]
     for step in ROTATE_STEPS:
         if step is LAY_STEP:
             yield from (*lays, *checks) if expired else in_turn
@@ -176,7 +182,7 @@ def describe_end(left_s: float) -> str:
 
 
 def list_rotation_followups(request: RestoreRequest) -> Iterator[str]:
-    if request.settings.kubernetes and not request.settings.control_plane:
+    if request.settings.kubernetes and not request.settings.api_processes:
         yield "the API servers run on no node of this cluster: renew their client certificates for etcd there"
 
 

@@ -70,6 +70,7 @@ class SandboxTrial:
     data_dir: str
     operation: str
     etcd: str
+    flags: tuple[str, ...] = ()  # beside those that give it its name, directory and URLs
 
     @property
     def claim(self) -> NodeClaim:
@@ -224,7 +225,7 @@ class SandboxTrial:
             f"--initial-cluster=sandbox={SANDBOX_PEER_URL}",
             f"--initial-cluster-token={self.operation}",
         )
-        argv = (*self.transient(self.unit), "sh", "-c", _RUN, "alone", *etcd)
+        argv = (*self.transient(self.unit), "sh", "-c", _RUN, "alone", *etcd, *self.flags)
         return Command(argv, given=(self.data,))
 
 

@@ -16,6 +16,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import ADVICE_RULES, collect_advice, collect_findings
 from quorate.etcd.latencies import ClusterVitals, MemberLatencies
+from quorate.etcd.members import ListedMember
 from quorate.node.certificates import Certificate
 from quorate.node.probe import NodeState
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, node_with_etcd
@@ -178,7 +179,10 @@ def test_advice_matches_observed_settings(seen: ClusterState, wanted: Mapping[st
      ("abcdefgh", "8 members tolerate"), ("abcdefghi", "9 members slow down writes")],
 )  # fmt: skip
 def test_advice_names_useful_number_of_members(names: str, message: str, tmp_path: Path) -> None:
-    found = advice(HEALTHY, tmp_path, names)
+    listed = tuple(ListedMember(str(place), name, (), ()) for place, name in enumerate(names, 1))
+    found = advice(
+        replace(HEALTHY, etcd={row.name: etcd_status(row.id, members=listed) for row in listed}), tmp_path, names
+    )
     assert (message in found["members"].message) if message else "members" not in found
 
 
@@ -198,7 +202,8 @@ def test_advice_names_existing_commands_and_pages(tmp_path: Path) -> None:
     pages = {each.next for each in found if each.next.startswith("quorate page ")}
     assert pages
     pages |= {limit.page for limit in FLAG_LIMITS if limit.page}
-    assert all((ROOT / f"runbooks/alerts/{page.removeprefix('quorate page ')}.md").exists() for page in pages)
+    names = {page.removeprefix("quorate page ").split()[0] for page in pages}
+    assert names <= {path.stem for path in (ROOT / "runbooks").rglob("*.md")}
     assert all((ROOT / f"runbooks/alerts/{mark.alert}.md").exists() for mark in LATENCY_LIMITS)
     assert all(re.match(r"(quorate|ssh)", each.next) for each in found)
     assert len(ADVICE_RULES) == len(set(ADVICE_RULES))

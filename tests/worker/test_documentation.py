@@ -9,7 +9,7 @@ import pytest
 from quorate.errors import list_error_kinds
 from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
-from quorate.runbooks import get_runbook
+from quorate.runbooks import get_runbook, list_runbooks
 from tests.support.configuration_tables import sections
 from tests.support.documented_answers import documented_fields, undocumented
 from tests.support.documented_commands import FENCE, commands, every_flag, unknown_words
@@ -22,6 +22,7 @@ from worker.cli import (
     drill,
     keys,
     plan,
+    preflight,
     replace_member,
     results,
     schedule,
@@ -166,8 +167,9 @@ class TestCommands:
             ("thaw", get_runbook("freeze").json_fields),
             ("tidy", get_runbook("freeze").json_fields),
             ("lay", get_runbook("lay").json_fields),
+            *((each.name, each.json_fields) for each in list_runbooks() if each.serves),
             ("rotate-certificates", get_runbook("rotate-certificates").json_fields),
-            ("replace-member", get_runbook("replace-member").json_fields),
+            ("preflight", preflight.FIELDS),
             ("plan replace-member", replace_member.PLAN_FIELDS),
             ("plan restore", plan.FIELDS),
             ("defrag", defrag.FIELDS),

@@ -11,6 +11,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.errors import NoAnswer, NoDaemon, QuorateError, StillRunning, Unreachable
 from quorate.etcd.latencies import ClusterVitals, MemberLatencies
+from quorate.etcd.members import ListedMember
 from quorate.monitoring.metrics import estimate_snapshot_loss
 from quorate.node.certificates import Certificate
 from quorate.node.probe import NodeState, UnitState
@@ -37,7 +38,8 @@ def machine(days: float) -> NodeState:
 
 def member(number: int, **more: object) -> Any:
     sizes = {"db_bytes": 812 * MIB, "db_in_use_bytes": 520 * MIB, "quota_bytes": 8 * GIB, "revision": 184_220_317}
-    return etcd_status(str(number), **{**sizes, **more})
+    listed = tuple(ListedMember(str(place), name, (), ()) for place, name in enumerate(NAMES, 1))
+    return etcd_status(str(number), **{"members": listed, **sizes, **more})
 
 
 def seen() -> ClusterState:

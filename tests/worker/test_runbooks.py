@@ -10,23 +10,22 @@ from quorate.errors import list_error_kinds
 from quorate.inventory.machines import Component, EtcdSettings
 from quorate.restore import replace_gates
 from quorate.restore.gates import RESTORE_GATE_IDS, RESTORE_GATES
-from quorate.rolling import certificate_gates, maintain_gates
+from quorate.rolling import (
+    address_gates,
+    authority_gates,
+    certificate_gates,
+    maintain_gates,
+    membership_gates,
+    preflight,
+    upgrade_gates,
+)
 from quorate.runbooks import (
     backup,
-    freeze,
     get_runbook,
-    lay,
-    maintain,
-    prove,
-    prune,
-    replace_member,
+    list_runbooks,
     restore,
-    rotate_certificates,
-    thaw,
-    tidy,
-    verify,
+    start_member,
 )
-from quorate.runbooks import drill as runbook
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan
 from tests.support.repository import ROOT
@@ -48,21 +47,7 @@ from worker.cli import schedule
 from worker.daemon.registry import WORKFLOWS
 
 PAGES = {path.stem: path.read_text() for path in ROOT.glob("runbooks/*.md")}
-STEPS = {
-    "restore": restore.RESTORE_STEPS,
-    "backup": backup.BACKUP_STEPS,
-    "freeze": freeze.FREEZE_STEPS,
-    "thaw": thaw.THAW_STEPS,
-    "tidy": tidy.TIDY_STEPS,
-    "lay": lay.LAY_STEPS,
-    "maintain": maintain.MAINTAIN_STEPS,
-    "rotate-certificates": rotate_certificates.ROTATE_STEPS,
-    "replace-member": replace_member.REPLACE_STEPS,
-    "prune": prune.PRUNE_STEPS,
-    "verify": verify.VERIFY_STEPS,
-    "prove": prove.PROVE_STEPS,
-    "drill": runbook.DRILL_STEPS,
-}
+STEPS = {each.name: each.steps for each in list_runbooks()}
 PAGE = PAGES["restore"]
 HAND = "".join(re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)).splitlines()
 STOPS = "When it stops"
@@ -97,6 +82,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
     helpers = {
         "planned-operation",
         "linear",
+        "rolling-operation",
         "timeouts",
         "uncancellable",
         "child-operations",
@@ -288,3 +274,21 @@ class TestGateExplanations:
 
 def test_restore_page_is_the_file_written_by_make_runbooks() -> None:
     assert RESTORE_PAGE.read_text() == PAGE
+
+
+@pytest.mark.parametrize(
+    ("name", "table"),
+    [
+        ("scale", membership_gates.MEMBERSHIP_GATES),
+        ("update-member", address_gates.ADDRESS_GATES),
+        ("upgrade", upgrade_gates.UPGRADE_GATES),
+        ("rotate-authority", authority_gates.AUTHORITY_GATES),
+        ("start-member", start_member.START_GATES),
+        ("guides/preflight", preflight.PREFLIGHT_GATES),
+    ],
+)
+def test_tables_of_rolling_pages_say_which_gate_can_be_overridden(name, table) -> None:
+    text = "".join((ROOT / f"runbooks/{page}.md").read_text() for page in ("guides/rolling", name))
+    rows = re.findall(r"^\| (.+?) \| (yes|no) \|", text, re.MULTILINE)
+    told = {gate: may == "yes" for gates, may in rows for gate in re.findall(r"`(.+?)`", gates)}
+    assert {key: told.get(key) for key, _, _ in table} == {key: may for key, _, may in table}

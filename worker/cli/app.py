@@ -24,18 +24,25 @@ from worker.cli import (
     kit,
     lay,
     maintain,
+    migrate,
     operations,
     page,
     plan,
+    preflight,
     replace_member,
     report,
     restore,
+    rotate_authority,
     rotate_certificates,
+    scale,
     schedule,
     snapshots,
+    start_member,
     status,
     tidy,
     up_down,
+    update_member,
+    upgrade,
     watch,
 )
 from worker.cli.options import OutputForm, OutputOption, cli_context, print_text
@@ -108,6 +115,13 @@ app.command()(tidy.tidy)
 app.command()(lay.lay)
 app.command()(maintain.maintain)
 app.command()(rotate_certificates.rotate_certificates)
+app.command()(rotate_authority.rotate_authority)
+app.command()(preflight.preflight)
+app.command()(scale.scale)
+app.command()(update_member.update_member)
+app.command()(migrate.migrate)
+app.command()(upgrade.upgrade)
+app.command()(start_member.start_member)
 app.command()(approve.approve)
 app.command()(watch.watch)
 app.command()(hold.retry)

@@ -10,7 +10,7 @@ from activities.cluster.survey import SurveyTimeouts
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
+from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.quorum import get_quorum_state
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.drill.coverage import DrillCoverage
@@ -55,7 +55,7 @@ class ClusterHealth:
     @property
     def quorum(self) -> str:
         """Quorum of the members, without those that a restore has left out."""
-        case = exclude_left_out_nodes(self.case)
+        case = select_members(self.case)
         state = get_quorum_state(case)
         said = "LOST" if state == "lost" else state
         return f"{said}, {len(case.seen.answering)} of {len(case.seen.etcd)} answer"

@@ -135,6 +135,7 @@ def check_machines(wiring: "Wiring", name: str, cluster: "Cluster") -> Iterator[
     """Check jump hosts, nodes and members from one survey, and the sandbox."""
     from activities.cluster.survey import get_running_version
     from quorate.remote.command import JUMP_HOST_PREFIX, build_node, list_machines
+    from worker.cli.doctor_kubernetes import check_api_machine
     from worker.cli.doctor_sandbox import check_sandbox
 
     jump = [
@@ -153,6 +154,10 @@ def check_machines(wiring: "Wiring", name: str, cluster: "Cluster") -> Iterator[
         yield check_etcd(cluster, at, seen, broken)
 
     yield from run_checks(*(partial(of_member, each) for each in cluster.members))
+    for server in cluster.api_servers:
+        remedy = format_manual_remedy(f"correct `kubernetes.api_servers` of {name}")
+        check = partial(check_api_machine, wiring, build_node(name, cluster, server), server.process)
+        yield run_check("api-server", f"{name} {server.name}", check, remedy)
     if sandbox := cluster.sandbox:
         version = get_running_version(seen)
         about, remedy = f"{name} {sandbox.host}", format_manual_remedy(f"correct `sandbox` of {name}")

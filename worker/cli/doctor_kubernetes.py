@@ -6,6 +6,7 @@ from quorate.errors import Unreachable
 
 if TYPE_CHECKING:
     from quorate.inventory.models import Cluster
+    from quorate.remote.command import Node
     from worker.runtime.wiring import Wiring
 
 
@@ -18,3 +19,14 @@ def describe_api_rights(wiring: "Wiring", name: str, cluster: "Cluster", url: st
             raise
         return f"its permissions are unknown: {error}"
     return "has the permissions to verify a restore"
+
+
+def check_api_machine(wiring: "Wiring", node: "Node", process: str) -> str:
+    """Log in to a machine that has an API server and no member, and find that server."""
+    from quorate.errors import Refusal
+    from quorate.node.probe import build_process_probe
+
+    unit = wiring.hosts.survey(node, build_process_probe(process)).units.get(process)
+    if unit is None or unit.load != "loaded":
+        raise Refusal(f"{node.name} has no {process}")
+    return f"{process} is {unit.state}"

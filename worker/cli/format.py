@@ -23,7 +23,8 @@ class TextColours:
 
     def state(self, word: str) -> str:
         good, bad = (
-            {"OK", "ok", "active", "done", "verified", "restored", "thawed", "tidied", "laid", "maintained"},
+            {"OK", "ok", "active", "done", "verified", "restored", "thawed", "tidied", "laid", "maintained"}
+            | {"rotated", "scaled", "migrated", "updated", "upgraded", "started", "good"},
             {"FAIL", "failed", "held", "silent"},
         )
         colour = "green" if word in good else "red" if word in bad else "cyan" if word == "NOTE" else "yellow"

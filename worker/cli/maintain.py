@@ -1,27 +1,18 @@
 """`quorate maintain`: free space in the databases of a cluster, one member after another."""
 
-from typing import TYPE_CHECKING
-
 import typer
 
 from worker.cli.follow import HOUR
-from worker.cli.options import ActorOption, ClusterName, OutputForm, OutputOption, WaitTimeoutOption
-from worker.cli.plan import OverrideGateOption, ReasonOption, check_gates
-from worker.cli.planned_command import (
-    BreakGlassOption,
-    ConfirmOption,
-    IncidentOption,
-    build_cluster_request,
-    check_break_glass,
-    format_inspect_command,
-    run_planned_command,
+from worker.cli.options import (
+    ActorOption,
+    ClusterName,
+    OutputForm,
+    OutputOption,
+    WaitTimeoutOption,
 )
-
-if TYPE_CHECKING:
-    from quorate.engine.operation import RestoreRequest
-    from worker.inventory_file import Settings
-
-VERB = "maintain"
+from worker.cli.plan import OverrideGateOption, ReasonOption
+from worker.cli.planned_command import BreakGlassOption, ConfirmOption, DryRunOption, IncidentOption
+from worker.cli.rolling_command import RollingCommand
 
 
 def maintain(
@@ -29,6 +20,7 @@ def maintain(
     cluster: ClusterName,
     *,
     confirm: ConfirmOption = "",
+    dry_run: DryRunOption = False,
     override_gate: OverrideGateOption = None,
     reason: ReasonOption = "",
     break_glass: BreakGlassOption = False,
@@ -42,35 +34,9 @@ def maintain(
     Backs up, removes old revisions and defragments one member after another. The others serve meanwhile. Exit 3: the
     data itself fills the quota.
     """
-    return run_planned_command(
-        ctx,
-        VERB,
-        cluster,
-        confirm=confirm,
-        wait_timeout=wait_timeout,
-        output=output,
-        request=lambda settings: build_maintain_request(
-            settings, cluster, override_gate or [], reason, who, check_break_glass(break_glass, incident, reason)
-        ),
-        after_refusal=format_inspect_command,
-    )
-
-
-def build_maintain_request(
-    settings: "Settings", cluster: str, gates: list[str], reason: str, who: str, incident: str
-) -> "RestoreRequest":
-    """Build the request with that of the first step, the backup. BadInput for an unknown gate."""
-    from dataclasses import replace
-
-    from quorate.backup.request import build_backup_request
     from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS
 
-    request = build_cluster_request(settings, VERB, cluster, who)
-    check_gates(gates, MAINTAIN_GATE_IDS, reason)
-    return replace(
-        request,
-        overrides=tuple(dict.fromkeys(gates)),
-        reason=reason,
-        incident=incident,
-        backup=build_backup_request(settings.inventory, cluster, "", request.actor),
+    typed = RollingCommand(
+        ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
     )
+    return typed.run("maintain", MAINTAIN_GATE_IDS)

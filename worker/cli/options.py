@@ -54,6 +54,15 @@ OperationId = Annotated[
 StoreName = Annotated[
     str, typer.Option("--store", metavar="NAME", help="A store with copies of the backups; default: the primary one.")
 ]
+MemberName = Annotated[
+    str,
+    typer.Argument(
+        metavar="MEMBER",
+        help="A member of the inventory.",
+        show_default=False,
+        autocompletion=completion.complete_members,
+    ),
+]
 WaitTimeoutOption = Annotated[
     str, typer.Option("--wait-timeout", metavar="DURATION", help="The longest time to wait, such as 90s, 30m, 1h.")
 ]

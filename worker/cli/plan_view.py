@@ -37,6 +37,8 @@ def render_usual_plan(plan: "Plan") -> str:
             "certificates that are renewed, with their keys:\n"
             + "\n".join(format_renewals(share) for share in chosen.shares)
         )
+    for heading, lines in (("what changes", plan.changes), ("the quorum", plan.quorum)):
+        parts += [f"{heading}:" + "".join(f"\n  {each}" for each in lines)] * bool(lines)
     parts.append("steps:\n" + format_steps(plan))
     if plan.losses:
         parts.append(colour("what will be lost:", "yellow") + "".join(f"\n  {each}" for each in plan.losses))
@@ -226,7 +228,7 @@ def format_steps(plan: "Plan") -> str:
         rows.append(
             [
                 f"{number:>2}",
-                step.title,
+                step.title.removesuffix(f": {step.member}"),
                 " ".join(list_step_hosts(plan, step.key)),
                 f"about {format_seconds(step.expected_s)}",
                 mark,
@@ -245,7 +247,7 @@ def list_step_hosts(plan: "Plan", key: str) -> list[str]:
 
     step = next(step for step in plan.chosen.steps if step.key == key)
     tasks = plan.tasks(step, 0, "")
-    return [task.share.node.name if isinstance(task, NodeStepInput) else "cluster" for task in tasks]
+    return [task.share.node.name if isinstance(task, NodeStepInput) else task.member or "cluster" for task in tasks]
 
 
 def format_approval_need(plan: "Plan", colour: "TextColours") -> list[str]:

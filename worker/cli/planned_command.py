@@ -3,7 +3,7 @@
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
@@ -22,7 +22,7 @@ from worker.cli.options import (
     print_text,
     print_warning,
 )
-from worker.cli.plan import REFUSED_EXIT, gate_json, use_other_store
+from worker.cli.plan import REFUSED_EXIT, gate_json, plan_json, use_other_store
 from worker.cli.plan_view import render_plan
 from worker.cli.results import print_result
 from worker.cli.server_query import ask_server_or_none
@@ -30,7 +30,7 @@ from worker.cli.server_query import ask_server_or_none
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import RestoreRequest, RestoreResult
     from quorate.engine.plan import Plan
     from quorate.engine.runbook import Runbook
     from worker.inventory_file import Settings
@@ -42,6 +42,7 @@ ConfirmOption = Annotated[
         "--confirm", metavar="CLUSTER", help="The cluster's name again, instead of the question at the prompt."
     ),
 ]
+DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only show the plan. Needs no daemon.")]
 BreakGlassOption = Annotated[
     bool, typer.Option("--break-glass", help="Do not wait for a second person; needs --incident and --reason.")
 ]
@@ -61,6 +62,8 @@ def run_planned_command(
     request: "Callable[[Settings], RestoreRequest]",
     after_refusal: "Callable[[Plan, CliContext], str]",
     store: str = "",
+    after_success: "Callable[[Plan, RestoreResult, CliContext], RestoreResult] | None" = None,
+    dry_run: bool = False,
 ) -> int:
     """Run the command of a runbook that changes nodes, from the plan to the exit code.
 
@@ -71,12 +74,15 @@ def run_planned_command(
     with json_errors(here, output, runbook.empty_result()) as fields:
         wiring = here.wiring(begins_operation=True)
         asked = request(wiring.settings)
-        check_confirmation(here, name, cluster, confirm)
+        if not dry_run:
+            check_confirmation(here, name, cluster, confirm)
         plan, daemon = make_plan(wiring, runbook, asked)
         fields |= {field: value for field, value in list_planned_fields(plan) if field in fields}
         if plan.refusals:
             plan = use_other_store(plan, store)
             return print_refusal(here, output, fields, plan, after_refusal(plan, here))
+        if dry_run:
+            return print_dry_run(here, output, fields, plan)
         if output is OutputForm.TABLE:
             print_text(render_plan(plan, here))
         if not daemon:
@@ -87,7 +93,21 @@ def run_planned_command(
             ask_for_name(runbook.question or name.capitalize(), cluster, fields)
         waiting = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
         result = waiting.begin(wiring.settings, name, approve_shown_plan(asked, plan))
+    if after_success and result.outcome == runbook.success:
+        result = after_success(plan, cast("RestoreResult", result), here)
     return print_result(result, here, output)
+
+
+def print_dry_run(here: CliContext, output: OutputForm, fields: dict[str, Any], plan: "Plan") -> int:
+    following = here.command(here.typed(without=("dry_run", "output")))
+    if output is OutputForm.JSON:
+        more = {"changes": list(plan.changes), "quorum": list(plan.quorum), "afterwards": list(plan.afterwards)}
+        print_json(
+            {**fields, "outcome": "planned", "plan": plan_json(plan, here) | more, "next": following, "error": None}
+        )
+    else:
+        print_text(f"{render_plan(plan, here)}\n\nnext: {following}")
+    return 0
 
 
 def check_confirmation(here: CliContext, verb: str, cluster: str, confirm: str) -> None:

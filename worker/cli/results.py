@@ -105,7 +105,7 @@ def find_following_command(result: "RestoreResult") -> str:
     if result.outcome == "held":
         page = f"quorate page {get_operation_kind(result.operation)}"
         return f"quorate audit show {result.operation}  # the commands that ran; then by hand: {page}"
-    if result.error and result.error.kind == "not-approved":
+    if result.error and result.error.kind == "not-approved" and cluster:
         return f"quorate plan restore {cluster}"
     return f"quorate inspect {cluster}" if "/" in result.snapshot else "quorate"
 

@@ -16,6 +16,7 @@ from worker.cli.options import (
 from worker.cli.plan import OverrideGateOption, ReasonOption, check_gates
 from worker.cli.planned_command import (
     ConfirmOption,
+    DryRunOption,
     build_cluster_request,
     format_inspect_command,
     run_planned_command,
@@ -44,6 +45,7 @@ def rotate_certificates(
     authority_cert: AuthorityCertOption = "",
     authority_key: AuthorityKeyOption = "",
     confirm: ConfirmOption = "",
+    dry_run: DryRunOption = False,
     override_gate: OverrideGateOption = None,
     reason: ReasonOption = "",
     wait_timeout: WaitTimeoutOption = HOUR,
@@ -62,6 +64,7 @@ def rotate_certificates(
             build_rotation_request(settings, cluster, override_gate or [], reason, who), authority_cert, authority_key
         ),
         after_refusal=format_inspect_command,
+        dry_run=dry_run,
     )
 
 

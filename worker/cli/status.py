@@ -1,5 +1,6 @@
 """`quorate` without a command: every cluster, its problems, and the one command to run next."""
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import typer
@@ -148,6 +149,17 @@ def render_first_command(findings: "Sequence[Finding]", here: CliContext, colour
     return f"\n\nstart with {first.id}:\n  next: {colour(here.command(first.next), 'bold')}"
 
 
+def render_remedy(finding: "Finding", here: CliContext, columns: int) -> list[str]:
+    """Show the steps of a finding's remedy, and its command unless that is the next one."""
+    from worker.cli.format import wrap_text
+
+    if (remedy := finding.remedy) is None:
+        return []
+    who = "the daemon starts it once its guards allow" if remedy.mode == "act" else "it asks before it starts"
+    command = [] if remedy.command == finding.next else [f"     {here.command(remedy.command)}"]
+    return [wrap_text(f"   remedy: {', '.join(remedy.steps)}; {who}", columns), *command]
+
+
 def render_finding(
     number: int, finding: "Finding", here: CliContext, colour: "TextColours", where: str = "", columns: int = 0
 ) -> str:
@@ -169,6 +181,7 @@ def render_finding(
                 if finding.ways
                 else []
             ),
+            *render_remedy(finding, here, columns),
             f"   next: {colour(here.command(finding.next), 'bold')}",
         ]
     )
@@ -281,4 +294,5 @@ def backup_json(looked: "ClusterHealth", manifest: "Manifest") -> dict[str, Any]
 
 def finding_json(finding: "Finding", here: CliContext) -> dict[str, Any]:
     ways = [{**to_json_value(way), "command": here.command(way.command)} for way in finding.ways]
-    return {**to_json_value(finding), "next": here.command(finding.next), "ways": ways}
+    remedy = finding.remedy and replace(finding.remedy, command=here.command(finding.remedy.command))
+    return {**to_json_value(replace(finding, remedy=remedy)), "next": here.command(finding.next), "ways": ways}

@@ -3,12 +3,13 @@
 import math
 import time
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.manifest_signature import find_signature_problem
-from quorate.errors import QuorateError
+from quorate.errors import NoAnswer, QuorateError
+from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import (
     MetricSample,
@@ -103,6 +104,10 @@ class ClusterMonitor:
     cluster: Cluster
     stocks: tuple[StoreMonitor, ...]
     thinned: float = -math.inf
+    heard: Mapping[str, EtcdStatus | NoAnswer] = field(default_factory=dict)  # at the last sample
+
+    def get_statuses(self) -> Mapping[str, EtcdStatus | NoAnswer]:
+        return self.heard
 
     @property
     def stock(self) -> StoreMonitor:
@@ -117,7 +122,7 @@ class ClusterMonitor:
 
     def tick(self) -> None:
         """Sample the revision clock. A silent member is not a failure here: its own figure shows that."""
-        heard = self.wiring.clock.tick(self.name, self.cluster)
+        self.heard = heard = self.wiring.clock.tick(self.name, self.cluster)
         self.board.tell(f"members of {self.name}", sample_members(self.name, heard))
         self.tell_clock()
         if (now := time.monotonic()) - self.thinned > THIN_S:

@@ -39,6 +39,7 @@ from worker.daemon.left_out_watch import LeftOutWatch
 from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard
 from worker.daemon.operation_history import OperationHistory, measure_audit
 from worker.daemon.periodic_checks import CheckPool, PeriodicCheck, run_and_describe_failure, start_thread
+from worker.daemon.remedy_watch import LOOK_S, RemedyWatch, ServerOperations
 from worker.daemon.schedule_status import ScheduleStatus, survey_schedules
 from worker.daemon.wanted_schedules import WantedSchedule
 from worker.daemon.webhook_notifications import DeadMansSwitch, NotificationOutbox, WebhookReceiver
@@ -70,6 +71,7 @@ class DaemonMonitor:
     board: MetricBoard = field(default_factory=MetricBoard)
     clusters: tuple[ClusterMonitor, ...] = ()
     left_out: tuple[LeftOutWatch, ...] = ()
+    remedies: tuple[RemedyWatch, ...] = ()
     receivers: tuple[WebhookReceiver, ...] = ()
     past: OperationHistory = field(init=False)
     runs: tuple[RunOutcome, ...] = ()
@@ -92,6 +94,9 @@ class DaemonMonitor:
         self.left_out = tuple(
             LeftOutWatch(self.wiring, self.board, each.name, each.cluster) for each in self.clusters
         )
+        server = ServerOperations(self.operations, self.asked, lambda: self.runs)
+        watches = (RemedyWatch(self.wiring, server, each.name, each.get_statuses) for each in self.clusters)
+        self.remedies = tuple(each for each in watches if each.is_needed)
         self.board.tell("build", [MetricSample("quorate_build_info", (get_version(),), 1.0)])
 
     @property
@@ -125,6 +130,8 @@ class DaemonMonitor:
                 )
             own = f"credentials of {each.name}"
             yield PeriodicCheck(own, each.expiries, CREDENTIALS_S, own, spread=True)
+        for watch in self.remedies:  # one target, so that surveys never take all threads
+            yield PeriodicCheck(f"remedies of {watch.name}", watch.look, LOOK_S, "remedies")
 
     def look_at_left_out(self) -> None:
         """Check the left-out nodes of all clusters at once, because each check reads the records.
@@ -189,6 +196,8 @@ class DaemonMonitor:
         """Yield all notifications that the records call for."""
         yield from build_run_notifications(self.runs)
         yield from self.holds
+        for watch in self.remedies:
+            yield from watch.notices
 
     def tell(self, receiver: WebhookReceiver) -> None:
         try:

@@ -1,6 +1,7 @@
 """The workflows of the daemon, and the activities of each queue."""
 
 import importlib
+import inspect
 from collections.abc import Callable
 from typing import Any
 
@@ -24,9 +25,14 @@ from activities.restore.lost_node_files import LostFilesActivities
 from activities.restore.member_replacement import MemberReplacementActivities
 from activities.restore.member_snapshot import MemberSnapshotActivities
 from activities.restore.node_activities import ACTIVITY_METHODS, NodeActivities
+from activities.rolling.authority_rotation import AuthorityActivities
 from activities.rolling.certificate_rotation import CertificateActivities
+from activities.rolling.kubeadm_steps import KubeadmActivities
 from activities.rolling.member_maintenance import MaintenanceActivities
+from activities.rolling.member_restart import RestartActivities
+from activities.rolling.membership_changes import MembershipActivities
 from activities.rolling.rolling_cluster import RollingServices
+from activities.rolling.version_change import UpgradeActivities
 from quorate.engine.runbook import Runbook
 from quorate.runbooks import list_runbooks
 from worker.runtime.temporal_connection import order_search_attributes
@@ -57,10 +63,8 @@ def list_step_activities(wiring: Wiring) -> Activities:
     members = ClusterActivities(services, wiring.hosts)
     snapshots = SnapshotActivities(services, wiring.signing, wiring.uploads)
     replacing = MemberReplacementActivities(services)
-    maintaining = MaintenanceActivities(RollingServices(services, wiring.disks, wiring.hosts), wiring.ticks)
     taking = MemberSnapshotActivities(services, wiring.hosts, snapshots)
     listings = KeyListActivities(services)
-    rotating = CertificateActivities(services, wiring.composer, wiring.credential_files, wiring.secrets)
     kubernetes = ControlPlaneActivities(services, ForwardedApis(wiring.kube_apis, wiring.hosts))
     approvals = ApprovalActivities(services)
     prompt = (wiring.prompt_etcds, ForwardedApis(wiring.prompt_apis, wiring.hosts))
@@ -82,21 +86,11 @@ def list_step_activities(wiring: Wiring) -> Activities:
         replacing.add,
         replacing.promote,
         replacing.agree,
-        maintaining.compact,
-        maintaining.defragment,
-        maintaining.disarm,
-        maintaining.compare,
+        *list_rolling_activities(wiring),
         taking.take,
         taking.log_in,
         listings.before,
         listings.differ,
-        rotating.sign,
-        rotating.discard,
-        rotating.renew_own,
-        rotating.restore_own,
-        rotating.place,
-        rotating.put_back,
-        rotating.check,
         kubernetes.verify,
         kubernetes.ready,
         drilling.look,
@@ -116,6 +110,25 @@ def list_step_activities(wiring: Wiring) -> Activities:
         wiring.ledger.write,
         wiring.ledger.seal,
     ]
+
+
+def list_rolling_activities(wiring: Wiring) -> Activities:
+    """List every activity of the classes for work on one member after another."""
+    rolling = RollingServices(wiring.services, wiring.disks, wiring.hosts)
+    apis = ForwardedApis(wiring.kube_apis, wiring.hosts)
+    leaves = CertificateActivities(wiring.services, wiring.composer, wiring.credential_files, wiring.secrets)
+    restarts = RestartActivities(rolling, apis)
+    groups = (
+        MaintenanceActivities(rolling, wiring.ticks),
+        leaves,
+        restarts,
+        MembershipActivities(rolling),
+        KubeadmActivities(rolling, apis),
+        UpgradeActivities(rolling, wiring.releases, wiring.disks),
+        AuthorityActivities(rolling, leaves, restarts),
+    )
+    methods = (method for group in groups for _, method in inspect.getmembers(group, inspect.ismethod))
+    return [method for method in methods if hasattr(method, "__temporal_activity_definition")]
 
 
 def list_stream_activities(wiring: Wiring) -> Activities:

@@ -325,6 +325,13 @@ class OperationsClient:
             [await read_operation_run(each) async for each in self.client.list_workflows(query, limit=LISTED)]
         )
 
+    async def list_node_operations(self, cluster: str) -> tuple[OperationRun, ...]:
+        """Return the newest operations on a cluster's nodes, also those that have ended."""
+        query = f"WorkflowId = '{self.names.workflow(cluster, Lock.NODES)}'"
+        return tuple(
+            [await read_operation_run(each) async for each in self.client.list_workflows(query, limit=LISTED)]
+        )
+
     async def find(self, operation: str) -> OperationRun:
         """Find an operation among the latest runs, then among all that the server still has."""
         for each in await ask_few_at_once(self.current, self.locks()):

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from activities.adapters.credential_files import LocalCredentialFiles
     from activities.adapters.etcd_metrics import EtcdMetrics
     from activities.adapters.kube_api import KubeApis
+    from activities.adapters.release_files import LocalReleases
     from activities.adapters.s3_store import S3Stores
     from activities.adapters.webhooks import HttpWebhooks
     from activities.adapters.x509_renewal import X509Composer
@@ -267,9 +268,22 @@ class Wiring:
 
     @cached_property
     def planning(self) -> "PlanActivities":
+        from activities.cluster.certificate_survey import CertificateSurveyor
         from activities.cluster.plan_activities import PlanActivities
+        from activities.cluster.rolling_survey import RollingSurveyor
+        from activities.cluster.tunnels import ForwardedApis
 
-        return PlanActivities(self.surveyor, self.hosts, time, self.secrets)
+        certificates = CertificateSurveyor(self.hosts, self.certificates, self.secrets)
+        rolling = RollingSurveyor(
+            self.surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases
+        )
+        return PlanActivities(self.surveyor, self.hosts, time, self.secrets, rolling.planners)
+
+    @cached_property
+    def releases(self) -> "LocalReleases":
+        from activities.adapters.release_files import LocalReleases
+
+        return LocalReleases()
 
     @cached_property
     def remains(self) -> "ClaimScan":

@@ -1,0 +1,241 @@
+"""Survey a cluster for the plans of work on one member after another. Nothing is changed."""
+
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from activities.cluster.certificate_survey import CertificateSurveyor
+from activities.cluster.queries import PARALLEL, ask_all, ask_any_member, try_asking
+from activities.cluster.survey import ClusterSurveyor
+from activities.cluster.tunnels import ForwardedApis
+from quorate.cluster.state import ClusterState
+from quorate.engine.operation import RestoreRequest
+from quorate.engine.plan import Plan
+from quorate.errors import NoAnswer, Unreachable
+from quorate.etcd.defragmentation import list_nospace_members
+from quorate.etcd.members import HashKV, build_etcd_target
+from quorate.etcd.membership import find_member_row, get_member_list
+from quorate.inventory.machines import Member
+from quorate.node.certificates import normalize_address
+from quorate.node.etcd_release import build_flag_trial, parse_program_version
+from quorate.node.flag_edit import build_settings_listing, parse_file_listing
+from quorate.node.probe import Probe, build_process_probe
+from quorate.node.restore_tool import find_local_image, parse_image_version
+from quorate.node.speed_test import RoundTrips, build_network_test, parse_network_test
+from quorate.node.temporary_etcd import find_etcd_program
+from quorate.ports import ApiServerClient, EtcdClients, ReleaseFiles, RemoteNodes
+from quorate.remote.command import Command, build_node, list_machines
+from quorate.rolling.address_gates import AddressContext
+from quorate.rolling.api_servers import LOOPBACK_HOSTS, get_host, list_api_processes
+from quorate.rolling.authority_gates import AuthorityContext
+from quorate.rolling.certificate_gates import RotationContext
+from quorate.rolling.membership_gates import MembershipContext, add_leaving_members
+from quorate.rolling.rolling_gates import RollingContext
+from quorate.rolling.upgrade_gates import UpgradeContext
+from quorate.runbooks import migrate, rotate_authority, scale, update_member, upgrade
+
+T = TypeVar("T")
+CONNECTIONS = 5  # between two nodes; each leaves a line in a member's log
+SILENCE_S = 30.0
+
+
+@dataclass(frozen=True)
+class RollingSurveyor:
+    surveyor: ClusterSurveyor
+    certificates: CertificateSurveyor
+    apis: ForwardedApis
+    releases: ReleaseFiles
+
+    @property
+    def planners(self) -> dict[str, Callable[[RestoreRequest], Plan]]:
+        return {
+            scale.RUNBOOK.name: lambda request: scale.plan_scale(self._survey_membership(request)),
+            migrate.RUNBOOK.name: lambda request: migrate.plan_migrate(
+                self._survey_membership(request, all_leave=True)
+            ),
+            update_member.RUNBOOK.name: self._plan_update,
+            upgrade.RUNBOOK.name: self._plan_upgrade,
+            rotate_authority.RUNBOOK.name: self._plan_authority,
+        }
+
+    def _survey_membership(self, request: RestoreRequest, *, all_leave: bool = False) -> MembershipContext:
+        """Survey present and new nodes. With `all_leave` every present member leaves, unless some are named."""
+        seen = self._survey(request)
+        rows = get_member_list(seen.answering)
+        remove = request.remove or tuple(row.name or row.id for row in rows if all_leave)
+        whole = replace(request, remove=remove, settings=add_leaving_members(request.settings, rows, remove))
+        if len(whole.settings.members) > len(request.settings.members):
+            seen = self._survey(whole)
+        case = MembershipContext(whole, seen, read_hashes(self.surveyor.etcds, whole, seen))
+        labelled = self._ask_api(case, lambda api: api.nodes()) or ()
+        return replace(
+            case,
+            files=self._read_settings(case, ()),
+            kubeadm_config=self._read_kubeadm_config(case),
+            trips=self._dial(case, [(source, url) for source, _, url in case.list_paths()]),
+            versions={
+                each.name: self._read_version(case, each) for each in case.joining if each.name in seen.reachable
+            },
+            zones={name: each.zone for each in labelled for name in (each.name, *each.addresses) if each.zone},
+        )
+
+    def _plan_update(self, request: RestoreRequest) -> Plan:
+        member, seen = request.settings.member(request.member, request.cluster), self._survey(request)
+        asked, client_url = request, find_former_url(request, seen, member)
+        if client_url:
+            former = member.model_copy(update={"client_urls": (client_url,)})
+            members = tuple(former if each == member else each for each in request.settings.members)
+            asked = replace(request, settings=request.settings.model_copy(update={"members": members}))
+            seen = self._survey(asked)
+        case = AddressContext(request, seen, read_hashes(self.surveyor.etcds, asked, seen), client_url=client_url)
+        paths = [(name, url) for name in case.up for url in member.peer_urls]
+        paths += [(api.node, url) for api in list_api_processes(case) for url in member.client_urls]
+        case = replace(
+            case,
+            files=self._read_settings(case, (member.name,)),
+            kubeadm_config=self._read_kubeadm_config(case),
+            trips=self._dial(case, paths),
+            resolved=self._resolve_names(case),
+        )
+        return update_member.plan_update(case, self._survey_certificates(request, seen))
+
+    def _plan_upgrade(self, request: RestoreRequest) -> Plan:
+        assert request.upgrade, "the command has set it"
+        programs = self.releases.list_programs(request.upgrade.release) if request.upgrade.release else ()
+        seen, etcds = self.surveyor.survey(request.cluster, request.settings, request.store), self.surveyor.etcds
+        case = UpgradeContext(request, seen, read_hashes(etcds, request, seen), programs=programs)
+        targets = [build_etcd_target(request.settings, each) for each in case.members if each.name in seen.reads]
+        enabled = bool(targets) and ask_any_member(etcds.at, targets, lambda etcd: etcd.auth_enabled())
+        return upgrade.plan_upgrade(
+            replace(case, auth_enabled=enabled, kubeadm_config=self._read_kubeadm_config(case))
+        )
+
+    def _plan_authority(self, request: RestoreRequest) -> Plan:
+        seen = self._survey(request)
+        hashes, certificates = (
+            read_hashes(self.surveyor.etcds, request, seen),
+            self._survey_certificates(request, seen),
+        )
+        return rotate_authority.plan_authority(AuthorityContext(request, seen, hashes, certificates=certificates))
+
+    def _survey(self, request: RestoreRequest) -> ClusterState:
+        seen = self.surveyor.survey(request.cluster, request.settings, request.store)
+        return add_api_machines(self.surveyor.hosts, request, seen)
+
+    def _survey_certificates(self, request: RestoreRequest, seen: ClusterState) -> RotationContext:
+        reader, settings = self.certificates, request.settings
+        found = reader.survey(request.cluster, settings, seen)
+        return RotationContext(request, seen, found, reader.read_own(settings), reader.read_given(settings))
+
+    def _read(self, case: RollingContext, name: str, command: Command) -> str:
+        node = next(each for each in list_machines(case.request.cluster, case.settings) if each.name == name)
+        return b"".join(self.surveyor.hosts.read(node, replace(command, silence_s=SILENCE_S))).decode(
+            errors="replace"
+        )
+
+    def _read_settings(self, case: RollingContext, members: Iterable[str]) -> dict[tuple[str, str], dict[str, str]]:
+        """Read the files with the flags of every API server, and of these members."""
+        wanted = [(each.node, each.process) for each in list_api_processes(case)]
+        wanted += [(name, case.settings.etcd.process) for name in members if name in case.seen.reachable]
+        return {
+            (name, process): parse_file_listing(
+                self._read(case, name, build_settings_listing(case.get_unit(name, process)))
+            )
+            for name, process in wanted
+        }
+
+    def _dial(self, case: RollingContext, paths: list[tuple[str, str]]) -> dict[str, dict[str, RoundTrips]]:
+        def dial(name: str) -> dict[str, RoundTrips]:
+            test = build_network_test((url for source, url in paths if source == name), CONNECTIONS)
+            return parse_network_test(self._read(case, name, test))
+
+        names = sorted({source for source, _ in paths} & case.seen.reachable.keys())
+        with ThreadPoolExecutor(PARALLEL) as pool:
+            return dict(zip(names, pool.map(dial, names), strict=True))
+
+    def _read_version(self, case: MembershipContext, member: Member) -> str:
+        """Return the version of the program that a new member joins with; "" if it has none that runs."""
+        node = case.get_node(member.name)
+        if case.joins_by_kubeadm(member):
+            return self._read(case, member.name, Command(("sh", "-c", "kubeadm version -o short; true"))).strip()
+        if image := find_local_image(case.settings.etcd, node):
+            return parse_image_version(image)
+        program = find_etcd_program(case.settings, node)
+        return parse_program_version(self._read(case, member.name, build_flag_trial(program, ()))) if program else ""
+
+    def _resolve_names(self, case: AddressContext) -> dict[str, str]:
+        name, urls = (
+            case.member.name,
+            (*case.member.peer_urls, *case.member.client_urls, *case.row.peer_urls, *case.row.client_urls),
+        )
+        hosts = {host for host in map(get_host, urls) if not normalize_address(host)} - LOOPBACK_HOSTS
+        found = {
+            host: self._read(case, name, Command(("sh", "-c", 'getent ahosts "$1"; true', "resolve", host))).split()
+            for host in hosts
+            if name in case.seen.reachable
+        }
+        return {host: words[0] for host, words in found.items() if words}
+
+    def _read_kubeadm_config(self, case: RollingContext) -> str:
+        return self._ask_api(case, lambda api: api.read_kubeadm_config()) or ""
+
+    def _ask_api(self, case: RollingContext, ask: Callable[[ApiServerClient], T]) -> T | None:
+        """Return the first answer of an API server; Unreachable if none answers although etcd serves."""
+        kubernetes, errors = case.settings.kubernetes, []
+        if kubernetes is None or not case.seen.has_quorum or case.nospace:
+            return None
+        nodes = [build_node("", case.settings, each) for each in case.settings.members]
+        for url in kubernetes.api_urls:
+            try:
+                with self.apis.at(kubernetes.kubeconfig, url, nodes) as api:
+                    return ask(api)
+            except Unreachable as error:
+                errors.append(str(error))
+        raise Unreachable(
+            f"no API server answers: {'; '.join(errors)}", next=f"quorate doctor {case.request.cluster}"
+        )
+
+
+def find_former_url(request: RestoreRequest, seen: ClusterState, member: Member) -> str:
+    """Return the client URL that a member has now, if it does not answer at that of the inventory."""
+    if member.name in seen.answering:
+        return ""
+    if row := find_member_row(get_member_list(seen.answering), member.name, member.peer_urls):
+        urls = row.client_urls
+    else:
+        unit = RollingContext(request, seen, {}).get_unit(member.name)
+        urls = tuple(unit.flags.get("advertise-client-urls", "").split(","))
+    # Without forwarding, a loopback address would be this machine's.
+    return next((url for url in urls if request.settings.ssh.forward or get_host(url) not in LOOPBACK_HOSTS), "")
+
+
+def add_api_machines(hosts: RemoteNodes, request: RestoreRequest, seen: ClusterState) -> ClusterState:
+    """Add the machines that have an API server and no member."""
+    settings = request.settings
+    servers = {each.name: each for each in settings.api_servers}
+    found = ask_all(
+        servers,
+        lambda name: hosts.survey(
+            build_node(request.cluster, settings, servers[name]),
+            build_process_probe(servers[name].process) | Probe(spaces=(settings.lock_dir,)),
+        ),
+    )
+    return replace(seen, nodes={**seen.nodes, **found})
+
+
+def read_hashes(etcds: EtcdClients, request: RestoreRequest, seen: ClusterState) -> dict[str, HashKV | NoAnswer]:
+    """Request hashes at a common revision, one after another, because each blocks its member's writes.
+
+    Under NOSPACE there are no writes to block, and all members hash at once: each may have to read its whole database
+    from disk.
+    """
+    members = {each.name: each for each in request.settings.members if each.name in seen.answering}
+    revision = min((each.revision for each in seen.answering.values()), default=0)
+
+    def read(member: Member) -> HashKV:
+        with etcds.at(build_etcd_target(request.settings, member)) as etcd:
+            return etcd.hash_kv(revision)
+
+    with ThreadPoolExecutor(PARALLEL if list_nospace_members(seen.answering) else 1) as pool:
+        return dict(zip(members, pool.map(lambda each: try_asking(read, each), members.values()), strict=True))

@@ -1,0 +1,160 @@
+"""Restart the processes of one node with other settings or programs while the other members serve, and undo that."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+
+from activities.cluster.tunnels import ForwardedApis
+from activities.restore.node_activities import define_activity
+from activities.rolling.rolling_cluster import RollingCluster, RollingServices
+from quorate.converge import Receipt
+from quorate.engine.step_input import ClusterStepInput
+from quorate.errors import DidNotConverge, Refusal
+from quorate.etcd.readiness import SETTLED_S
+from quorate.node.flag_edit import build_file_listing, parse_file_listing
+from quorate.node.flag_values import is_same_value
+from quorate.node.log_errors import build_error_query, choose_cause_line, format_log_line
+from quorate.node.probe import Probe
+from quorate.node.process_restart import ProcessRestart
+from quorate.node.processes import ETCD_PROGRAM
+from quorate.remote.command import Command
+from quorate.rolling.api_servers import get_host
+
+ChangeFiles = Callable[[RollingCluster, ProcessRestart], Iterator[Command]]
+
+
+@dataclass(frozen=True)
+class RestartActivities:
+    rolling: RollingServices
+    apis: ForwardedApis
+
+    @define_activity("members.restart")
+    def restart(self, task: ClusterStepInput) -> Receipt:
+        return self.rolling.run(task, lambda cluster: self.restart_node(cluster, change_settings))
+
+    @define_activity("members.restart_back")
+    def restart_back(self, task: ClusterStepInput) -> Receipt:
+        """Restart with the former files whatever the step has begun to restart."""
+        return self.rolling.run(task, self._undo)
+
+    @define_activity("members.start_failed")
+    def start_failed(self, task: ClusterStepInput) -> Receipt:
+        """Start a failed etcd once, and see it vote. Refusal if a person has stopped it meanwhile."""
+        return self.rolling.run(task, start_failed_member)
+
+    @define_activity("members.stop_again")
+    def stop_again(self, task: ClusterStepInput) -> Receipt:
+        return self.rolling.run(task, stop_started_member)
+
+    def restart_node(self, cluster: RollingCluster, change: ChangeFiles) -> None:
+        """Wait until all serve, hand over the leadership, restart, and see the node serve with what was planned."""
+        name, restarts = cluster.task.member, list_restarts(cluster, undoes=False)
+        if restarts[0].folder not in cluster.claim(name, restarts[0].look()).paths:
+            cluster.before_move().settle(SETTLED_S)
+        for restart in restarts:
+            files = partial(change, cluster, restart) if restart is restarts[0] else tuple[Command, ...]
+            restart_process(cluster.before_move(), restart, files)
+        self._await_serving(cluster)
+        check_effect(cluster, restarts[0])
+
+    def _undo(self, cluster: RollingCluster) -> None:
+        name, restarts = cluster.task.member, list_restarts(cluster, undoes=True)
+        begun = [each for each in restarts if each.folder in cluster.claim(name, each.look()).paths]
+        if not begun:
+            return
+        if len(cluster.shares) > 2:  # with fewer the others have no quorum without it
+            cluster.without(name).settle(0.0)
+        for restart in begun:
+            restart_process(cluster, restart, restart.put_back)
+        self._await_serving(cluster.before_move())
+
+    def _await_serving(self, cluster: RollingCluster) -> None:
+        """Wait for all members, and for the node's API server if it ran: the next node may have the only other."""
+        task, share = cluster.task, cluster.task.get_share()
+        (cluster.including(task.member) if ETCD_PROGRAM in task.detail.restarts else cluster).settle(0.0)
+        if task.member not in task.members and ETCD_PROGRAM in task.detail.restarts:
+            return  # it has moved, and its API server follows in a later step
+        if task.detail.restarts == (ETCD_PROGRAM,) and any(each.before != "active" for each in share.control):
+            return
+        for url in task.api_urls:
+            if get_host(url) in {share.node.host, get_host(share.target.url)}:
+                with self.apis.at(task.kubeconfig, url, [share.node]) as api:
+                    cluster.insist(api.ready)
+
+
+def list_restarts(cluster: RollingCluster, *, undoes: bool) -> tuple[ProcessRestart, ...]:
+    task, share = cluster.task, cluster.task.get_share()
+    processes = {each.role: each for each in (share.etcd, *share.control)}
+    folder = f"{cluster.get_home()}/{task.step}"
+    return tuple(ProcessRestart(processes[role], f"{folder}/{role}", undoes) for role in task.detail.restarts)
+
+
+def restart_process(cluster: RollingCluster, restart: ProcessRestart, files: Callable[[], Iterable[Command]]) -> None:
+    """Change the files and restart, unless an earlier attempt has done so and the process is on its way."""
+    name = cluster.task.member
+    seen = cluster.claim(name, restart.look())
+    unit = restart.process.seen(seen)
+    if restart.mark not in seen.paths or (unit.gone and not unit.queued):
+        if restart.process.role == ETCD_PROGRAM:
+            cluster.insist(lambda: cluster.hand_over(name))
+        cluster.converge(name, restart.look(), restart.prepare)
+        cluster.run_commands(name, *files(), *restart.finish())
+    await_start(cluster, restart)
+
+
+def await_start(cluster: RollingCluster, restart: ProcessRestart) -> None:
+    """Wait until the process listens. If it does not, the error quotes its log."""
+    name = cluster.task.member
+    try:
+        cluster.converge(name, restart.look(), restart.start)
+    except DidNotConverge as error:
+        line = choose_cause_line(cluster.read_output(name, build_error_query(restart.process)))
+        raise DidNotConverge(f"{error}; its log says: {format_log_line(line) or 'nothing'}") from error
+
+
+def change_settings(cluster: RollingCluster, restart: ProcessRestart) -> Iterator[Command]:
+    """List the commands for the edit and the programs of the step."""
+    detail, name = cluster.task.detail, cluster.task.member
+    if detail.edit:
+        texts = parse_file_listing(
+            cluster.read_output(name, build_file_listing(*map(restart.locate, detail.edit.files)))
+        )
+        for path, text in detail.edit.apply(texts).items():
+            yield from restart.write(path, text)
+    if release := detail.release:
+        for program in release.programs:
+            yield from restart.install(program.path, program.get_upload(cluster.get_home()).path)
+
+
+def check_effect(cluster: RollingCluster, restart: ProcessRestart) -> None:
+    """Look at the running process: a file that Quorate does not know may override those that it has changed."""
+    detail, name = cluster.task.detail, cluster.task.member
+    if detail.edit and detail.edit.flags:
+        flags = restart.process.seen(cluster.claim(name, restart.look() | Probe(spaces=("/",)))).flags
+        for flag, value in detail.edit.flags:
+            if not is_same_value(flags.get(flag, ""), value):
+                raise DidNotConverge(f"{restart.process.unit} runs with --{flag}={flags.get(flag, '')}, not {value}")
+    if release := detail.release:
+        with cluster.member(name) as etcd:
+            if (version := etcd.look().version) != release.version:
+                raise DidNotConverge(f"{restart.process.unit} runs etcd {version}, not {release.version}")
+
+
+def start_failed_member(cluster: RollingCluster) -> None:
+    name, (restart,) = cluster.task.member, list_restarts(cluster, undoes=False)
+    seen = cluster.claim(name, restart.look())
+    if restart.mark not in seen.paths:
+        if (state := restart.process.seen(seen).state) != "failed":
+            raise Refusal(f"{restart.process.unit} is {state} by now, and no longer failed")
+        cluster.converge(name, restart.look(), restart.prepare)
+        cluster.run_commands(name, *restart.finish())
+    await_start(cluster, restart)
+    cluster.including(name).settle(SETTLED_S)
+
+
+def stop_started_member(cluster: RollingCluster) -> None:
+    """Stop what the step has started, unless it serves: then the cluster may depend on its vote."""
+    name, (restart,) = cluster.task.member, list_restarts(cluster, undoes=False)
+    status = cluster.including(name).statuses().get(name)
+    if restart.mark in cluster.claim(name, restart.look()).paths and not (status and status.leader):
+        cluster.run_commands(name, Command(("systemctl", "stop", restart.process.unit)))

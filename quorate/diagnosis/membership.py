@@ -1,0 +1,86 @@
+"""Findings about who belongs to the cluster: the inventory against etcd's own list, learners, and zones."""
+
+from collections.abc import Iterator
+
+from quorate.cluster.history import find_impostor_evidence
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.finding import Finding, join_names
+from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes, exclude_nodes
+from quorate.etcd.membership import describe_deciding_zones, find_member_row, get_member_list
+from quorate.node.flag_values import is_same_value
+
+
+def find_future_members(case: DiagnosisContext) -> tuple[str, ...]:
+    """List the members of the inventory that a healthy cluster does not have: new nodes, and those that have left.
+
+    An even number of voters is a replacement that has stopped halfway, and a member of the newest backup that is
+    missing now was lost. Other findings report those.
+    """
+    seen, rows = case.seen, get_member_list(case.seen.answering)
+    voters = [row for row in rows if not row.learner]
+    if not seen.has_quorum or len(seen.cluster_ids) > 1 or len(voters) % 2 == 0 or find_impostor_evidence(seen):
+        return ()
+    if len(case.settings.members) <= len(rows):
+        return ()
+    backed_up = {each.name for each in case.newest.members} if case.newest else set()
+    unlisted = (each.name for each in case.settings.members if not find_member_row(rows, each.name, each.peer_urls))
+    return tuple(name for name in unlisted if name not in seen.answering and name not in backed_up)
+
+
+def select_members(case: DiagnosisContext) -> DiagnosisContext:
+    """Return the context without the nodes that are not members now."""
+    present = exclude_left_out_nodes(case)
+    return exclude_nodes(present, find_future_members(present))
+
+
+def diagnose_future_members(case: DiagnosisContext) -> Iterator[Finding]:
+    present = exclude_left_out_nodes(case)
+    if names := find_future_members(present):
+        pairs = 2 * len(names) == len(present.settings.members)
+        command = f"quorate {'migrate' if pairs else 'scale'} {case.name} --dry-run"
+        evidence = "a restore would make them members. Let new nodes join, and delete those that have left"
+        yield Finding(
+            "not-a-member",
+            "WARN",
+            f"the inventory lists {join_names(names)}, the cluster does not",
+            evidence,
+            command,
+        )
+
+
+def list_learners(case: DiagnosisContext) -> dict[str, str]:
+    """Return the ids of learners by name. One that never started has that of the inventory, or else its id."""
+    names = {each.peer_urls: each.name for each in case.settings.members}
+    rows = get_member_list(case.seen.answering)
+    return {row.name or names.get(row.peer_urls, row.id): row.id for row in rows if row.learner}
+
+
+def diagnose_learners(case: DiagnosisContext) -> Iterator[Finding]:
+    for name in list_learners(case) if case.seen.has_quorum and not case.claim else ():
+        evidence = "no operation is adding it, and while it is listed no other member can be added or replaced"
+        yield Finding(
+            "learner",
+            "WARN",
+            f"{name} is a learner without a vote",
+            evidence,
+            f"quorate scale {case.name} --remove {name}",
+        )
+
+
+def diagnose_moved_members(case: DiagnosisContext) -> Iterator[Finding]:
+    """Report members that have their data, and other peer URLs than the inventory says."""
+    rows = {row.name: ",".join(row.peer_urls) for row in get_member_list(case.seen.answering) if row.peer_urls}
+    for member in case.settings.members if case.seen.has_quorum and len(case.seen.cluster_ids) == 1 else ():
+        node, wanted = case.seen.reachable.get(member.name), ",".join(member.peer_urls)
+        if node and case.has_data(node) and not is_same_value(rows.get(member.name, wanted), wanted):
+            evidence = f"the cluster has it at {rows[member.name]}, the inventory at {wanted}"
+            command = f"quorate update-member {case.name} {member.name} --dry-run"
+            yield Finding(
+                "member-moved", "NOTE", f"{member.name} has another address in the inventory", evidence, command
+            )
+
+
+def diagnose_zones(case: DiagnosisContext) -> Iterator[Finding]:
+    if said := describe_deciding_zones([each.zone or "" for each in case.settings.members]):
+        evidence = "with members in three zones the cluster survives the loss of any one"
+        yield Finding("zone-majority", "NOTE", said, evidence, "quorate page migrate")

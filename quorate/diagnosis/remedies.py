@@ -1,0 +1,89 @@
+"""The faults that one runbook mends, and the findings that carry that remedy."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from quorate.cluster.outage_causes import list_etcd_certificates
+from quorate.diagnosis.certificate_expiry import EXPIRY_NOTICE_DAYS
+from quorate.diagnosis.cluster_size import is_fragmented
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.finding import Finding, Remedy
+from quorate.diagnosis.membership import list_learners
+from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.etcd.defragmentation import list_nospace_members
+from quorate.inventory.remedy_policy import FaultKind
+from quorate.runbooks import get_runbook
+from quorate.runbooks.start_member import explain_not_failed
+
+JOINING_STEPS = ("check", "disk", "add", "join", "promote", "api")  # of `scale`
+# The runbook of each fault, and the findings that report it.
+REMEDIES = {
+    FaultKind.NOSPACE: ("maintain", ("nospace",)),
+    FaultKind.CERTIFICATE: ("rotate-certificates", ("certificate", "certificate-soon")),
+    FaultKind.LEARNER: ("scale", ("learner",)),
+    FaultKind.PROCESS_FAILED: ("start-member", ("member-lost",)),
+    FaultKind.DATA_LOST: ("replace-member", ("member-lost",)),
+    FaultKind.MACHINE_GONE: ("replace-member", ("member-lost",)),
+    FaultKind.FRAGMENTED: ("maintain", ("fragmented",)),
+}
+
+
+def find_remedies(case: DiagnosisContext) -> tuple[Remedy, ...]:
+    """List the remedies that are not switched off, space before members; none without a quorum or under a claim."""
+    if case.claim or case.frozen or not case.seen.has_quorum or case.settings.distribution:
+        return ()
+    found = (build_remedy(case, fault, member) for fault, member in list_faults(case))
+    return tuple(each for each in found if each.mode != "off")
+
+
+def list_faults(case: DiagnosisContext) -> Iterator[tuple[FaultKind, str]]:
+    seen, learners = case.seen, list_learners(case)
+    if list_nospace_members(seen.answering):
+        yield FaultKind.NOSPACE, ""
+    elif any(map(is_fragmented, seen.answering.values())):
+        yield FaultKind.FRAGMENTED, ""
+    if any(
+        not found.authority and found.days_left(node.now) < EXPIRY_NOTICE_DAYS
+        for name, node in seen.reachable.items()
+        for _, found in list_etcd_certificates(seen, name)
+    ):
+        yield FaultKind.CERTIFICATE, ""
+    yield from ((FaultKind.LEARNER, name) for name in learners)
+    for way in find_recovery_options(case):
+        if way.member not in learners and (fault := classify_lost_member(case, way.id, way.member)):
+            yield fault, way.member
+
+
+def classify_lost_member(case: DiagnosisContext, way: str, name: str) -> FaultKind | None:
+    """Return the fault of a member that does not answer; None if it has a known cause, or a person has stopped it."""
+    node = case.seen.reachable.get(name)
+    if node is None:
+        return FaultKind.MACHINE_GONE if way == "reach" else None
+    if way == "replace-member":
+        return FaultKind.DATA_LOST
+    return FaultKind.PROCESS_FAILED if way == "start" and not explain_not_failed(case.unit(node)) else None
+
+
+def build_remedy(case: DiagnosisContext, fault: FaultKind, member: str) -> Remedy:
+    runbook = get_runbook(REMEDIES[fault][0])
+    command, steps = f"quorate {runbook.name} {case.name} {member}".rstrip(), runbook.steps
+    if fault is FaultKind.LEARNER:
+        command = f"quorate scale {case.name} --remove {member}"
+        steps = tuple(step for step in steps if step.key not in JOINING_STEPS)
+    if fault is FaultKind.MACHINE_GONE:
+        command += "  # if it will not return, and after you gave it another host in the inventory"
+    mode = case.settings.remedy_policy.get_mode(fault)
+    return Remedy(fault, member, runbook.name, mode, command, tuple(step.key for step in steps))
+
+
+def attach_remedies(case: DiagnosisContext, findings: list[Finding]) -> list[Finding]:
+    remedies = find_remedies(case) if findings else ()
+
+    def attach(finding: Finding) -> Finding:
+        fitting = (each for each in remedies if finding.id in REMEDIES[each.fault][1])
+        about = (
+            each for each in fitting if each.command == finding.next or finding.message.startswith(f"{each.member} ")
+        )
+        return replace(finding, remedy=next(about, None))
+
+    return [attach(each) for each in findings]

@@ -1,0 +1,170 @@
+"""The gates of `update-member`, and the URLs at which a member listens on its way to another address."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from urllib.parse import urlsplit
+
+from quorate.etcd.members import ListedMember
+from quorate.etcd.membership import find_member_row
+from quorate.inventory.machines import Member
+from quorate.node.certificates import normalize_address
+from quorate.node.leaf_files import PEER, SERVER, list_leaf_places
+from quorate.node.speed_test import RoundTrips
+from quorate.restore.environment_gates import check_unknown_clients
+from quorate.rolling.api_servers import LOOPBACK_HOSTS, check_api_servers_listed, get_host
+from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingContext, check_nodes_reachable, omit_gates
+
+ANY_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
+LISTEN_DEFAULTS = {"listen-peer-urls": "http://localhost:2380", "listen-client-urls": "http://localhost:2379"}
+
+
+@dataclass(frozen=True, slots=True)
+class AddressContext(RollingContext):
+    """A request to give a member the URLs of the inventory. The member was asked at `client_url`."""
+
+    client_url: str = ""
+    trips: Mapping[str, Mapping[str, RoundTrips]] = field(default_factory=dict)  # to the new URLs, by node
+    resolved: Mapping[str, str] = field(default_factory=dict)  # addresses of names in the URLs, as its node has them
+
+    @property
+    def member(self) -> Member:
+        return self.settings.member(self.request.member, self.request.cluster)
+
+    @property
+    def row(self) -> ListedMember:
+        """The member as the cluster lists it; without an id if it does not."""
+        mine, member = self.up.get(self.member.name), self.member
+        found = find_member_row(self.rows, member.name, member.peer_urls, mine.member_id if mine else "")
+        return found or ListedMember("", member.name, member.peer_urls, member.client_urls)
+
+    @property
+    def dropped_client_urls(self) -> set[str]:
+        return set(self.row.client_urls) - set(self.member.client_urls)
+
+    def bind(self, url: str) -> str:
+        """Return the URL at which etcd listens for an advertised one: it takes addresses only."""
+        parts = urlsplit(url)
+        host = self.resolved.get(get_host(url), get_host(url))
+        return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{parts.port}"
+
+    def choose_listeners(self, *, keep_former: bool) -> dict[str, str]:
+        """Choose the values of both flags that tell etcd where to listen."""
+        flags, member = self.get_unit(self.member.name).flags, self.member
+        sides = ((self.row.peer_urls, member.peer_urls), (self.row.client_urls, member.client_urls))
+        return {
+            flag: ",".join(
+                merge_listeners(
+                    tuple(flags.get(flag, default).split(",")),
+                    add=tuple(self.bind(url) for url in new if url not in old),
+                    drop=set() if keep_former else set(map(self.bind, old)) - set(map(self.bind, new)),
+                )
+            )
+            for (flag, default), (old, new) in zip(LISTEN_DEFAULTS.items(), sides, strict=True)
+        }
+
+    @property
+    def can_listen_twice(self) -> bool:
+        """Whether it can serve at its former and its new address at once. One port has only one scheme."""
+        old = (*self.row.peer_urls, *self.row.client_urls)
+        both = ",".join(self.choose_listeners(keep_former=True).values()).split(",")
+        return self.member.name in self.up and all(
+            self.has_address(url) and any(covers(each, self.bind(url)) and each[:5] == url[:5] for each in both)
+            for url in old
+        )
+
+    def has_address(self, url: str) -> bool:
+        host, known = get_host(self.bind(url)), self.get_node(self.member.name).signs.addresses
+        return host in LOOPBACK_HOSTS or not known or normalize_address(host) in known
+
+
+def covers(listener: str, url: str) -> bool:
+    """Tell whether connections to a URL arrive at a listener."""
+    hosts = {get_host(listener), get_host(url)}
+    same = len(hosts) == 1 or hosts <= LOOPBACK_HOSTS or get_host(listener) in ANY_HOSTS
+    return same and urlsplit(listener).port == urlsplit(url).port
+
+
+def merge_listeners(present: tuple[str, ...], *, add: tuple[str, ...], drop: set[str]) -> tuple[str, ...]:
+    """Add and drop listeners. Those on loopback stay: tools on the node use them."""
+    found = [each for each in present if each not in drop or get_host(each) in LOOPBACK_HOSTS]
+    for url in add:
+        scheme = urlsplit(url).scheme
+        found = [urlsplit(each)._replace(scheme=scheme).geturl() if covers(each, url) else each for each in found]
+        found += [] if any(covers(each, url) for each in found) else [url]
+    return tuple(found)
+
+
+def check_others_up(case: AddressContext) -> str:
+    up = {each.member_id for each in case.up.values()} | {case.row.id}
+    down = sorted(row.name or row.id for row in case.rows if row.id not in up and not row.learner)
+    return f"{', '.join(down)} is down: bring it back first" if down else ""
+
+
+def check_reachable(case: AddressContext) -> str:
+    own = case.seen.unreachable.get(case.member.name)
+    return own.reason if own else check_nodes_reachable(case)
+
+
+def check_member_data(case: AddressContext) -> str:
+    name = case.member.name
+    if not case.rows or name not in case.seen.reachable:
+        return ""
+    if case.row.id and case.get_node(name).has_database(case.settings.etcd.data_dir):
+        return ""
+    return f"{name} is no member with data on this machine: `quorate replace-member {case.request.cluster} {name}`"
+
+
+def check_not_stacked(case: AddressContext) -> str:
+    if case.settings.etcd.manifest and case.settings.control_plane:
+        return (
+            "kubeadm has this node's address in certificates, kubeconfigs and annotations too: use `quorate migrate`"
+        )
+    return ""
+
+
+def check_addresses(case: AddressContext) -> str:
+    """Refuse URLs at which the member could not listen."""
+    member, node = case.member, case.get_node(case.member.name)
+    former = (*case.row.peer_urls, *case.row.client_urls)
+    listeners = [url for flag in LISTEN_DEFAULTS for url in case.get_unit(member.name).flags.get(flag, "").split(",")]
+    taken = node.listening - {urlsplit(url).port for url in (*former, *listeners)}
+    uses, found = {each.use for each in list_leaf_places(case.settings, node)}, []
+    for use, urls in ((PEER, member.peer_urls), (SERVER, member.client_urls)):
+        for url in (each for each in urls if each not in former and member.name in case.seen.reachable):
+            if not case.has_address(url) and not any(covers(each, url) for each in listeners):
+                found.append(f"no interface of {member.name} has the address of {url}")
+            if urlsplit(url).port in taken:
+                found.append(f"another process on {member.name} has the port of {url}")
+            if url.startswith("https:") and use not in uses and not any(each.startswith("https:") for each in former):
+                found.append(f"etcd on {member.name} has no {use} certificate for {url}")
+    return "; ".join(found)
+
+
+def check_reach(case: AddressContext) -> str:
+    return "; ".join(
+        f"{name} gets no answer from {address}"
+        for name, found in sorted(case.trips.items())
+        for address, trips in found.items()
+        if not trips.times_s
+    )
+
+
+def check_api_servers_follow(case: AddressContext) -> str:
+    return check_api_servers_listed(case) if case.dropped_client_urls else ""
+
+
+def check_clients(case: AddressContext) -> str:
+    return check_unknown_clients(case.settings, case.seen) if case.dropped_client_urls else ""
+
+
+ADDRESS_GATES: GateTable[AddressContext] = (
+    *omit_gates(RESTART_GATES, "member-down", "node-unreachable"),
+    ("member-down", check_others_up, False),
+    ("node-unreachable", check_reachable, False),
+    ("no-data", check_member_data, False),
+    ("stacked", check_not_stacked, False),
+    ("address", check_addresses, False),
+    ("reach", check_reach, False),
+    ("api-servers", check_api_servers_follow, True),
+    ("unknown-clients", check_clients, True),
+)

@@ -1,0 +1,71 @@
+"""The API servers of a cluster, and how their lists of members follow a change."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from quorate.inventory.machines import Member
+from quorate.node.etcd_servers_flag import ETCD_SERVERS_FLAG, get_etcd_servers
+from quorate.node.flag_edit import SettingsEdit, plan_edit
+from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.rolling.rolling_gates import RollingContext
+
+LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
+
+
+@dataclass(frozen=True, slots=True)
+class ApiProcess:
+    """One API server: its node, its unit or manifest, and the URLs in its --etcd-servers."""
+
+    node: str
+    process: str
+    servers: tuple[str, ...]
+
+
+def list_api_processes(case: RollingContext) -> tuple[ApiProcess, ...]:
+    """List those beside the members and those on other machines, if they are installed."""
+    beside = [each.process for each in case.settings.control_plane if each.role == API_SERVER_PROGRAM]
+    places = [(member.name, process) for member in case.members for process in beside]
+    places += [(each.name, each.process) for each in case.settings.api_servers]
+    return tuple(
+        ApiProcess(name, process, get_etcd_servers(unit))
+        for name, process in sorted(places)
+        if (unit := case.get_unit(name, process)).load == "loaded"
+    )
+
+
+def get_host(url: str) -> str:
+    return urlsplit(url).hostname or ""
+
+
+def find_owner(api: ApiProcess, url: str, members: Iterable[Member]) -> str:
+    """Return the member that an API server reaches at a URL; "" for a proxy, or a name that the inventory lacks."""
+    host = get_host(url)
+    local = host in LOOPBACK_HOSTS
+    return next((each.name for each in members if (each.name == api.node if local else host in each.hosts)), "")
+
+
+def choose_servers(api: ApiProcess, members: tuple[Member, ...], voters: Collection[str]) -> tuple[str, ...]:
+    """Choose the list for these voters. It stays if it names only the member beside it, or only a proxy."""
+    owners = {url: find_owner(api, url, members) for url in api.servers}
+    if set(owners.values()) <= {api.node} or not any(owners.values()):
+        return api.servers
+    kept = (url for url, owner in owners.items() if not owner or owner in voters)
+    added = (each.client_urls[0] for each in members if each.name in voters and each.name not in owners.values())
+    return (*kept, *added)
+
+
+def plan_servers_edit(case: RollingContext, api: ApiProcess, servers: tuple[str, ...]) -> SettingsEdit:
+    return plan_edit(case.files.get((api.node, api.process), {}), {ETCD_SERVERS_FLAG: ",".join(servers)})
+
+
+def check_api_servers_listed(case: RollingContext) -> str:
+    """Refuse if there are API servers that Quorate cannot log in to."""
+    settings = case.settings
+    if settings.kubernetes and not settings.api_processes:
+        return "the API servers run on machines that `kubernetes.api_servers` does not list, so they cannot follow"
+    return "; ".join(
+        f"{each.name} has no {each.process}"
+        for each in settings.api_servers
+        if each.name in case.seen.reachable and case.get_unit(each.name, each.process).load != "loaded"
+    )

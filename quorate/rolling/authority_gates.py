@@ -1,0 +1,81 @@
+"""The gates of `rotate-authority`: reasons not to replace etcd's certificate authority."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from quorate.node.leaf_files import list_kubernetes_authorities
+from quorate.node.leaf_renewal import AuthorityKey
+from quorate.remote.command import get_reference_path
+from quorate.restore.environment_gates import check_unknown_clients
+from quorate.rolling.api_servers import check_api_servers_listed
+from quorate.rolling.certificate_gates import ROTATION_GATES, RotationCheck, RotationContext
+from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingContext
+
+LEAF_GATES = ("no-openssl", "names", "one-file", "signer", "clock")
+
+
+@dataclass(frozen=True, slots=True)
+class AuthorityContext(RollingContext):
+    certificates: RotationContext = field(kw_only=True)
+
+    @property
+    def issuers(self) -> tuple[str, ...]:
+        """The authorities of all certificates, by the hashes of their public keys."""
+        return tuple(sorted({leaf.issuer for _, leaf in self.certificates.leaves if leaf.issuer}))
+
+    @property
+    def public_key(self) -> str:
+        return next(iter(self.issuers), "")
+
+    @property
+    def holders(self) -> tuple[AuthorityKey, ...]:
+        """Every place that has the authority's key."""
+        known = (self.certificates.given, *(node.signers for _, node in sorted(self.certificates.found.items())))
+        return tuple(each[self.public_key] for each in known if self.public_key in each)
+
+    def list_files(self, name: str) -> tuple[str, ...]:
+        """List the files of a node that trust the authority."""
+        return tuple(path for path, keys in self.certificates.found[name].trusted.items() if self.public_key in keys)
+
+
+def check_one_authority(case: AuthorityContext) -> str:
+    return f"{len(case.issuers)} authorities have signed the certificates" if len(case.issuers) > 1 else ""
+
+
+def check_self_signed(case: AuthorityContext) -> str:
+    if not case.public_key or any(case.public_key in node.roots for node in case.certificates.found.values()):
+        return ""
+    return "another authority has signed etcd's, so a new one has to come from there too"
+
+
+def check_not_shared(case: AuthorityContext) -> str:
+    shared = [
+        f"{path} on {name}"
+        for name in sorted(case.certificates.found)
+        for path in list_kubernetes_authorities(case.settings, case.get_node(name))
+        if path in case.list_files(name)
+    ]
+    return f"the authority also signs for clients of Kubernetes: {', '.join(shared)}" if shared else ""
+
+
+def check_own_files(case: AuthorityContext) -> str:
+    tls, given = case.settings.etcd.tls, case.settings.etcd.authority
+    references = (*((tls.ca, tls.cert, tls.key) if tls else ()), *((given.cert, given.key) if given else ()))
+    fixed = [each for each in references if not get_reference_path(each)]
+    return f"Quorate cannot replace {', '.join(fixed)}: give it as a file" if fixed else ""
+
+
+def on_certificates(check: RotationCheck) -> Callable[[AuthorityContext], str]:
+    return lambda case: check(case.certificates)
+
+
+AUTHORITY_GATES: GateTable[AuthorityContext] = (
+    *RESTART_GATES,
+    *((key, on_certificates(check), may) for key, check, may in ROTATION_GATES if key in LEAF_GATES),
+    ("several-authorities", check_one_authority, False),
+    ("issued-authority", check_self_signed, False),
+    ("shared-authority", check_not_shared, False),
+    ("own-files", check_own_files, False),
+    ("api-servers", check_api_servers_listed, False),
+    ("unknown-clients", lambda case: check_unknown_clients(case.settings, case.seen), True),
+)

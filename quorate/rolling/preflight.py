@@ -1,0 +1,151 @@
+"""The plan of `quorate preflight`: what is measured on which node, and its gates. It changes nothing that lasts."""
+
+import statistics
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from pydantic import ValidationError
+
+from quorate.cluster.state import ClusterState
+from quorate.errors import BadInput
+from quorate.etcd.defragmentation import QUOTA_PART_TIGHT
+from quorate.inventory.machines import Member
+from quorate.inventory.models import Cluster
+from quorate.node.free_space import format_mib
+from quorate.node.probe import NodeState
+from quorate.node.speed_test import SCRATCH_BYTES, find_quantile
+from quorate.node.temporary_etcd import find_etcd_program
+from quorate.restore.environment_gates import DEFAULT_QUOTA_BYTES, get_quota_bytes
+from quorate.rolling.rolling_gates import GateTable
+from quorate.rolling.speed_limits import RaftTiming, SpeedFigure, format_ms, read_timing
+
+CONNECTIONS = 100
+# The smallest load of `etcdctl check perf`, and its limits.
+LOAD_WRITES_S, LOAD_VALUE_BYTES = 150, 1300
+RATE_PART_MIN, WRITE_MAX_S, DEVIATION_MAX_S = 0.9, 0.5, 0.1
+
+
+@dataclass(frozen=True, slots=True)
+class PreflightPlan:
+    """The settings have every measured machine as a member."""
+
+    cluster: str
+    settings: Cluster
+    seen: ClusterState
+    measured: tuple[str, ...]
+    duration_s: float
+    load: bool = False
+
+    @property
+    def directory(self) -> str:
+        return self.settings.etcd.wal_dir or self.settings.etcd.data_dir
+
+    @property
+    def paths(self) -> tuple[tuple[str, str], ...]:
+        """Both directions between each measured machine and every other."""
+        names = [each.name for each in self.settings.members]
+        pairs = ((one, other) for one in names for other in names if one != other)
+        return tuple(pair for pair in pairs if pair[0] in self.seen.reachable and {*pair} & {*self.measured})
+
+    @property
+    def timing(self) -> RaftTiming:
+        nodes = (node for name, node in self.seen.reachable.items() if name in self.seen.answering)
+        units = (node.units.get(self.settings.etcd.process) for node in nodes)
+        return next((read_timing(unit.flags) for unit in units if unit), RaftTiming())
+
+    def get_member(self, name: str) -> Member:
+        return self.settings.member(name, self.cluster)
+
+    def find_program(self, name: str) -> str:
+        """Return the etcd that is installed on a node; "" if it has none, or only an image."""
+        found = find_etcd_program(self.settings, self.seen.reachable.get(name, NodeState()))
+        return found if found.startswith("/") else ""
+
+    def describe(self) -> Iterator[str]:
+        for name in self.measured:
+            writer = "a scratch etcd" if self.find_program(name) else "dd"
+            scratch = f"{writer} writes beside {self.directory}, and its files are removed"
+            yield f"{name}: {'its own histograms are read' if name in self.seen.answering else scratch}"
+        if self.paths:
+            yield f"{CONNECTIONS} connections to the peer port, in each of {len(self.paths)} directions"
+        if self.load:
+            yield f"{LOAD_WRITES_S} writes a second to the cluster; their keys are deleted"
+
+
+def add_machines(settings: Cluster, hosts: Sequence[str]) -> Cluster:
+    """Add machines that the inventory lacks, each named by its host and with the ports of the first member."""
+    first, known = (
+        settings.members[0],
+        {host: each.name for each in settings.members for host in (each.name, *each.hosts)},
+    )
+
+    def build(host: str) -> Member:
+        if host in known:
+            raise BadInput(f"{host} is the member {known[host]}: name it without --host")
+        peer, client = (
+            f"{url.scheme}://{f'[{host}]' if ':' in host else host}:{url.port}"
+            for url in map(urlsplit, (first.peer_urls[0], first.client_urls[0]))
+        )
+        try:
+            return Member(name="new", host=host, peer_urls=(peer,), client_urls=(client,)).model_copy(
+                update={"name": host}
+            )
+        except ValidationError as error:
+            raise BadInput(f"{host!r} is no host name and no address") from error
+
+    return settings.model_copy(update={"members": (*settings.members, *map(build, dict.fromkeys(hosts)))})
+
+
+def judge_load(name: str, times_s: Sequence[float], duration_s: float) -> SpeedFigure:
+    rate, slowest_s = len(times_s) / duration_s, max(times_s, default=0.0)
+    good = (
+        rate >= RATE_PART_MIN * LOAD_WRITES_S
+        and slowest_s <= WRITE_MAX_S
+        and statistics.pstdev(times_s) <= DEVIATION_MAX_S
+    )
+    advice = (
+        f"{rate:.0f} of {LOAD_WRITES_S} writes a second, the slowest took {format_ms(slowest_s)}: if disks and "
+        "network are good, the members lack processor time"
+    )
+    return SpeedFigure(
+        name,
+        "write",
+        find_quantile(times_s, 0.99),
+        len(times_s),
+        "good" if good else "slow",
+        "load",
+        "" if good else advice,
+    )
+
+
+def check_production(plan: PreflightPlan) -> str:
+    return "--load writes to a cluster of `environment: production`" * (
+        plan.load and plan.settings.environment == "production"
+    )
+
+
+def check_quorum(plan: PreflightPlan) -> str:
+    return "--load needs a cluster that takes writes" * (plan.load and not plan.seen.has_quorum)
+
+
+def check_room(plan: PreflightPlan) -> str:
+    found = [
+        f"{format_mib(free)} are free on {name}, a scratch etcd needs {format_mib(SCRATCH_BYTES)}"
+        for name, node in plan.seen.reachable.items()
+        if name in plan.measured and name not in plan.seen.answering
+        if (free := node.spaces.get(plan.directory, SCRATCH_BYTES)) < SCRATCH_BYTES
+    ]
+    history_bytes = int(2 * LOAD_WRITES_S * LOAD_VALUE_BYTES * plan.duration_s)
+    for name, each in plan.seen.answering.items() if plan.load else ():
+        quota_bytes = get_quota_bytes(plan.settings, plan.seen, name, plan.seen.reachable.get(name, NodeState()))
+        if each.db_bytes + history_bytes > QUOTA_PART_TIGHT * (quota_bytes or DEFAULT_QUOTA_BYTES):
+            found.append(f"{format_mib(history_bytes)} of writes would nearly fill the quota of {name}")
+    return "; ".join(found)
+
+
+PREFLIGHT_GATES: GateTable[PreflightPlan] = (
+    ("production-load", check_production, True),
+    ("no-quorum", check_quorum, False),
+    ("no-room", check_room, False),
+)

@@ -1,0 +1,32 @@
+"""The runbook `migrate`: move a cluster to other nodes. A new member joins, an old one leaves, pair by pair."""
+
+from dataclasses import replace
+
+from quorate.engine.plan import Plan
+from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement
+from quorate.errors import BadInput
+from quorate.rolling.membership_gates import MembershipContext
+from quorate.runbooks import scale
+
+
+def plan_migrate(case: MembershipContext) -> Plan:
+    """Plan the pairs; BadInput unless as many members join as leave."""
+    if case.seen.has_quorum and (not case.joining or len(case.joining) != len(case.leaving)):
+        new, old = (", ".join(each.name for each in side) or "none" for side in (case.joining, case.leaving))
+        raise BadInput(
+            f"a migration needs a new member in the inventory for each that leaves; new: {new}; leaving: {old}. "
+            "--remove names those that leave, and `quorate scale` changes their number",
+            next="quorate page migrate",
+        )
+    return scale.plan_membership(case, RUNBOOK.name)
+
+
+RUNBOOK = replace(
+    scale.RUNBOOK,
+    name="migrate",
+    title="Migration",
+    endings=(
+        Ending("migrated", 0, Judgement.PASSED, "The cluster runs on the new nodes. The old ones keep their data."),
+        *PLANNED_ENDINGS,
+    ),
+)

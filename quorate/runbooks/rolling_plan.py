@@ -1,0 +1,187 @@
+"""What the plans of all work on one member after another share: common steps, each node's part, the frame."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from quorate.backup.request import BackupRequest
+from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.plan import Gate, Plan, split_gates
+from quorate.engine.step_detail import StepDetail
+from quorate.engine.step_input import ClusterStepInput
+from quorate.etcd.members import EtcdTarget
+from quorate.inventory.machines import ApiServer, Component, Member
+from quorate.node.client_firewall import ClientFirewall
+from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.systemd import SupervisedProcess, SystemdUnit
+from quorate.remote.command import build_node
+from quorate.restore.node_plans import build_component, build_node_plan
+from quorate.rolling.api_servers import ApiProcess, find_owner, list_api_processes, plan_servers_edit
+from quorate.rolling.rolling_gates import RollingContext
+from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
+from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
+
+API_PORT = 6443
+SETTINGS_GATE = "settings-unknown"
+BACKUP_STEP = Step("backup", "Back up the cluster", "backup", "cluster", patience_s=3600, expected_s=10)
+LAST_BACKUP_STEP = replace(BACKUP_STEP, key="backup-again", title="Back up the changed cluster")
+COMPARE_STEP = Step(
+    "verify", "Verify the members", "members.compare", "cluster", patience_s=300, expected_s=2, may_skip=True
+)
+READY_STEP = Step(
+    "ready", "Write through the API servers", "kubernetes.ready", "cluster", patience_s=120, may_skip=True
+)
+RESTART_STEP = Step(
+    "restart",
+    "Restart etcd",
+    "members.restart",
+    "cluster",
+    undo="members.restart_back",
+    patience_s=300,
+    expected_s=20,
+)
+API_STEP = replace(RESTART_STEP, key="api", title="Restart the API server with the new list", may_skip=True)
+RECORD_STEP = Step("record", "Record it for kubeadm", "kubeadm.record", "cluster", commits=True, may_skip=True)
+FIRST_STEPS = (CLAIM_STEP, BACKUP_STEP)
+LAST_STEPS = (COMPARE_STEP, READY_STEP, LAST_BACKUP_STEP, RELEASE_STEP)
+
+
+def assign_step(step: Step, name: str, detail: StepDetail | None = None) -> Step:
+    """Make the step of one member."""
+    return replace(step, key=f"{step.key}:{name}", title=f"{step.title}: {name}", member=name, detail=detail)
+
+
+def build_api_step(case: RollingContext, api: ApiProcess, servers: tuple[str, ...], serving: tuple[str, ...]) -> Step:
+    edit = plan_servers_edit(case, api, servers)
+    return assign_step(API_STEP, api.node, StepDetail(serving, restarts=(API_SERVER_PROGRAM,), edit=edit))
+
+
+def build_rolling_plan(
+    case: RollingContext,
+    runbook: str,
+    gates: Iterable[Gate],
+    steps: Iterable[Step],
+    shares: Iterable[NodePlan],
+    *,
+    before: StepDetail | None = None,
+    after: tuple[str, ...] = (),
+) -> Plan:
+    """Put claim and backup before the steps, and the proofs after them; Busy if an operation has claimed a node.
+
+    `before` and `after` say who serves at the beginning and at the end, if not the members that answer now.
+    """
+    require_unclaimed(case.request.cluster, case.seen)
+    own = tuple(steps)
+    refusals, overridden = split_gates((*gates, *list_settings_gates(own)), case.request.overrides)
+    backs_up, last = all(gate.id != "no-backup" for gate in overridden), StepDetail(after or case.serving)
+    framed = (
+        CLAIM_STEP,
+        *(replace(BACKUP_STEP, detail=before or StepDetail(case.serving)),) * backs_up,
+        *own,
+        replace(COMPARE_STEP, detail=last),
+        *(READY_STEP,) * bool(case.settings.kubernetes),
+        *(replace(LAST_BACKUP_STEP, detail=last),) * backs_up,
+        replace(RELEASE_STEP, commits=True),
+    )
+    whole = build_fence_plan(case.request, case.seen, runbook, (), tuple(shares), asks_api=True)
+    return replace(
+        whole,
+        chosen=replace(whole.chosen, steps=framed),
+        refusals=refusals,
+        overridden=overridden,
+        changes=tuple(describe_edits(own)),
+        losses=("no data", *describe_gaps(case, own)),
+        size_bytes=max((each.db_bytes for each in case.up.values()), default=0),
+        recent_backup=case.recent_backup.id if case.recent_backup else "",
+    )
+
+
+def list_settings_gates(steps: tuple[Step, ...]) -> Iterator[Gate]:
+    unknown = dict.fromkeys(
+        f"--{flag} on {step.member}"
+        for step in steps
+        if step.detail and step.detail.edit and not step.detail.edit.files
+        for flag, _ in step.detail.edit.flags
+    )
+    if unknown:
+        yield Gate(SETTINGS_GATE, f"no file was found that sets {', '.join(unknown)}", overridable=False)
+
+
+def describe_edits(steps: tuple[Step, ...]) -> Iterator[str]:
+    """Describe the last value of each flag that is changed."""
+    last = {
+        (
+            step.member,
+            flag,
+        ): f"{step.member}: --{flag}={value} in {', '.join(step.detail.edit.files) or 'no known file'}"
+        for step in steps
+        if step.detail and step.detail.edit
+        for flag, value in step.detail.edit.flags
+    }
+    yield from last.values()
+
+
+def describe_gaps(case: RollingContext, steps: tuple[Step, ...]) -> Iterator[str]:
+    """Tell how long clients wait: those that may use every server, and those of each single one."""
+    restarts = [(step.member, role) for step in steps if step.detail for role in step.detail.restarts]
+    if any(role == ETCD_PROGRAM for _, role in restarts):
+        others = "the others serve" if len(case.up) > 2 else "the cluster has no quorum"
+        yield f"a member does not answer for about 10 s when it restarts; {others} meanwhile"
+    for api in list_api_processes(case):
+        owners = {find_owner(api, url, case.members) for url in api.servers}
+        gaps = restarts.count((api.node, API_SERVER_PROGRAM))
+        gaps += restarts.count((owners.pop(), ETCD_PROGRAM)) if len(owners) == 1 else 0
+        if gaps:
+            times = "once" if gaps == 1 else f"{gaps} times"
+            yield f"the API server on {api.node} takes no write for about 15 s, {times}"
+
+
+def build_member_plan(case: RollingContext, member: Member, *, with_control: bool = False) -> NodePlan:
+    """Plan a member's node. It is claimed, and no client is kept out of it."""
+    made = build_node_plan(case.request, member, case.seen)
+    control = tuple(build_process(case, member.name, each) for each in case.settings.control_plane if with_control)
+    clients = replace(made.clients, firewall=False)
+    return replace(made, control=control, clients=clients, image="", programs=(), pushed=None, inherits="")
+
+
+def build_api_plan(case: RollingContext, server: ApiServer) -> NodePlan:
+    """Plan a machine that has an API server and no member."""
+    return NodePlan(
+        node=build_node(case.request.cluster, case.settings, server),
+        machine=case.get_node(server.name).machine,
+        member=server.name,
+        peer_urls=(),
+        target=EtcdTarget(server.name, ""),
+        etcd=SystemdUnit(ETCD_PROGRAM, "etcd.service", before="inactive"),
+        control=(build_process(case, server.name, server),),
+        clients=ClientFirewall("etcd.service", (), firewall=False),
+        data_dir="",
+        owner="",
+        mode="",
+        tool="",
+    )
+
+
+def list_node_plans(case: RollingContext, members: Iterable[Member]) -> tuple[NodePlan, ...]:
+    """Plan the nodes of these members and of the API servers, as far as they answer."""
+    there = case.seen.reachable
+    return (
+        *(build_member_plan(case, each, with_control=True) for each in members if each.name in there),
+        *(build_api_plan(case, each) for each in case.settings.api_servers if each.name in there),
+    )
+
+
+def build_process(case: RollingContext, name: str, component: Component) -> SupervisedProcess:
+    """Build a process of the control plane. The inventory's URLs may have the port of a load balancer."""
+    made = build_component(case.settings, component, case.get_node(name), quorum=True)
+    port = case.get_unit(name, component.process).flags.get("secure-port", "")
+    if port.isdigit():
+        return replace(made, ports=(int(port),))
+    return replace(made, ports=(API_PORT,)) if component.role == API_SERVER_PROGRAM else made
+
+
+def narrow_backup(request: BackupRequest, task: ClusterStepInput) -> BackupRequest:
+    """Back up the members that serve at this step: the inventory may list others."""
+    shares = [each for each in task.before_move().shares if each.member in task.detail.serving]
+    if not shares:
+        return request
+    return replace(request, targets=tuple(each.target for each in shares), nodes=tuple(each.node for each in shares))

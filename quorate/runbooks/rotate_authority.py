@@ -1,0 +1,126 @@
+"""The runbook `rotate-authority`: replace etcd's certificate authority in three phases, each proved on every node.
+
+First all trust both authorities, then all certificates are replaced, then all trust the new one alone. etcd and the
+API servers read their authorities only at their start, so the first and the last phase restart each of them.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.operation import RestoreResult
+from quorate.engine.plan import Plan
+from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.step_detail import StepDetail
+from quorate.errors import Refusal
+from quorate.node.authority_files import AuthorityPlaces
+from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.rolling.api_servers import list_api_processes
+from quorate.rolling.authority_gates import AUTHORITY_GATES, AuthorityContext
+from quorate.rolling.rolling_gates import list_gates
+from quorate.runbooks.rolling_plan import (
+    FIRST_STEPS,
+    LAST_STEPS,
+    RESTART_STEP,
+    assign_step,
+    build_rolling_plan,
+    list_node_plans,
+)
+from quorate.runbooks.rotate_certificates import CHECK_STEP, LAY_STEP, OWN_STEP, SIGN_STEP, build_renewals
+
+MAKE_STEP = Step(
+    "make", "Make the new authority", "authority.make", "cluster", undo="authority.discard", patience_s=120
+)
+SIGN_ANEW_STEP = replace(SIGN_STEP, verb="authority.sign", patience_s=300)
+OWN_TRUST_STEP = Step(
+    "own-trust", "Let Quorate trust both", "authority.trust_own", "cluster", undo="authority.restore_own"
+)
+TRUST_STEP = replace(
+    RESTART_STEP, key="trust", title="Restart, trusting both", verb="authority.trust", patience_s=600
+)
+ACCEPTED_STEP = Step(
+    "accepted", "Prove that every port accepts the new pairs", "authority.accepted", "cluster", patience_s=120
+)
+PLACE_STEP = replace(LAY_STEP, title="Put the new pairs into place")
+SERVED_STEP = replace(CHECK_STEP, title="Check that it serves with them")
+OWN_PAIR_STEP = replace(OWN_STEP, title="Renew Quorate's own certificate", verb="authority.renew_own")
+DISTRUST_STEP = replace(
+    TRUST_STEP, key="distrust", title="Restart, trusting the new one alone", verb="authority.distrust"
+)
+REFUSED_STEP = Step(
+    "refused", "Prove that every port refuses the old pairs", "authority.refused", "cluster", patience_s=120
+)
+KEYS_STEP = Step("keys", "Put the new key into place", "authority.finish", "cluster", commits=True)
+AUTHORITY_STEPS = (
+    *FIRST_STEPS,
+    MAKE_STEP,
+    SIGN_ANEW_STEP,
+    TRUST_STEP,
+    ACCEPTED_STEP,
+    PLACE_STEP,
+    DISTRUST_STEP,
+    REFUSED_STEP,
+    KEYS_STEP,
+    *LAST_STEPS,
+)
+
+
+def plan_authority(case: AuthorityContext) -> Plan:
+    """Plan the three phases; Refusal if etcd uses no certificates."""
+    if case.seen.reachable and not any(True for _ in case.certificates.leaves):
+        raise Refusal(f"etcd of {case.request.cluster} is given no certificates; nothing was changed")
+    nodes = list_node_plans(case, (each for each in case.members if each.name in case.up))
+    shares = tuple(replace(each, renews=tuple(build_renewals(case.certificates, each.member))) for each in nodes)
+    whole = build_rolling_plan(
+        case, RUNBOOK.name, list_gates(AUTHORITY_GATES, case), list_phases(case, shares), shares
+    )
+    others = (
+        "any other client of etcd, such as monitoring, needs the new authority and a certificate that it has signed"
+    )
+    return replace(whole, changes=tuple(describe_files(case, shares)), afterwards=(others,))
+
+
+def list_phases(case: AuthorityContext, shares: tuple[NodePlan, ...]) -> Iterator[Step]:
+    places = AuthorityPlaces(case.public_key, case.holders)
+    everybody = StepDetail(case.serving, authority=places)
+    apis = {each.node for each in list_api_processes(case)}
+    restarts = {
+        name: StepDetail(
+            case.serving,
+            restarts=(ETCD_PROGRAM,) * (name in case.up) + (API_SERVER_PROGRAM,) * (name in apis),
+            authority=replace(places, files=case.list_files(name)),
+        )
+        for name in sorted(each.member for each in shares)
+    }
+    yield from (replace(step, detail=everybody) for step in (MAKE_STEP, SIGN_ANEW_STEP, OWN_TRUST_STEP))
+    yield from (assign_step(TRUST_STEP, name, detail) for name, detail in restarts.items())
+    yield from (replace(step, detail=everybody) for step in (ACCEPTED_STEP, OWN_PAIR_STEP))
+    for name in restarts:
+        yield assign_step(PLACE_STEP, name)
+        yield from (assign_step(SERVED_STEP, name),) * (name in case.up)
+    yield from (assign_step(DISTRUST_STEP, name, detail) for name, detail in restarts.items())
+    yield from (replace(step, detail=everybody) for step in (REFUSED_STEP, KEYS_STEP))
+
+
+def describe_files(case: AuthorityContext, shares: tuple[NodePlan, ...]) -> Iterator[str]:
+    for each in case.holders:
+        yield f"{each.member or 'this machine'}: the new authority's key replaces {each.key}"
+    for share in shares:
+        yield f"{share.member}: {', '.join((*case.list_files(share.member), *(each.cert for each in share.renews)))}"
+
+
+RUNBOOK = Runbook(
+    name="rotate-authority",
+    title="Rotation of the certificate authority",
+    steps=AUTHORITY_STEPS,
+    endings=(
+        Ending(
+            "rotated", 0, Judgement.PASSED, "etcd trusts a new authority, and refuses certificates of the old one."
+        ),
+        *PLANNED_ENDINGS,
+    ),
+    fields=("duration_s", "findings", "steps"),
+    result=RestoreResult,
+    serves=True,
+    question="Replace the certificate authority of",
+)

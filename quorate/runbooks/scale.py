@@ -1,0 +1,256 @@
+"""The runbook `scale`: add the members of the inventory that the cluster lacks, and remove those that are named.
+
+Every new node is tried before the first joins. A member joins as a learner. API servers list it only once it votes,
+and stop listing one before it is removed. The first removal is the point of no return.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from itertools import zip_longest
+
+from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.operation import RestoreResult
+from quorate.engine.plan import Plan
+from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.step_detail import StepDetail
+from quorate.errors import BadInput, Refusal
+from quorate.etcd.membership import VoteCount, count_votes
+from quorate.inventory.machines import Member
+from quorate.kubernetes.kubeadm_config import read_external_endpoints
+from quorate.node.member_join import JoiningEtcd, build_joining_etcd
+from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
+from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host, list_api_processes
+from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, MembershipContext
+from quorate.rolling.rolling_gates import list_gates
+from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, UNBAR_STEP, UNEQUIP_STEP
+from quorate.runbooks.rolling_plan import (
+    API_STEP,
+    FIRST_STEPS,
+    LAST_STEPS,
+    RECORD_STEP,
+    assign_step,
+    build_api_step,
+    build_rolling_plan,
+    list_node_plans,
+)
+
+CHECK_STEP = Step("check", "Try its program, flags and certificates", "nodes.check", patience_s=120, expected_s=4)
+DISK_STEP = Step("disk", "Measure its disk", "members.measure_disk", "cluster", patience_s=120, expected_s=12)
+ADD_STEP = Step(
+    "add",
+    "Add it as a learner",
+    "members.add_learner",
+    "cluster",
+    undo="members.take_back",
+    patience_s=180,
+    expected_s=5,
+)
+JOIN_STEP = Step("join", "Let it receive the data", "nodes.join", undo="nodes.unjoin", patience_s=1800, expected_s=5)
+SWAP_STEP = Step("swap", "Put the data in place", "nodes.swap", undo="nodes.put_back")
+START_STEP = Step("start", "Start its etcd", "nodes.start", undo="nodes.fence", patience_s=180, expected_s=2)
+# Its undo comes before that of the start: of two voters none may stop before it is removed.
+PROMOTE_STEP = Step(
+    "promote", "Give it its vote", "members.promote_learner", "cluster", undo="members.take_back", patience_s=600
+)
+START_API_STEP = replace(
+    START_STEP, key="start-api", title="Start its control plane", roles="control-plane", expected_s=8
+)
+KUBEADM_STEP = Step(
+    "kubeadm",
+    "Let kubeadm join the node",
+    "kubeadm.join",
+    "cluster",
+    undo="kubeadm.reset",
+    patience_s=1800,
+    expected_s=60,
+)
+STOP_API_STEP = Step(
+    "stop-api", "Stop its control plane", "nodes.fence", roles="control-plane", commits=True, may_skip=True
+)
+REMOVE_STEP = Step(
+    "remove", "Remove it from the cluster", "members.retire", "cluster", patience_s=300, expected_s=12, commits=True
+)
+RETIRE_STEP = Step("retire", "Keep its etcd from starting", "nodes.fence", may_skip=True)
+SCALE_STEPS = (
+    *FIRST_STEPS,
+    CHECK_STEP,
+    DISK_STEP,
+    ADD_STEP,
+    JOIN_STEP,
+    PROMOTE_STEP,
+    API_STEP,
+    REMOVE_STEP,
+    RETIRE_STEP,
+    *LAST_STEPS,
+)
+
+
+def plan_scale(case: MembershipContext) -> Plan:
+    """Plan the change; Refusal if the cluster has the members of the inventory already."""
+    if case.seen.has_quorum and not (case.joining or case.leaving):
+        names = ", ".join(sorted(row.name or row.id for row in case.rows))
+        raise Refusal(
+            f"nothing to do: the members are {names}. Add new ones to the inventory, or name some with --remove",
+            next="quorate page scale",
+        )
+    return plan_membership(case, RUNBOOK.name)
+
+
+def plan_membership(case: MembershipContext, runbook: str) -> Plan:
+    order = MembershipOrder(case, list(case.serving), {each.node: each for each in list_api_processes(case)})
+    steps = tuple(order.list_steps())
+    shares = (adjust_node_plan(case, each) for each in list_node_plans(case, (*case.final, *case.leaving)))
+    whole = build_rolling_plan(case, runbook, list_gates(MEMBERSHIP_GATES, case), steps, shares, after=order.serving)
+    gone = {host for each in case.leaving for host in each.hosts}
+    api_urls = tuple(url for url in whole.chosen.api_urls if get_host(url) not in gone)
+    return replace(
+        whole,
+        chosen=replace(whole.chosen, api_urls=api_urls),
+        seen=tuple(
+            line for line in whole.seen if not line.startswith(tuple(f"{each.name}:" for each in case.joining))
+        ),
+        changes=(*describe_members(case), *whole.changes),
+        quorum=(f"now: {count_votes(case.rows, case.up)}", *order.votes),
+        afterwards=tuple(list_followups(case)),
+    )
+
+
+@dataclass
+class MembershipOrder:
+    """Orders the steps, and follows who votes and what each API server lists after each of them."""
+
+    case: MembershipContext
+    voters: list[str]
+    apis: dict[str, ApiProcess]
+    votes: list[str] = field(default_factory=list)
+
+    @property
+    def serving(self) -> tuple[str, ...]:
+        return tuple(self.voters)
+
+    def list_steps(self) -> Iterator[Step]:
+        """Replace dead members first, then add and remove by turns, so that no step tolerates fewer failures."""
+        case = self.case
+        for member in case.joining:
+            yield from self._try_node(member)
+        alive = [each for each in case.leaving if each.name in case.up]
+        for member in case.leaving:
+            yield from () if member in alive else self._remove(member)
+        for new, old in zip_longest(case.joining, [*[None] * (len(case.leaving) - len(alive)), *alive]):
+            if new:
+                yield from self._add(new)
+            if old:
+                complete = all(each.name in self.voters for each in case.joining)
+                yield from self._follow(without=[each.name for each in alive if complete or each == old])
+                yield from self._remove(old)
+        if case.request.only_remove and not alive:
+            return  # a remedy restarts no API server
+        yield from self._follow(without=[])
+        recorded = ApiProcess("", "", read_external_endpoints(case.kubeadm_config))
+        if (urls := choose_servers(recorded, case.members, self.voters)) != recorded.servers:
+            yield replace(RECORD_STEP, detail=StepDetail(self.serving, urls=urls))
+
+    def _try_node(self, member: Member) -> Iterator[Step]:
+        case, detail = self.case, StepDetail(self.serving)
+        if not case.joins_by_kubeadm(member):
+            detail = replace(detail, joiner=self._build_joiner(member))
+            yield from (assign_step(EQUIP_STEP, member.name),) * bool(case.settings.etcd.manifest)
+            yield assign_step(CHECK_STEP, member.name, detail)
+        if DISK_GATE not in case.request.overrides:
+            yield assign_step(DISK_STEP, member.name, detail)
+
+    def _add(self, member: Member) -> Iterator[Step]:
+        case, name, detail = self.case, member.name, StepDetail(self.serving)
+        if case.joins_by_kubeadm(member):
+            yield assign_step(KUBEADM_STEP, name, detail)
+        else:
+            yield assign_step(replace(BAR_STEP, title="Bar it from starting"), name)
+            yield assign_step(ADD_STEP, name, detail)
+            yield assign_step(JOIN_STEP, name, replace(detail, joiner=self._build_joiner(member)))
+            yield assign_step(SWAP_STEP, name)
+            yield assign_step(START_STEP, name)
+            yield assign_step(PROMOTE_STEP, name, detail)
+            yield from (assign_step(START_API_STEP, name),) * bool(case.settings.control_plane)
+            yield assign_step(UNBAR_STEP, name)
+            yield from (assign_step(UNEQUIP_STEP, name),) * bool(case.settings.etcd.manifest)
+        self.voters.append(name)
+        self.votes.append(f"with {name}: {VoteCount(len(self.voters), len(self.voters))}")
+
+    def _remove(self, member: Member) -> Iterator[Step]:
+        case, name, row = self.case, member.name, self.case.find_row(member)
+        assert row, "only listed members leave"
+        reachable = name in case.seen.reachable
+        yield from (assign_step(STOP_API_STEP, name),) * bool(reachable and name in self.apis)
+        yield assign_step(REMOVE_STEP, name, StepDetail(self.serving, member_id=row.id))
+        yield from (assign_step(RETIRE_STEP, name),) * (reachable and case.get_unit(name).load == "loaded")
+        self.voters = [each for each in self.voters if each != name]
+        self.votes.append(f"without {name}: {VoteCount(len(self.voters), len(self.voters))}")
+
+    def _follow(self, *, without: list[str]) -> Iterator[Step]:
+        """Restart each API server that stays and has another list than that of the voters."""
+        case, listed = self.case, [name for name in self.voters if name not in without]
+        idle = {each.name for each in case.members if each.name not in self.voters or each in case.leaving}
+        for name, api in self.apis.items():
+            if name not in idle and (servers := choose_servers(api, case.members, listed)) != api.servers:
+                self.apis[name] = replace(api, servers=servers)
+                step = build_api_step(case, api, servers, self.serving)
+                yield replace(step, key=f"{step.key}:{len(self.votes)}")
+
+    def _build_joiner(self, member: Member) -> JoiningEtcd:
+        """Build the etcd that joins the present voters. It has no program if none is known, which a gate reports."""
+        case = self.case
+        others = {each.name: each.peer_urls for each in case.members if each.name in self.voters}
+        try:
+            return build_joining_etcd(case.settings, member, case.get_node(member.name), others)
+        except BadInput:
+            return JoiningEtcd(case.settings.etcd.process, "", "", ())
+
+
+def adjust_node_plan(case: MembershipContext, share: NodePlan) -> NodePlan:
+    """Expect nothing to run on a node that leaves, and give a new static pod the etcd of its image."""
+    if share.member in case.request.remove:
+        control = tuple(replace(each, before="inactive") for each in share.control)
+        return replace(share, etcd=replace(share.etcd, before="inactive"), control=control)
+    image = find_local_image(case.settings.etcd, case.get_node(share.member))
+    return replace(share, image=image, programs=(IMAGE_ETCD,)) if image and share.member not in case.up else share
+
+
+def describe_members(case: MembershipContext) -> Iterator[str]:
+    for each in case.joining:
+        zone = f" in zone {case.get_zone(each)}" if case.get_zone(each) else ""
+        yield f"{each.name} ({each.host}) joins{zone}"
+    for each in case.leaving:
+        yield f"{each.name} ({each.host}) leaves; its data stays in {case.settings.etcd.data_dir}"
+
+
+def list_followups(case: MembershipContext) -> Iterator[str]:
+    settings = case.settings
+    for each in case.joining:
+        if case.get_unit(each.name).file_state == "disabled":
+            yield f"on {each.name}, so that it starts after a reboot: systemctl enable {settings.etcd.process}"
+    for each in case.leaving:
+        if each.name not in case.seen.reachable:
+            yield f"{each.name} could not be reached: switch off its machine, or disable etcd there"
+        if settings.etcd.manifest and settings.control_plane:
+            yield f"to retire the machine of {each.name}: kubectl drain, kubectl delete node, and kubeadm reset there"
+    if settings.control_plane:
+        yield "update the load balancer or DNS name of the API servers"
+    elif settings.kubernetes and not settings.api_servers:
+        urls = ",".join(each.client_urls[0] for each in case.final)
+        yield f"restart one API server after another with --etcd-servers={urls}"
+
+
+RUNBOOK = Runbook(
+    name="scale",
+    title="Scaling",
+    steps=SCALE_STEPS,
+    endings=(
+        Ending(
+            "scaled", 0, Judgement.PASSED, "The cluster has the planned members. All vote and hold the same data."
+        ),
+        *PLANNED_ENDINGS,
+    ),
+    fields=("duration_s", "findings", "steps"),
+    result=RestoreResult,
+    serves=True,
+)

@@ -1,0 +1,93 @@
+"""The runbook `start-member`: start one member whose process has failed, once, and see it vote."""
+
+from dataclasses import replace
+
+from quorate.cluster.outage_causes import find_outage_causes
+from quorate.cluster.state import ClusterState
+from quorate.engine.approved_plan import Step
+from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.plan import Plan, split_gates
+from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.step_detail import StepDetail
+from quorate.node.probe import UnitState
+from quorate.node.processes import ETCD_PROGRAM
+from quorate.rolling.rolling_gates import ROLLING_GATES, GateTable, RollingContext, list_gates, omit_gates
+from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
+from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
+from quorate.runbooks.rolling_plan import assign_step, build_member_plan
+
+START_STEP = Step(
+    "start",
+    "Start its etcd and see it vote",
+    "members.start_failed",
+    "cluster",
+    undo="members.stop_again",
+    patience_s=300,
+    expected_s=12,
+)
+START_STEPS = (CLAIM_STEP, START_STEP, replace(RELEASE_STEP, commits=True))
+
+
+def explain_not_failed(unit: UnitState) -> str:
+    """Say why a process is not for Quorate to start; "" if it has failed by itself."""
+    if unit.unit.startswith("/"):
+        return "a static pod is started by its kubelet"
+    if unit.load == "masked" or unit.file_state.startswith(("disabled", "masked")):
+        return f"{unit.unit} is {unit.file_state}: a person has decided that it does not run"
+    if unit.assert_failed:
+        return f"{unit.unit} is barred from starting"
+    if unit.state == "failed" and unit.result == "timeout":
+        return f"{unit.unit} was killed after a timeout, which a person's stop may have caused"
+    return "" if unit.state == "failed" else f"{unit.unit} is {unit.state}, not failed"
+
+
+def check_failed(case: RollingContext) -> str:
+    name = case.request.member
+    return silent.reason if (silent := case.seen.unreachable.get(name)) else explain_not_failed(case.get_unit(name))
+
+
+def check_data(case: RollingContext) -> str:
+    name = case.request.member
+    if name not in case.seen.reachable or case.get_node(name).has_database(case.settings.etcd.data_dir):
+        return ""
+    return f"{name} has no data: `quorate replace-member {case.request.cluster} {name}`"
+
+
+def check_causes(case: RollingContext) -> str:
+    mine = (each for each in find_outage_causes(case.settings, case.seen) if each.member == case.request.member)
+    return "; ".join(f"{each} (`{each.remedy}`)" for each in mine)
+
+
+START_GATES: GateTable[RollingContext] = (
+    *omit_gates(ROLLING_GATES, "member-down", "members-differ", "no-backup"),
+    ("not-failed", check_failed, False),
+    ("no-data", check_data, False),
+    ("cause-not-removed", check_causes, True),
+)
+
+
+def plan_start(request: RestoreRequest, seen: ClusterState) -> Plan:
+    require_unclaimed(request.cluster, seen)
+    case, name = RollingContext(request, seen, {}), request.member
+    refusals, overridden = split_gates(list_gates(START_GATES, case), request.overrides)
+    start = assign_step(START_STEP, name, StepDetail(case.serving, restarts=(ETCD_PROGRAM,)))
+    steps = tuple(start if step is START_STEP else step for step in START_STEPS)
+    shares = tuple(
+        build_member_plan(case, each) for each in request.settings.members if each.name in {*case.up, name}
+    )
+    return replace(
+        build_fence_plan(request, seen, RUNBOOK.name, steps, shares), refusals=refusals, overridden=overridden
+    )
+
+
+RUNBOOK = Runbook(
+    name="start-member",
+    title="Start of a member",
+    steps=START_STEPS,
+    plan=plan_start,
+    endings=(Ending("started", 0, Judgement.PASSED, "The member votes and serves reads again."), *PLANNED_ENDINGS),
+    fields=("member", "duration_s", "steps"),
+    result=RestoreResult,
+    serves=True,
+    question="Start a member of",
+)

@@ -1,0 +1,163 @@
+"""The runbook `upgrade`: another version of etcd, one member after another.
+
+While one member runs the old minor version the cluster keeps that version, and the old programs may return. So the
+restart of the last member is the point of no return. Between patches there is none.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import PurePosixPath
+
+from quorate.engine.approved_plan import Step
+from quorate.engine.operation import RestoreResult
+from quorate.engine.plan import Plan
+from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.step_detail import StepDetail
+from quorate.errors import Refusal
+from quorate.kubernetes.kubeadm_config import has_local_etcd
+from quorate.node.etcd_release import EtcdRelease
+from quorate.node.flag_edit import SettingsEdit
+from quorate.node.processes import ETCD_PROGRAM
+from quorate.node.temporary_etcd import find_etcd_program
+from quorate.rolling.rolling_gates import list_gates
+from quorate.rolling.upgrade_gates import UPGRADE_GATES, UpgradeContext
+from quorate.runbooks.rolling_plan import (
+    FIRST_STEPS,
+    LAST_STEPS,
+    RECORD_STEP,
+    RESTART_STEP,
+    assign_step,
+    build_member_plan,
+    build_rolling_plan,
+)
+
+EQUIP_STEP = Step(
+    "equip",
+    "Bring the new version and try its flags",
+    "upgrade.equip",
+    "cluster",
+    undo="upgrade.unequip",
+    patience_s=900,
+    expected_s=5,
+)
+V2_STEP = Step(
+    "v2-content", "Look for keys of the v2 API", "upgrade.check_v2", "cluster", patience_s=300, expected_s=2
+)
+REHEARSE_STEP = Step(
+    "rehearse",
+    "Start it on the backup in the sandbox",
+    "upgrade.rehearse",
+    "cluster",
+    undo="upgrade.clear",
+    patience_s=3600,
+    expected_s=15,
+)
+CLEAR_STEP = Step("clear", "Empty the sandbox", "upgrade.clear", "cluster", patience_s=600)
+DOWNGRADE_STEP = Step(
+    "downgrade",
+    "Lower the cluster's version",
+    "upgrade.lower",
+    "cluster",
+    undo="upgrade.raise",
+    patience_s=300,
+    expected_s=10,
+)
+SWITCH_STEP = replace(RESTART_STEP, title="Restart etcd with the new version")
+SOAK_STEP = Step("soak", "Wait before the last member", "upgrade.soaked", "cluster", patience_s=300)
+VERSION_STEP = Step("version", "See the cluster's version", "upgrade.agree", "cluster", patience_s=180, may_skip=True)
+UNEQUIP_STEP = Step("unequip", "Remove the copies of the programs", "upgrade.unequip", "cluster", may_skip=True)
+SANDBOX_VERBS = (REHEARSE_STEP.verb, CLEAR_STEP.verb)
+UPGRADE_STEPS = (*FIRST_STEPS, EQUIP_STEP, REHEARSE_STEP, SWITCH_STEP, VERSION_STEP, *LAST_STEPS)
+
+
+def plan_upgrade(case: UpgradeContext) -> Plan:
+    """Plan the restarts; Refusal if every member runs the version already."""
+    gates = tuple(list_gates(UPGRADE_GATES, case))
+    if case.up and not case.changing and len(case.up) == len(case.rows):
+        raise Refusal(f"nothing to do: every member runs etcd {case.target.version}")
+    members = (each for each in case.members if each.name in case.up)
+    shares = (build_member_plan(case, each, with_control=True) for each in members)
+    steps = list_upgrade_steps(case) if case.changing else ()
+    whole = build_rolling_plan(case, RUNBOOK.name, gates, steps, shares)
+    # A recent backup may be of another version, and is the only way back from some.
+    return replace(
+        whole, changes=tuple(describe_versions(case)), afterwards=tuple(list_followups(case)), recent_backup=""
+    )
+
+
+def list_upgrade_steps(case: UpgradeContext) -> Iterator[Step]:
+    details = {name: StepDetail(case.serving, release=build_release(case, name)) for name in case.changing}
+    first, last = case.changing[0], case.changing[-1]
+    yield from (assign_step(EQUIP_STEP, name, detail) for name, detail in details.items())
+    if (case.distance, case.target_minor) == (1, 6):
+        yield assign_step(V2_STEP, last, details[last])
+    if case.distance < 0:
+        yield replace(DOWNGRADE_STEP, detail=details[first])
+    elif "no-rehearsal" not in case.request.overrides:
+        yield replace(REHEARSE_STEP, member=first, detail=details[first])
+        yield replace(CLEAR_STEP, detail=StepDetail(case.serving))
+    for name, detail in details.items():
+        if name == last and case.target.soak_s:
+            yield replace(SOAK_STEP, expected_s=case.target.soak_s, detail=StepDetail(case.serving))
+        manifest = case.settings.etcd.manifest
+        edit = SettingsEdit((manifest,), images=case.get_images(name)) if manifest else None
+        step = assign_step(SWITCH_STEP, name, replace(detail, restarts=(ETCD_PROGRAM,), edit=edit))
+        yield (
+            replace(step, undo="", commits=True) if name == last and case.minors[name] != case.target_minor else step
+        )
+    yield replace(VERSION_STEP, detail=details[first])
+    if case.settings.etcd.manifest and has_local_etcd(case.kubeadm_config):
+        yield replace(RECORD_STEP, detail=details[first])
+    yield replace(UNEQUIP_STEP, detail=details[first])
+
+
+def build_release(case: UpgradeContext, name: str) -> EtcdRelease:
+    """Put etcd where the unit starts it, and its tools beside the restore tool: a restore needs the same version."""
+    if case.settings.etcd.manifest:
+        return EtcdRelease(case.target.version, image=case.get_images(name)[1])
+    etcd, tool = find_etcd_program(case.settings, case.get_node(name)), PurePosixPath(case.settings.etcd.restore_tool)
+    programs = tuple(
+        replace(each, path=etcd if each.name == ETCD_PROGRAM else str(tool.with_name(each.name)))
+        for each in case.programs
+    )
+    return EtcdRelease(case.target.version, case.target.release, programs)
+
+
+def describe_versions(case: UpgradeContext) -> Iterator[str]:
+    for name in case.changing:
+        release = build_release(case, name)
+        where = release.image or ", ".join(each.path for each in release.programs)
+        yield f"{name}: etcd {case.up[name].version} to {release.version}, {where}"
+    yield from (f"{each.name} from {case.target.release} has sha256 {each.sha256}" for each in case.programs)
+
+
+def list_followups(case: UpgradeContext) -> Iterator[str]:
+    settings, tool = case.settings, PurePosixPath(case.settings.etcd.restore_tool)
+    if tool.name == "etcdctl" and case.target_minor >= 5:
+        yield f"set etcd.restore_tool in the inventory to {tool.with_name('etcdutl')}: 3.6 restores only with it"
+    installed = any(case.get_node(name).tools.get(str(tool)) for name in case.changing)
+    if case.distance and installed and tool.name not in {each.name for each in case.programs}:
+        yield f"replace {tool} on the nodes by that of etcd {case.target.version}: a restore needs it"
+    if case.distance and settings.sandbox:
+        yield f"install etcd {case.target.version} in the sandbox as {settings.sandbox.etcd}: proofs need it"
+    if any(
+        each.path.startswith("/usr/bin/") for name in case.changing for each in build_release(case, name).programs
+    ):
+        yield "hold the distribution's packages of etcd: an update of them would bring back their version"
+
+
+RUNBOOK = Runbook(
+    name="upgrade",
+    title="Upgrade",
+    steps=UPGRADE_STEPS,
+    endings=(
+        Ending(
+            "upgraded", 0, Judgement.PASSED, "Every member runs the requested version, and all hold the same data."
+        ),
+        *PLANNED_ENDINGS,
+    ),
+    fields=("duration_s", "findings", "steps"),
+    result=RestoreResult,
+    serves=True,
+    question="Change the version of",
+)

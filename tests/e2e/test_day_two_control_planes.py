@@ -1,0 +1,115 @@
+"""The runbooks between two disasters with API servers: beside the members, on another machine, and under kubeadm."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from deploy.lab import engine, pod_images
+from deploy.lab.binaries import ETCD, make
+from deploy.lab.machine import NodeFile, packed
+from deploy.lab.ready import api
+from tests.support.e2e import rolling_work as work
+from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.e2e.rolling_work import list_members, on_node, override, run_runbook
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+LISTED_SERVERS = r"tr '\0' '\n' </proc/$(pidof kube-apiserver)/cmdline | sed -n 's/^--etcd-servers=//p'"
+
+
+@pytest.fixture(scope="module", params=["external", "systemd"])
+def served(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
+    for quorate in work.run_changing_lab("a", members=1, control_plane=request.param, spares=3):
+        work.name_authority(quorate)
+        with work.edit_cluster(quorate) as cluster:
+            outside = quorate.lab.outside
+            cluster["kubernetes"]["api_servers"] = [
+                {"name": each.name, "host": each.address, "unit": "kube-apiserver.service"} for each in outside
+            ]
+        yield quorate
+
+
+def assert_api_server_lists_members(quorate: QuorateCli) -> None:
+    members = list_members(quorate)
+    listed = on_node(quorate, (quorate.lab.outside or members)[-1], LISTED_SERVERS)
+    assert sorted(listed.split(",")) == sorted(each.client_url for each in members)
+
+
+def test_api_servers_follow_a_migration(served: QuorateCli) -> None:
+    work.migrate(served, list_members(served))
+    assert_api_server_lists_members(served)
+
+
+def test_api_servers_follow_a_cluster_that_grows_and_shrinks(served: QuorateCli) -> None:
+    work.grow(served, 2)
+    assert_api_server_lists_members(served)
+    work.shrink(served, list_members(served)[:2])
+    assert_api_server_lists_members(served)
+
+
+def test_api_servers_follow_a_member_to_another_address(served: QuorateCli) -> None:
+    work.move(served, list_members(served)[0])
+    assert_api_server_lists_members(served)
+
+
+def test_api_servers_get_new_certificates_and_a_new_authority(served: QuorateCli) -> None:
+    node, show = (served.lab.outside or list_members(served))[0], "cat /etc/kubernetes/pki/apiserver-etcd-client.crt"
+    before = on_node(served, node, show)
+    work.assert_whole(served, run_runbook(served, "rotate-certificates"), "rotated")
+    assert on_node(served, node, show) != before
+    work.rotate_authority(served)
+    assert (
+        on_node(served, node, "cat /etc/kubernetes/pki/etcd-ca.crt")
+        == (served.lab.folder / "pki/ca.crt").read_text().strip()
+    )
+
+
+def test_api_servers_write_after_maintenance_and_upgrade(served: QuorateCli) -> None:
+    work.assert_whole(
+        served, run_runbook(served, "maintain", *override("not-worth-it", "single-member")), "maintained"
+    )
+    result = work.upgrade(served, *work.name_release("3.7"))
+    assert ("ready", "done") in {(step["id"], step["state"]) for step in result["steps"]}
+
+
+@pytest.fixture(scope="module")
+def stacked() -> Iterator[QuorateCli]:
+    yield from work.run_changing_lab("j", members=1, control_plane="static-pods", spares=3, sandbox=True)
+
+
+def import_etcd_image(quorate: QuorateCli, minor: str) -> None:
+    """Give every member the image of another version: a lab has no registry."""
+    spec, client = replace(quorate.lab.spec, etcd=minor), engine.connect(print)
+    make(ETCD[minor], print)
+    (image,) = (each for each in pod_images.wanted(spec) if each.name == "etcd")
+    if not (archive := pod_images.archive(spec, image)).is_file():
+        pod_images.make(client, "", image, archive)
+    for node in list_members(quorate):
+        client.containers.get(node.container).put_archive("/", packed([NodeFile("/etcd.tar", archive.read_bytes())]))
+        on_node(quorate, node, "ctr --namespace k8s.io images import /etcd.tar")
+
+
+@pytest.mark.kubeadm
+def test_kubeadm_joins_new_nodes_and_old_ones_stop(stacked: QuorateCli) -> None:
+    work.grow(stacked, 2)
+    work.migrate(stacked, list_members(stacked)[1:2])
+    assert "endpoint" in work.list_refusals(stacked, "scale", *work.remove_options(list_members(stacked)[:2]))
+    work.shrink(stacked, list_members(stacked)[1:])
+
+
+@pytest.mark.kubeadm
+def test_kubeadm_signs_with_the_new_authority(stacked: QuorateCli) -> None:
+    work.rotate_authority(stacked)
+    renew = "kubeadm certs renew etcd-server --config /etc/kubernetes/kubeadm.yaml"
+    verify = "cd /etc/kubernetes/pki/etcd; openssl verify -CAfile ca.crt server.crt"
+    assert on_node(stacked, list_members(stacked)[0], f"{renew}; {verify}").endswith("OK")
+
+
+@pytest.mark.kubeadm
+def test_static_pod_is_upgraded_and_kubeadm_knows_its_image(stacked: QuorateCli) -> None:
+    import_etcd_image(stacked, "3.7")
+    work.upgrade(stacked, ETCD["3.7"].version)
+    node = list_members(stacked)[0]
+    config = api(stacked.lab, node.api_url, "/api/v1/namespaces/kube-system/configmaps/kubeadm-config")
+    assert f"imageTag: {ETCD['3.7'].version}-0" in config["data"]["ClusterConfiguration"]
+    assert on_node(stacked, node, "ls -A /etc/kubernetes/manifests | grep etcd") == "etcd.yaml"

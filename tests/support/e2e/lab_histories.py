@@ -1,0 +1,33 @@
+"""Record the histories of operations on labs, where `RECORD_HISTORIES` names a directory."""
+
+import asyncio
+import gzip
+import os
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from deploy.lab.cache import cache
+from tests.support.e2e.quorate_cli import QuorateCli
+from worker.inventory_file import load_settings
+from worker.runtime.operations_client import wait_for_client
+
+
+def record_history(quorate: QuorateCli, runbook: str, outcome: str) -> None:
+    """Write the newest operation of a runbook, unless one with this outcome is recorded."""
+    directory = os.environ.get("RECORD_HISTORIES")
+    if not directory or (path := Path(directory, runbook, f"{outcome}.json.gz")).exists():
+        return
+    from tests.record import cleaned
+
+    with ThreadPoolExecutor() as pool:
+        history = pool.submit(asyncio.run, fetch_newest(quorate, runbook)).result()
+    places = {str(quorate.lab.folder): "/lab", str(cache()): "/cache"}
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(gzip.compress(cleaned(history, places).encode(), mtime=0))
+
+
+async def fetch_newest(quorate: QuorateCli, runbook: str) -> str:
+    client = await wait_for_client(load_settings(quorate.config))
+    runs = [each async for each in client.list_workflows() if each.workflow_type == runbook]
+    newest = max(runs, key=lambda each: each.start_time)
+    return (await client.get_workflow_handle(newest.id, run_id=newest.run_id).fetch_history()).to_json()

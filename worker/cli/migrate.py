@@ -1,0 +1,42 @@
+"""`quorate migrate`: move a cluster to other nodes."""
+
+import typer
+
+from worker.cli.follow import HOUR
+from worker.cli.options import (
+    ActorOption,
+    ClusterName,
+    OutputForm,
+    OutputOption,
+    WaitTimeoutOption,
+)
+from worker.cli.plan import OverrideGateOption, ReasonOption
+from worker.cli.planned_command import BreakGlassOption, ConfirmOption, DryRunOption, IncidentOption
+from worker.cli.rolling_command import RollingCommand
+from worker.cli.scale import RemoveOption, change_members
+
+
+def migrate(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    *,
+    remove: RemoveOption = None,
+    confirm: ConfirmOption = "",
+    dry_run: DryRunOption = False,
+    override_gate: OverrideGateOption = None,
+    reason: ReasonOption = "",
+    break_glass: BreakGlassOption = False,
+    incident: IncidentOption = "",
+    wait_timeout: WaitTimeoutOption = HOUR,
+    who: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Move etcd to the new nodes in the inventory, pair by pair. The API servers follow.
+
+    Every present member leaves, unless --remove names some.
+    """
+
+    typed = RollingCommand(
+        ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
+    )
+    return change_members(typed, "migrate", remove or [])

@@ -1,0 +1,87 @@
+"""What the commands of work on one member after another share: their options, and the request made of them."""
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+import typer
+
+from worker.cli.options import CliContext, OutputForm
+from worker.cli.plan import check_gates
+from worker.cli.planned_command import (
+    build_cluster_request,
+    check_break_glass,
+    format_inspect_command,
+    run_planned_command,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.engine.plan import Plan
+    from worker.inventory_file import Settings
+
+
+@dataclass(frozen=True, slots=True)
+class RollingCommand:
+    """One typed command."""
+
+    ctx: typer.Context
+    cluster: str
+    confirm: str
+    dry_run: bool
+    overrides: list[str] | None
+    reason: str
+    break_glass: bool
+    incident: str
+    wait_timeout: str
+    who: str
+    output: OutputForm
+
+    def run(
+        self,
+        runbook: str,
+        gates: "Iterable[str]",
+        complete: "Callable[[RestoreRequest], RestoreRequest]" = lambda request: request,
+        after_success: "Callable[[Plan, RestoreResult, CliContext], RestoreResult] | None" = None,
+    ) -> int:
+        """Plan and run. `complete` adds the command's own arguments to the request."""
+        return run_planned_command(
+            self.ctx,
+            runbook,
+            self.cluster,
+            confirm=self.confirm,
+            wait_timeout=self.wait_timeout,
+            output=self.output,
+            request=lambda settings: complete(self._build_request(settings, runbook, tuple(gates))),
+            after_refusal=format_inspect_command,
+            after_success=after_success,
+            dry_run=self.dry_run,
+        )
+
+    def _build_request(self, settings: "Settings", runbook: str, gates: tuple[str, ...]) -> "RestoreRequest":
+        from quorate.backup.request import build_backup_request
+
+        request = build_cluster_request(settings, runbook, self.cluster, self.who)
+        check_gates(self.overrides or (), gates, self.reason)
+        return replace(
+            request,
+            overrides=tuple(dict.fromkeys(self.overrides or ())),
+            reason=self.reason,
+            incident=check_break_glass(self.break_glass, self.incident, self.reason),
+            backup=build_backup_request(settings.inventory, self.cluster, "", request.actor),
+        )
+
+
+def name_member(request: "RestoreRequest", member: str) -> "RestoreRequest":
+    """Add the member to the request; BadInput if the inventory has none of this name."""
+    return replace(request, member=request.settings.member(member, request.cluster).name)
+
+
+def advise_daemon_restart(_plan: "Plan", result: "RestoreResult", here: CliContext) -> "RestoreResult":
+    """Name the restart as the next command: the daemon reads the inventory only at its start."""
+    from worker.runtime.daemon_status import find_daemon_unit
+
+    unit = find_daemon_unit(here.read())
+    restart = f"sudo systemctl restart {unit}" if unit else f"quorate down && {here.command('quorate up --detach')}"
+    return replace(result, next=f"{restart}  # so that schedules and monitoring use the changed inventory")

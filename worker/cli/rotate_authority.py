@@ -1,0 +1,42 @@
+"""`quorate rotate-authority`: replace the certificate authority of etcd."""
+
+import typer
+
+from worker.cli.follow import HOUR
+from worker.cli.options import (
+    ActorOption,
+    ClusterName,
+    OutputForm,
+    OutputOption,
+    WaitTimeoutOption,
+)
+from worker.cli.plan import OverrideGateOption, ReasonOption
+from worker.cli.planned_command import BreakGlassOption, ConfirmOption, DryRunOption, IncidentOption
+from worker.cli.rolling_command import RollingCommand
+from worker.cli.rotate_certificates import AuthorityCertOption, AuthorityKeyOption, add_authority
+
+
+def rotate_authority(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    *,
+    authority_cert: AuthorityCertOption = "",
+    authority_key: AuthorityKeyOption = "",
+    confirm: ConfirmOption = "",
+    dry_run: DryRunOption = False,
+    override_gate: OverrideGateOption = None,
+    reason: ReasonOption = "",
+    break_glass: BreakGlassOption = False,
+    incident: IncidentOption = "",
+    wait_timeout: WaitTimeoutOption = HOUR,
+    who: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Replace etcd's certificate authority and every certificate of it. Each member and API server restarts twice."""
+    from quorate.rolling.authority_gates import AUTHORITY_GATES
+
+    typed = RollingCommand(
+        ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
+    )
+    gates = (row[0] for row in AUTHORITY_GATES)
+    return typed.run("rotate-authority", gates, lambda request: add_authority(request, authority_cert, authority_key))

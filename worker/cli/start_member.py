@@ -1,0 +1,40 @@
+"""`quorate start-member`: start a member whose process has failed."""
+
+import typer
+
+from worker.cli.follow import HOUR
+from worker.cli.options import (
+    ActorOption,
+    ClusterName,
+    MemberName,
+    OutputForm,
+    OutputOption,
+    WaitTimeoutOption,
+)
+from worker.cli.plan import OverrideGateOption, ReasonOption
+from worker.cli.planned_command import BreakGlassOption, ConfirmOption, DryRunOption, IncidentOption
+from worker.cli.rolling_command import RollingCommand, name_member
+
+
+def start_member(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    member: MemberName,
+    *,
+    confirm: ConfirmOption = "",
+    dry_run: DryRunOption = False,
+    override_gate: OverrideGateOption = None,
+    reason: ReasonOption = "",
+    break_glass: BreakGlassOption = False,
+    incident: IncidentOption = "",
+    wait_timeout: WaitTimeoutOption = HOUR,
+    who: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Start a member's etcd if systemd says that it has failed, and see it vote."""
+    from quorate.runbooks.start_member import START_GATES
+
+    typed = RollingCommand(
+        ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
+    )
+    return typed.run("start-member", (row[0] for row in START_GATES), lambda request: name_member(request, member))

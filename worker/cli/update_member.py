@@ -1,0 +1,41 @@
+"""`quorate update-member`: give a member another address."""
+
+import typer
+
+from worker.cli.follow import HOUR
+from worker.cli.options import (
+    ActorOption,
+    ClusterName,
+    MemberName,
+    OutputForm,
+    OutputOption,
+    WaitTimeoutOption,
+)
+from worker.cli.plan import OverrideGateOption, ReasonOption
+from worker.cli.planned_command import BreakGlassOption, ConfirmOption, DryRunOption, IncidentOption
+from worker.cli.rolling_command import RollingCommand, advise_daemon_restart, name_member
+
+
+def update_member(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    member: MemberName,
+    *,
+    confirm: ConfirmOption = "",
+    dry_run: DryRunOption = False,
+    override_gate: OverrideGateOption = None,
+    reason: ReasonOption = "",
+    break_glass: BreakGlassOption = False,
+    incident: IncidentOption = "",
+    wait_timeout: WaitTimeoutOption = HOUR,
+    who: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Give a member the URLs that the inventory has for it. It keeps its id and its data."""
+    from quorate.rolling.address_gates import ADDRESS_GATES
+
+    typed = RollingCommand(
+        ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
+    )
+    gates = (row[0] for row in ADDRESS_GATES)
+    return typed.run("update-member", gates, lambda request: name_member(request, member), advise_daemon_restart)

@@ -1,0 +1,93 @@
+"""`quorate upgrade`: another version of etcd, one member after another."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from quorate.errors import BadInput
+from worker.cli.follow import HOUR
+from worker.cli.options import (
+    ActorOption,
+    ClusterName,
+    OutputForm,
+    OutputOption,
+    WaitTimeoutOption,
+    parse_duration_option,
+)
+from worker.cli.plan import OverrideGateOption, ReasonOption
+from worker.cli.planned_command import BreakGlassOption, ConfirmOption, DryRunOption, IncidentOption
+from worker.cli.rolling_command import RollingCommand
+
+if TYPE_CHECKING:
+    from quorate.engine.operation import RestoreRequest
+
+VersionArgument = Annotated[str, typer.Argument(metavar="VERSION", help="Such as 3.6.14.", show_default=False)]
+ReleaseOption = Annotated[
+    str,
+    typer.Option("--release", metavar="PATH", help="For systemd: etcd's archive, or a directory with its programs."),
+]
+ImageOption = Annotated[
+    str,
+    typer.Option("--image", metavar="IMAGE", help="For static pods; default: the present one with the new version."),
+]
+SoakOption = Annotated[
+    str, typer.Option("--soak", metavar="DURATION", help="Wait before the last member; `quorate cancel` goes back.")
+]
+
+
+def upgrade(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    version: VersionArgument,
+    *,
+    release: ReleaseOption = "",
+    image: ImageOption = "",
+    soak: SoakOption = "",
+    confirm: ConfirmOption = "",
+    dry_run: DryRunOption = False,
+    override_gate: OverrideGateOption = None,
+    reason: ReasonOption = "",
+    break_glass: BreakGlassOption = False,
+    incident: IncidentOption = "",
+    wait_timeout: WaitTimeoutOption = HOUR,
+    who: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Change etcd to another patch or the next minor version; from 3.6 on also back by one.
+
+    Backs up and rehearses in the sandbox first. A failure before the last member is undone.
+    """
+    from quorate.rolling.upgrade_gates import UPGRADE_GATES
+
+    typed = RollingCommand(
+        ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
+    )
+    gates = (row[0] for row in UPGRADE_GATES)
+    return typed.run(
+        "upgrade", gates, lambda request: add_target(request, version, release=release, image=image, soak=soak)
+    )
+
+
+def add_target(request: "RestoreRequest", version: str, *, release: str, image: str, soak: str) -> "RestoreRequest":
+    """Add the version and its source to the request; BadInput if they do not fit the cluster."""
+    from quorate.engine.operation import UpgradeTarget
+
+    version, pods = version.removeprefix("v"), bool(request.settings.etcd.manifest)
+    if not re.fullmatch(r"3\.[0-9]+\.[0-9]+(-[\w.]+)?", version):
+        raise BadInput(f"{version!r} is no version of etcd: give all three numbers, such as 3.6.14")
+    if pods and release:
+        raise BadInput(f"etcd of {request.cluster} is a static pod: leave out --release, or give --image")
+    if not pods and (image or not release):
+        raise BadInput(
+            f"etcd of {request.cluster} is a systemd unit: give --release with etcd's archive, such as "
+            f"etcd-v{version}-linux-amd64.tar.gz, and no --image"
+        )
+    if image and not re.fullmatch(r"\w[\w./:-]*:[\w.-]+(@sha256:[0-9a-f]{64})?", image, re.ASCII):
+        raise BadInput(f"{image!r} is no image with a tag")
+    source = str(Path(release).expanduser().resolve()) if release else ""
+    return replace(
+        request, upgrade=UpgradeTarget(version, source, image, parse_duration_option(soak) if soak else 0.0)
+    )

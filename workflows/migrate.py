@@ -1,0 +1,17 @@
+"""Move a cluster to other nodes, pair by pair."""
+
+from temporalio import workflow
+
+with workflow.unsafe.imports_passed_through():
+    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.runbooks.migrate import RUNBOOK
+    from workflows.rolling_operation import RollingOperation
+
+
+@workflow.defn(name=RUNBOOK.name)
+class Migrate(RollingOperation):
+    runbook = RUNBOOK
+
+    @workflow.run
+    async def run(self, request: RestoreRequest) -> RestoreResult:
+        return await super().run(request)

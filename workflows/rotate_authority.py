@@ -1,0 +1,17 @@
+"""Replace the certificate authority of etcd."""
+
+from temporalio import workflow
+
+with workflow.unsafe.imports_passed_through():
+    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.runbooks.rotate_authority import RUNBOOK
+    from workflows.rolling_operation import RollingOperation
+
+
+@workflow.defn(name=RUNBOOK.name)
+class RotateAuthority(RollingOperation):
+    runbook = RUNBOOK
+
+    @workflow.run
+    async def run(self, request: RestoreRequest) -> RestoreResult:
+        return await super().run(request)

@@ -1,0 +1,17 @@
+"""Add and remove members while the cluster serves."""
+
+from temporalio import workflow
+
+with workflow.unsafe.imports_passed_through():
+    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.runbooks.scale import RUNBOOK
+    from workflows.rolling_operation import RollingOperation
+
+
+@workflow.defn(name=RUNBOOK.name)
+class Scale(RollingOperation):
+    runbook = RUNBOOK
+
+    @workflow.run
+    async def run(self, request: RestoreRequest) -> RestoreResult:
+        return await super().run(request)

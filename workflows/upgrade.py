@@ -1,0 +1,40 @@
+"""Upgrade etcd, one member after another."""
+
+from contextlib import suppress
+from dataclasses import replace
+
+from temporalio import workflow
+
+with workflow.unsafe.imports_passed_through():
+    from quorate.engine.approved_plan import Step
+    from quorate.engine.operation import RestoreRequest, RestoreResult, StepRecord
+    from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+    from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP
+    from workflows.planned_operation import StepAnswer
+    from workflows.rolling_operation import RollingOperation
+
+
+@workflow.defn(name=RUNBOOK.name)
+class Upgrade(RollingOperation):
+    runbook = RUNBOOK
+
+    @workflow.run
+    async def run(self, request: RestoreRequest) -> RestoreResult:
+        return await super().run(request)
+
+    async def at_place(self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step) -> StepAnswer:
+        if verb == SOAK_STEP.verb:
+            await self.soak(step)
+        if verb in SANDBOX_VERBS and isinstance(task, ClusterStepInput):
+            task = replace(task, settings=self.request.settings)
+        return await super().at_place(task, verb, key, step)
+
+    async def soak(self, step: Step) -> None:
+        """Wait, until a cancel at the latest. The memo lets scheduled backups run meanwhile."""
+        self.show_step(StepRecord(step.key, "cluster", "running", workflow.time()))
+        workflow.upsert_memo({"waits": True})
+        with suppress(TimeoutError):
+            await workflow.wait_condition(
+                lambda: bool(self.cancelled), timeout=step.expected_s, timeout_summary="soak"
+            )
+        workflow.upsert_memo({"waits": False})
