@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 from docker.errors import DockerException
 
-from deploy.bench import catalogue, extract, fleet, maintenance, wave
+from deploy.bench import catalogue, extract, fleet, maintenance, wave, write_gaps
 from deploy.bench.measuring import KINDS, Figures, Shape, measure
 from deploy.bench.rows import HEAD, JUDGED_MIB, rows, table
 from deploy.demo.telling import StoryError
@@ -69,6 +69,7 @@ def separate_measurements(mib: int) -> dict[str, tuple[str, Measurement]]:
         "catalogue": ("ten thousand backups", catalogue.measured),
         "fleet": ("a hundred clusters, one daemon", fleet.measured),
         "wave": ("a restore among a hundred backups", wave.measured),
+        "gaps": ("writes during restarts", write_gaps.measured),
         "maintain": (f"maintenance, {mib} MiB", partial(maintenance.defragmentation, mib=mib)),
         "nospace": (f"a full database, {mib} MiB", partial(maintenance.first_write, mib=mib)),
         "extract": (f"one namespace, {mib} MiB", partial(extract.measured, mib=mib)),

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 PAUSE_S = 0.05  # between two successes: it must not be the load
 RETRY_S = 0.05  # a connection that is refused costs both sides processor time
-ANY = "any"
+ANY, API_ONLY = "any", "api-only"
 ANSWER_S = 1.0  # etcd holds a write back until there is a leader, then answers at once
 
 
@@ -77,7 +77,8 @@ def probing(lab: Lab, folder: Path, *more: str) -> Iterator[Probes]:
     (folder / "probes").write_text("")
     child = subprocess.Popen([sys.executable, "-m", "deploy.bench.prober", lab.name, str(folder), *more])
     try:
-        probes.first_after(began)
+        if API_ONLY not in more:
+            probes.first_after(began)
         if lab.kubeconfig:
             probes.first_after(began, "api")
         yield probes
@@ -133,7 +134,7 @@ def main(name: str, folder: str, *more: str) -> None:
     def etcd(node: Node) -> Caller:
         return Caller(node.client_url, etcd_identity(lab), ANSWER_S)
 
-    work = [(f"etcd:{node.name}", partial(writes, etcd(node))) for node in lab.nodes]
+    work = [(f"etcd:{node.name}", partial(writes, etcd(node))) for node in lab.nodes if API_ONLY not in more]
     if ANY in more:
         work.append((ANY, partial(writes_through_any, deque(map(etcd, lab.nodes)))))
     if lab.kubeconfig:
