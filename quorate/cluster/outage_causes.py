@@ -259,10 +259,11 @@ def find_invalid_flags(suspect: SuspectMember) -> Iterator[OutageCause]:
 def find_blocked_ports(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find ports on which etcd listens but that other nodes cannot reach.
 
-    While an operation claims the node it is skipped, since Quorate itself blocks ports then.
+    While an operation claims the node it is skipped, since Quorate itself blocks ports then. An etcd that is stopping
+    closes its ports between the survey and the test.
     """
     shut: dict[str, list[str]] = {}
-    if suspect.node.claim:
+    if suspect.node.claim or suspect.unit.state == "deactivating":
         return
     for other, found in get_connection_results(suspect.seen, suspect.member).items():
         for host, port in list_member_ports(suspect.member):

@@ -19,10 +19,10 @@ def may_soon_serve(settings: Cluster, seen: ClusterState) -> bool:
 
 
 def is_member_starting(settings: Cluster, member: Member, seen: ClusterState) -> bool:
-    """Tell whether a member runs or starts on intact data but does not answer yet."""
+    """Tell whether a member runs, starts or restarts on intact data but does not answer yet."""
     node, etcd = seen.nodes.get(member.name), seen.etcd.get(member.name)
     if not isinstance(node, NodeState) or not isinstance(etcd, NoAnswer) or etcd.kind != Unreachable.kind:
         return False
     unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
-    runs = unit.state in {"active", "activating"} and not unit.assert_failed
+    runs = unit.state in {"active", "activating", "deactivating"} and not unit.assert_failed
     return runs and node.has_database(settings.etcd.data_dir) and not find_damage_message(node)

@@ -9,6 +9,7 @@ from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
+from quorate.diagnosis.startup import is_member_starting
 from quorate.errors import NoAnswer
 from quorate.node.certificates import Certificate
 from quorate.node.diagnostics import NodeDiagnostics
@@ -210,3 +211,12 @@ def test_log_line_is_reduced_to_its_message(word: str, message: str) -> None:
 def test_certificate_name_matching_equals_that_of_go(host: str, covered: bool) -> None:
     names = ("a.example", "*.wild.example", "10.0.0.1", "fd00:0::1")
     assert Certificate("", 0, 1, names).covers(host) is covered
+
+
+def test_member_that_is_restarting_is_awaited_and_not_taken_for_a_firewall(tmp_path: Path) -> None:
+    cluster = inventory(tmp_path).clusters["demo"]
+    paths = {**DATA, f"{LIVE}/member/snap/db": PathState("file", "etcd:etcd", "600", "1", 4096)}
+    stopping = replace(LISTENS, paths=paths, units={"etcd.service": replace(UNIT, state="deactivating")})
+    seen = with_b(stopping, dials=SILENT_PEER)
+    assert find_outage_causes(cluster, seen) == ()
+    assert is_member_starting(cluster, cluster.members[1], seen)
