@@ -71,7 +71,7 @@ def build_remedy(case: DiagnosisContext, fault: FaultKind, member: str) -> Remed
         command = f"quorate scale {case.name} --remove {member}"
         steps = tuple(step for step in steps if step.key not in JOINING_STEPS)
     if fault is FaultKind.MACHINE_GONE:
-        command += "  # if it will not return, and after you gave it another host in the inventory"
+        command += "  # if it is gone for good and has a new host in the inventory"
     mode = case.settings.remedy_policy.get_mode(fault)
     return Remedy(fault, member, runbook.name, mode, command, tuple(step.key for step in steps))
 

@@ -51,7 +51,8 @@ from tests.support.daemon_workers import SCHEDULE_ID, run_daemon_workers, schedu
 from tests.support.demo_cluster import INVENTORY, SSH
 from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
-from worker.cli.maintain import build_maintain_request
+from worker.cli.options import OutputForm
+from worker.cli.rolling_command import RollingCommand
 from worker.daemon.schedule_status import (
     ScheduleRun,
     ScheduleStatus,
@@ -399,7 +400,8 @@ class TestMaintenance:
         want = self.one(tmp_path)
         assert (want.id, want.workflow, want.timing) == (MAINTENANCE_ID, "maintain.due", "0 4 * * 0 UTC")
         assert want.what == "the maintenance of demo"
-        typed = build_maintain_request(maintained_settings(tmp_path), "demo", [], "", "schedule", "")
+        command = RollingCommand(None, "demo", "", False, None, "", False, "", "", "schedule", OutputForm.JSON)
+        typed = command.build_request(maintained_settings(tmp_path), "maintain", ())
         assert want.due.request == replace(typed, operation="", confirmed=True)
 
     def test_schedules_of_clusters_without_maintenance_keep_their_digest(self, tmp_path: Path) -> None:

@@ -53,13 +53,13 @@ class RollingCommand:
             confirm=self.confirm,
             wait_timeout=self.wait_timeout,
             output=self.output,
-            request=lambda settings: complete(self._build_request(settings, runbook, tuple(gates))),
+            request=lambda settings: complete(self.build_request(settings, runbook, tuple(gates))),
             after_refusal=format_inspect_command,
             after_success=after_success,
             dry_run=self.dry_run,
         )
 
-    def _build_request(self, settings: "Settings", runbook: str, gates: tuple[str, ...]) -> "RestoreRequest":
+    def build_request(self, settings: "Settings", runbook: str, gates: tuple[str, ...]) -> "RestoreRequest":
         from quorate.backup.request import build_backup_request
 
         request = build_cluster_request(settings, runbook, self.cluster, self.who)

@@ -150,14 +150,16 @@ def render_first_command(findings: "Sequence[Finding]", here: CliContext, colour
 
 
 def render_remedy(finding: "Finding", here: CliContext, columns: int) -> list[str]:
-    """Show the steps of a finding's remedy, and its command unless that is the next one."""
+    """Show a finding's remedy, and its command unless that is the next one."""
     from worker.cli.format import wrap_text
 
     if (remedy := finding.remedy) is None:
         return []
-    who = "the daemon starts it once its guards allow" if remedy.mode == "act" else "it asks before it starts"
-    command = [] if remedy.command == finding.next else [f"     {here.command(remedy.command)}"]
-    return [wrap_text(f"   remedy: {', '.join(remedy.steps)}; {who}", columns), *command]
+    who = "the daemon starts it once its guards allow" if remedy.mode == "act" else "it shows them and asks first"
+    words, _, condition = remedy.command.partition("  # ")
+    command = [] if remedy.command == finding.next else [f"     {here.command(words)}"]
+    title = f"remedy, {condition}" if condition else "remedy"
+    return [wrap_text(f"   {title}: {remedy.runbook}, {len(remedy.steps)} steps; {who}", columns), *command]
 
 
 def render_finding(
