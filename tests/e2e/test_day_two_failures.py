@@ -122,7 +122,8 @@ def test_migration_is_adopted_after_its_temporal_server_was_lost(three: QuorateC
         path.unlink()
     wait_until(lambda: three.run("up", "--detach").returncode == 0, 300, 0.5)
     three.json("adopt", three.cluster, exit_code=10)
-    result = three.json("retry", running.operation)
+    three.json("retry", running.operation)
+    result = three.json("watch", running.operation)
     findings = three.json("inspect", three.cluster, exit_code=3)["findings"]
     assert [each["id"] for each in findings] == ["not-a-member"]
     with work.edit_cluster(three) as cluster:

@@ -103,8 +103,7 @@ demo/20261121T104500Z-184220100  0.0 s  184220100  50 B  verified
    ways to recover, the least loss first:
      - find out why etcd-eu-3 does not answer; loses nothing
        quorate doctor production-eu
-   remedy, if it is gone for good and has a new host in the inventory: replace-member, 14 steps; it shows them and asks
-   first
+   remedy, if it is gone for good and has a new host in the inventory: replace-member, 14 steps; it asks first
      quorate replace-member production-eu etcd-eu-3
    next: quorate doctor production-eu
 

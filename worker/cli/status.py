@@ -155,7 +155,7 @@ def render_remedy(finding: "Finding", here: CliContext, columns: int) -> list[st
 
     if (remedy := finding.remedy) is None:
         return []
-    who = "the daemon starts it once its guards allow" if remedy.mode == "act" else "it shows them and asks first"
+    who = "the daemon starts it once its guards allow" if remedy.mode == "act" else "it asks first"
     words, _, condition = remedy.command.partition("  # ")
     command = [] if remedy.command == finding.next else [f"     {here.command(words)}"]
     title = f"remedy, {condition}" if condition else "remedy"
