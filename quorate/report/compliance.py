@@ -61,7 +61,7 @@ def _soc2_a12(report: Report) -> ComplianceControl:
 
 def _soc2_a13(report: Report) -> ComplianceControl:
     asks = ComplianceControl("SOC 2 A1.3", "recovery procedures are tested, and the findings are followed up")
-    why_not = "" if report.kind in TEST_KINDS else f"a {get_operation_noun(report.kind)} tests no recovery"
+    why_not = "" if report.kind in TEST_KINDS else f"{name_one_operation(report.kind)} tests no recovery"
     evidence = "a completed recovery with its checks and findings, and who follows them up"
     return judge_control(asks, evidence, why_not, "scenario", "checks", "findings")
 
@@ -70,7 +70,7 @@ def _soc2_cc75(report: Report) -> ComplianceControl:
     asks = ComplianceControl(
         "SOC 2 CC7.5", "the organization recovers from incidents, and tests and improves the recovery"
     )
-    why_not = "" if report.kind in RECOVERY_KINDS else f"a {get_operation_noun(report.kind)} recovers nothing"
+    why_not = "" if report.kind in RECOVERY_KINDS else f"{name_one_operation(report.kind)} recovers nothing"
     evidence = "what was done, by whom and when, and what remains to be done"
     return judge_control(asks, evidence, why_not, "people", "log", "findings")
 
@@ -79,7 +79,7 @@ def _iso27001_a530(report: Report) -> ComplianceControl:
     asks = ComplianceControl("ISO 27001 A.5.30", "continuity is planned and tested against objectives")
     why_not = ""
     if report.kind not in RESTORE_KINDS:
-        why_not = f"a {get_operation_noun(report.kind)} has no recovery time"
+        why_not = f"{name_one_operation(report.kind)} has no recovery time"
     elif report.rto.objective_s is None:
         why_not = "no objective is set: add `objectives` to the inventory"
     elif not report.rto.known:
@@ -99,7 +99,7 @@ def _dora_article_11(report: Report) -> ComplianceControl:
     asks = ComplianceControl("DORA art. 11", "response and recovery are tested, and their records are available")
     why_not = ""
     if report.kind not in RECOVERY_KINDS:
-        why_not = f"a {get_operation_noun(report.kind)} is neither response nor recovery"
+        why_not = f"{name_one_operation(report.kind)} is neither response nor recovery"
     elif not report.trail.sealed or report.trail.broken:
         why_not = "the audit trail is damaged or not sealed"
     return judge_control(
@@ -127,7 +127,7 @@ def _pci_dss_12_10_2(report: Report) -> ComplianceControl:
     )
     why_not = ""
     if report.kind not in RESTORE_KINDS:
-        why_not = f"a {get_operation_noun(report.kind)} is not part of a response plan"
+        why_not = f"{name_one_operation(report.kind)} is not part of a response plan"
     elif report.verdict.judgement not in PASSING_JUDGEMENTS:
         why_not = "it did not pass; the retest will be the evidence"
     return judge_control(
@@ -147,3 +147,8 @@ def is_restored_apart(report: Report) -> bool:
 
 def _has_snapshot_checks(report: Report) -> bool:
     return bool(report.provenance and report.checks) and report.kind in {*TEST_KINDS, "backup", "verify"}
+
+
+def name_one_operation(kind: str) -> str:
+    noun = get_operation_noun(kind)
+    return f"{'an' if noun[0] in 'aeiou' else 'a'} {noun}"

@@ -170,7 +170,7 @@ def test_next_lines_replace_differing_member_after_backup(bare_stake: Stake) -> 
 
 @pytest.mark.long
 def test_next_lines_leave_expired_certificate_to_a_person(whole_stake: Stake) -> None:
-    """No command of ours can: the trail ends where that is said."""
+    """Nobody has given Quorate the authority's key: the trail ends where that is said."""
     lab = whole_stake.product.lab
     wreck(lab, "expire")
     trail = followed_to_its_end(whole_stake.product)

@@ -115,7 +115,7 @@ def check_confirmation(here: CliContext, verb: str, cluster: str, confirm: str) 
     check_confirmed_name(cluster, confirm)
     if not confirm and not sys.stdin.isatty():
         raise BadInput(
-            f"a {verb} has to be confirmed, but there is no terminal to ask on: add --confirm {cluster}",
+            f"`quorate {verb}` has to be confirmed, but there is no terminal to ask on: add --confirm {cluster}",
             next=here.typed("--confirm", cluster, without=("confirm",)),
         )
 
@@ -163,6 +163,8 @@ def print_refusal(here: CliContext, output: OutputForm, fields: dict[str, Any], 
         print_warning(f"error: refused, nothing was changed: {', '.join(gate.id for gate in plan.refusals)}")
         if plan.ways and plan.ways[0].lossless:
             print_warning(f"next: {here.command(plan.ways[0].command)}")
+        elif "  # " in following:  # it leaves something to a person, so it leads into no circle
+            print_warning(f"next: {following}")
     return REFUSED_EXIT
 
 

@@ -1,6 +1,7 @@
 """What the commands of work on one member after another share: their options, and the request made of them."""
 
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import typer
@@ -20,6 +21,20 @@ if TYPE_CHECKING:
     from quorate.engine.operation import RestoreRequest, RestoreResult
     from quorate.engine.plan import Plan
     from worker.inventory_file import Settings
+
+ILL_CLUSTER_GATES = frozenset(
+    {
+        "no-quorum",
+        "mixed-ids",
+        "impostor",
+        "corrupt",
+        "members-differ",
+        "learner",
+        "member-down",
+        "node-unreachable",
+        "nospace",
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +69,7 @@ class RollingCommand:
             wait_timeout=self.wait_timeout,
             output=self.output,
             request=lambda settings: complete(self.build_request(settings, runbook, tuple(gates))),
-            after_refusal=format_inspect_command,
+            after_refusal=partial(advise_after_refusal, runbook),
             after_success=after_success,
             dry_run=self.dry_run,
         )
@@ -71,6 +86,14 @@ class RollingCommand:
             incident=check_break_glass(self.break_glass, self.incident, self.reason),
             backup=build_backup_request(settings.inventory, self.cluster, "", request.actor),
         )
+
+
+def advise_after_refusal(runbook: str, plan: "Plan", here: CliContext) -> str:
+    """Name the diagnosis if the cluster is ill, else the page that says what to do about each gate."""
+    gates = [gate.id for gate in plan.refusals]
+    if ILL_CLUSTER_GATES & set(gates):
+        return f"{format_inspect_command(plan, here)}  # mend the cluster first"
+    return f"quorate page {runbook}  # says what to do about {', '.join(gates)}"
 
 
 def name_member(request: "RestoreRequest", member: str) -> "RestoreRequest":

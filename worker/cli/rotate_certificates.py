@@ -1,5 +1,6 @@
 """`quorate rotate-certificates`: new certificates for etcd's members and their clients, without a restart."""
 
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -18,9 +19,9 @@ from worker.cli.planned_command import (
     ConfirmOption,
     DryRunOption,
     build_cluster_request,
-    format_inspect_command,
     run_planned_command,
 )
+from worker.cli.rolling_command import advise_after_refusal
 
 if TYPE_CHECKING:
     from quorate.engine.operation import RestoreRequest
@@ -63,7 +64,7 @@ def rotate_certificates(
         request=lambda settings: add_authority(
             build_rotation_request(settings, cluster, override_gate or [], reason, who), authority_cert, authority_key
         ),
-        after_refusal=format_inspect_command,
+        after_refusal=partial(advise_after_refusal, "rotate-certificates"),
         dry_run=dry_run,
     )
 
