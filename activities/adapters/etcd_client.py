@@ -23,7 +23,7 @@ from activities.adapters.etcd_connection import (
 )
 from activities.adapters.tls_diagnosis import ClientIdentity, explain_tls_refusal
 from quorate.converge import Heartbeat
-from quorate.errors import BadInput, CredentialUnreadable, Denied, Failed, TlsRefused, Unreachable
+from quorate.errors import BadInput, CredentialUnreadable, Denied, Failed, QuorateError, TlsRefused, Unreachable
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue, ListedMember, parse_vendor_version
 from quorate.ports import EtcdClient, SecretResolver
@@ -305,17 +305,18 @@ class GrpcEtcd:
 
     def enable_downgrade(self, minor_version: str) -> None:
         request = rpc.DowngradeRequest(action=rpc.DowngradeRequest.ENABLE, version=minor_version)
-        self._downgrade(request, done="downgrade job in progress")
+        # Once the cluster has this version, the only valid target is the one below.
+        self._downgrade(request, "downgrade job in progress", "invalid downgrade target version")
 
     def cancel_downgrade(self) -> None:
-        self._downgrade(rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL), done="no inflight downgrade job")
+        self._downgrade(rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL), "no inflight downgrade job")
 
-    def _downgrade(self, request: rpc.DowngradeRequest, *, done: str) -> None:
-        """Send the request; `done` is etcd's error if an earlier one has had its effect."""
+    def _downgrade(self, request: rpc.DowngradeRequest, *done: str) -> None:
+        """Send the request; `done` are etcd's errors if an earlier one has had its effect."""
         try:
             self._call("Maintenance/Downgrade", request, rpc.DowngradeResponse, self.call_s)
-        except Failed as error:
-            if done not in str(error):
+        except QuorateError as error:
+            if not any(each in str(error) for each in done):
                 raise
 
     def compact(self, revision: int) -> None:

@@ -109,7 +109,7 @@ class UpgradeActivities:
                 for name in cluster.shares
                 if name not in seen or get_minor_version(seen[name].storage_version) != minor
             ]
-            if self._list_other_versions(cluster) == list(cluster.shares):
+            if late == list(cluster.shares):
                 with cluster.leader() as etcd:
                     etcd.enable_downgrade(minor)
             if late:

@@ -53,6 +53,7 @@ from tests.support.etcd_processes import (
     run_etcd,
 )
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 T = TypeVar("T")
 RUNBOOK = ROOT / "runbooks" / "backup.md"
@@ -713,3 +714,17 @@ def test_grpc_data_loss_maps_to_corrupt() -> None:
 )
 def test_range_end_of_prefix_is_next_prefix(prefix: bytes, end: bytes) -> None:
     assert get_range_end(prefix) == end
+
+
+@server
+def test_downgrade_is_enabled_and_cancelled_and_both_can_be_repeated(tmp_path: Path) -> None:
+    with run_etcd("3.6", tmp_path) as cluster, cluster.first.at() as etcd:
+        wait_until(lambda: etcd.look().storage_version == "3.6.0")
+        etcd.cancel_downgrade()
+        etcd.enable_downgrade("3.5")
+        etcd.enable_downgrade("3.5")
+        wait_until(lambda: etcd.look().storage_version == "3.5.0")
+        etcd.enable_downgrade("3.5")
+        etcd.cancel_downgrade()
+        etcd.cancel_downgrade()
+        wait_until(lambda: etcd.look().storage_version == "3.6.0")
