@@ -101,7 +101,9 @@ def standing(spec: LabSpec) -> Lab | None:
 
 def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     """Files first, then every machine at once, then wait."""
-    subnet = addresses.subnet(spec.name, addresses.taken(client))
+    with held("subnets"):
+        subnet = addresses.subnet(spec.name, addresses.taken(client))
+        machine.network(spec, subnet)
     machines = tuple(
         Node(f"{spec.name}-{number}", addresses.address(subnet, number), f"quorate-{spec.name}-{number}")
         for number in range(1, spec.machines + 1)
@@ -110,7 +112,6 @@ def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     nodes, beside, spares = machines[: spec.members], machines[spec.members : taken], machines[taken:]
     outside, sandbox = beside[: spec.outside], next(iter(beside[spec.outside :]), None)
     lab = replace(write_lab(spec, nodes, outside, trust := new_trust(), sandbox), spares=spares)
-    machine.network(spec, subnet)
     host_keys = [ssh_key() for _ in machines]
     write_known_hosts(spec.folder / "ssh", {node.address: key for node, key in zip(machines, host_keys, strict=True)})
 
