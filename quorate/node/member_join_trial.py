@@ -10,6 +10,8 @@ from quorate.remote.command import Command
 
 TRIAL_S = 50
 MEMBERSHIP_FLAGS = ("initial-cluster", "initial-cluster-state", "initial-advertise-peer-urls", "listen-peer-urls")
+# Its errors must reach us: etcd 3.4 logs straight to the journal by default, and any version may log to a file.
+LOG_FLAGS = ("log-output", "log-outputs", "enable-log-rotation")
 # An etcd that is missing from the other members' list ends with this error; any other error comes before it.
 _ASK = (
     'said=$("$0" "$@" 2>&1); case "$said" in *"error validating peerURLs"*) exit 0;; esac; '
@@ -92,6 +94,7 @@ class MemberJoinTrial:
 
     def _argv(self, *membership: str) -> Iterator[str]:
         """Build the command line with `membership` in place of the member's own membership flags."""
-        yield from (self.binary, f"--data-dir={self.directory}")
-        yield from (word for word in self.flags if word.removeprefix("--").partition("=")[0] not in MEMBERSHIP_FLAGS)
+        yield from (self.binary, f"--data-dir={self.directory}", "--log-outputs=stderr")
+        replaced = (*MEMBERSHIP_FLAGS, *LOG_FLAGS)
+        yield from (word for word in self.flags if word.removeprefix("--").partition("=")[0] not in replaced)
         yield from (*membership, f"--initial-advertise-peer-urls={self.peer}", f"--listen-peer-urls={self.peer}")

@@ -88,7 +88,7 @@ def on_free(word: str, ports: dict[str, str]) -> str:
 @pytest.mark.parametrize("minor", MINORS)
 def test_joining_trial_passes_for_valid_member_settings(minor: str, tmp_path: Path) -> None:
     with run_etcd(minor, tmp_path, ("a", "b")) as cluster:
-        made = trial(cluster, tmp_path / "c")
+        made = trial(cluster, tmp_path / "c", **{"log-outputs": f"{tmp_path}/etcd.log"})
         assert serves(made)
         assert asks(made).returncode == 0
         with cluster.first.at() as etcd:
