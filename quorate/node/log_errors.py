@@ -15,7 +15,9 @@ FATAL_MESSAGES = re.compile(r'"level":"(fatal|panic)"|^panic:')
 LOG_FIELDS = ("msg", "error", "environment-variable")  # the readable fields of a JSON line
 
 # How klog marks warnings, errors and fatal messages; an unknown flag is reported without a mark.
-_ERROR_LINES = "^[WEF][0-9]{4} |panic|rror"
+_ERROR_LINES = "^[WEF][0-9]{4} |panic|rror|Control process exited"
+# What etcd logs as an error with every orderly stop.
+SHUTDOWN_MESSAGES = re.compile(r"use of closed network connection|[Ss]erver closed")
 # Causes that an operator can fix; they are preferred to the errors that follow from them.
 CAUSE_WORDS = re.compile(
     r"expired|x509|tls: |certificate|no such file|permission denied|already in use|unknown flag|no space left",
@@ -38,7 +40,7 @@ def build_error_query(unit: SupervisedProcess) -> Command:
 
 def choose_cause_line(said: str) -> str:
     """Return the last line that names a cause, else the last line."""
-    lines = [line.strip() for line in said.splitlines() if line.strip()]
+    lines = [line.strip() for line in said.splitlines() if line.strip() and not SHUTDOWN_MESSAGES.search(line)]
     causes = [line for line in lines if CAUSE_WORDS.search(line)]
     return (causes or lines or [""])[-1]
 

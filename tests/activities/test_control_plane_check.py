@@ -279,3 +279,7 @@ class TestReadiness:
 
         with pytest.raises(DidNotConverge, match=r"https://10.0.0.1:6443 is not ready.*connection refused"):
             self.ready(Silent({}, 1), tmp_path)
+
+
+def test_errors_of_an_orderly_stop_are_not_quoted_as_a_cause() -> None:
+    assert choose_cause_line("error: no quota\naccept tcp: use of closed network connection") == "error: no quota"
