@@ -19,6 +19,7 @@ from quorate.node.etcd_release import EtcdRelease
 from quorate.node.flag_edit import SettingsEdit
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.node.temporary_etcd import find_etcd_program
+from quorate.restore.outage import format_age
 from quorate.rolling.rolling_gates import list_gates
 from quorate.rolling.upgrade_gates import UPGRADE_GATES, UpgradeContext
 from quorate.runbooks.rolling_plan import (
@@ -98,7 +99,8 @@ def list_upgrade_steps(case: UpgradeContext) -> Iterator[Step]:
         yield replace(CLEAR_STEP, detail=StepDetail(case.serving))
     for name, detail in details.items():
         if name == last and case.target.soak_s:
-            yield replace(SOAK_STEP, expected_s=case.target.soak_s, detail=StepDetail(case.serving))
+            title = f"Wait {format_age(case.target.soak_s)} before the last member"
+            yield replace(SOAK_STEP, title=title, expected_s=case.target.soak_s, detail=StepDetail(case.serving))
         manifest = case.settings.etcd.manifest
         edit = SettingsEdit((manifest,), images=case.get_images(name)) if manifest else None
         step = assign_step(SWITCH_STEP, name, replace(detail, restarts=(ETCD_PROGRAM,), edit=edit))

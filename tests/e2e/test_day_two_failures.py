@@ -202,12 +202,14 @@ def test_scheduled_backup_runs_during_a_soak_and_a_cancel_goes_back(three: Quora
         ) as running:
             assert running.reach("clear")
             wait_until(
-                lambda: '"id": "soak"' in three.run("operations", "show", running.operation, "-o", "json").stdout,
+                lambda: (
+                    "before the last member" in str(three.run("watch", running.operation, "--wait-timeout", "20s"))
+                ),
                 600,
-                10,
             )
             assert work.read_versions(three) == {*before, patch.version}
-            assert three.json("schedule", "run-now", three.cluster)["outcome"] == "verified"
+            backup = three.json("schedule", "run-now", three.cluster)["operation"]
+            assert three.json("watch", backup)["outcome"] == "verified"
             three.run("cancel", running.operation)
             assert_whole(three, running.finish(9), "undone")
     assert work.read_versions(three) == before

@@ -175,7 +175,7 @@ class TreeDisplay:
 
 def format_progress_lines(glimpse: "OperationStatus", here: CliContext) -> Iterator[str]:
     """Yield the notes about one status; the caller prints each of them only once."""
-    from worker.cli.format import combine_states, format_seconds, get_step_title
+    from worker.cli.format import combine_states, format_seconds, name_step_and_hosts
 
     progress = glimpse.progress
     for key in dict.fromkeys(step.id for step in progress.steps) if progress else ():
@@ -183,7 +183,7 @@ def format_progress_lines(glimpse: "OperationStatus", here: CliContext) -> Itera
         steps = [step for step in progress.steps if step.id == key]
         state = combine_states(steps)
         hosts = sorted(step.host for step in steps if state != "failed" or step.state == "failed")
-        about = f"{get_step_title(progress, key)} ({', '.join(hosts)})"
+        about = name_step_and_hosts(progress, key, hosts)
         match state:
             case "done":
                 took = [step.duration_s for step in steps if step.duration_s is not None]

@@ -186,6 +186,12 @@ def get_step_title(progress: OperationProgress, key: str) -> str:
     return progress.titles.get(key, progress.title)
 
 
+def name_step_and_hosts(progress: OperationProgress, key: str, hosts: Sequence[str]) -> str:
+    """Return a step's title with its hosts, unless it ends with them already."""
+    title, listed = get_step_title(progress, key), ", ".join(hosts)
+    return title if title.endswith(f": {listed}") else f"{title} ({listed})"
+
+
 def format_step_time(view: OperationView, steps: Sequence[StepRecord], key: str) -> str:
     """Show the duration of a finished step; for a running one the time so far and the expected time."""
     expected = (view.expected or {}).get(key)

@@ -93,7 +93,7 @@ def format_failing_steps(glimpse: "OperationStatus") -> Iterator[str]:
 
 def format_slow_steps(glimpse: "OperationStatus", here: CliContext) -> Iterator[str]:
     """Yield a line for each step that makes no progress for a while, with the command that finds the silent part."""
-    from worker.cli.format import get_step_title, parse_byte_count
+    from worker.cli.format import name_step_and_hosts, parse_byte_count
 
     hosts: dict[str, list[str]] = {}
     for each in glimpse.heard:
@@ -102,7 +102,7 @@ def format_slow_steps(glimpse: "OperationStatus", here: CliContext) -> Iterator[
             hosts.setdefault(step, []).append(each.place)
     for step, names in hosts.items():
         assert glimpse.progress, "it has the step"
-        about = f"{get_step_title(glimpse.progress, step)} ({', '.join(names)})"
+        about = name_step_and_hosts(glimpse.progress, step, names)
         doctor = here.command(f"quorate doctor {glimpse.found.cluster}")
         yield f"waits    {about}: not finished after {get_slow_time(step):.0f} s; {doctor} shows what does not answer"
 
