@@ -65,7 +65,8 @@ def spare_files(spec: LabSpec, nodes: tuple[Node, ...], node: Node, trust: Trust
     if spec.control_plane == "static-pods":
         return identity(spec, trust, host_key) + blank_files()
     files = node_files(spec, len(nodes) + 1, (*nodes, node), trust, host_key)
-    return [each for each in files if ".wants/" not in each.path]
+    own = {each.path for each in identity(spec, trust, host_key)}
+    return [each for each in files if ".wants/" not in each.path or each.path in own]
 
 
 def outside_files(

@@ -31,7 +31,6 @@ ILL_CLUSTER_GATES = frozenset(
         "members-differ",
         "learner",
         "member-down",
-        "node-unreachable",
         "nospace",
     }
 )
@@ -93,6 +92,8 @@ def advise_after_refusal(runbook: str, plan: "Plan", here: CliContext) -> str:
     gates = [gate.id for gate in plan.refusals]
     if ILL_CLUSTER_GATES & set(gates):
         return f"{format_inspect_command(plan, here)}  # mend the cluster first"
+    if "node-unreachable" in gates:
+        return f"{here.command(f'quorate doctor {plan.chosen.cluster}')}  # shows why a node does not answer"
     return f"quorate page {runbook}  # says what to do about {', '.join(gates)}"
 
 

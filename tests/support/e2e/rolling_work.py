@@ -161,7 +161,9 @@ class RunningCommand:
         code = self.process.wait(OPERATION_S)
         self.printed.seek(0)
         result = json.loads(self.printed.read())
-        assert code == exit_code, (result["error"], [step for step in result["steps"] if step["state"] == "failed"])
+        assert code == exit_code, (
+            f"{result['error']} {[step['id'] for step in result['steps'] if step['state'] == 'failed']}"
+        )
         record_history(self.quorate, self.runbook, result["outcome"])
         return result
 

@@ -1,0 +1,23 @@
+"""What commands of work on one member after another advise when gates refuse."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from worker.cli.options import CliContext
+from worker.cli.rolling_command import advise_after_refusal
+
+
+@pytest.mark.parametrize(
+    ("gates", "command"),
+    [
+        (["member-down", "node-unreachable"], "quorate inspect demo  # mend the cluster first"),
+        (["node-unreachable"], "quorate doctor demo  # shows why a node does not answer"),
+        (["even-size", "reach"], "quorate page scale  # says what to do about even-size, reach"),
+    ],
+)
+def test_refusal_leads_to_diagnosis_or_to_page_of_its_gates(gates: list[str], command: str) -> None:
+    plan = SimpleNamespace(
+        refusals=[SimpleNamespace(id=gate) for gate in gates], chosen=SimpleNamespace(cluster="demo")
+    )
+    assert advise_after_refusal("scale", plan, CliContext()) == command
