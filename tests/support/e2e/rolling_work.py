@@ -79,6 +79,14 @@ def enlist(quorate: QuorateCli, count: int) -> list[Node]:
     """Write machines that are no members into the inventory."""
     names = {each.name for each in list_members(quorate)}
     new = [each for each in (*quorate.lab.spares, *quorate.lab.nodes) if each.name not in names][:count]
+    for node in new if quorate.lab.spec.control_plane == "systemd" else ():  # as its provisioning would do today
+        servers = ",".join(each.client_url for each in (node, *list_members(quorate)))
+        unit = "$(systemctl show -p FragmentPath --value kube-apiserver)"
+        on_node(
+            quorate,
+            node,
+            f"sed -i 's|--etcd-servers=[^ ]*|--etcd-servers={servers}|' {unit}; systemctl daemon-reload",
+        )
     with edit_cluster(quorate) as cluster:
         cluster["members"] += map(member, new)
         if "control_plane" in cluster:
