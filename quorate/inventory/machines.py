@@ -115,7 +115,9 @@ class Member(StrictModel):
     host: Host
     peer_urls: tuple[OriginUrl, ...] = Field(min_length=1)
     client_urls: tuple[OriginUrl, ...] = Field(min_length=1)
-    zone: str | None = Field(default=None, min_length=1, max_length=63, exclude_if=is_unset)
+    zone: str | None = Field(
+        default=None, min_length=1, max_length=63, coerce_numbers_to_str=True, exclude_if=is_unset
+    )
 
     @property
     def hosts(self) -> tuple[str, ...]:

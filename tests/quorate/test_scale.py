@@ -7,6 +7,7 @@ import pytest
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput, Refusal
+from quorate.inventory.machines import Member
 from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.leaf_files import NodeLeaves
 from quorate.node.speed_test import RoundTrips
@@ -198,3 +199,9 @@ def test_move_to_an_address_that_the_node_lacks_or_without_data_is_refused() -> 
 )
 def test_no_address_is_bound_twice_and_loopback_stays(present, merged) -> None:
     assert merge_listeners(present, add=(url("b"),), drop={url("a"), "https://127.0.0.1:2379"}) == merged
+
+
+def test_zone_may_be_written_as_a_number() -> None:
+    assert (
+        Member(name="a", host="a", peer_urls=["https://a:2380"], client_urls=["https://a:2379"], zone=1).zone == "1"
+    )
