@@ -193,6 +193,8 @@ def cleaned(history: str, places: dict[str, str]) -> str:
             text = text.replace(place.encode(), name.encode())
         return base64.b64encode(text).decode()
 
+    for place, name in places.items():  # in the messages of failures
+        history = history.replace(place, name)
     return json.dumps(clean(json.loads(history)), indent=1) + "\n"
 
 

@@ -1,12 +1,17 @@
 """Record the histories of operations on labs, where `RECORD_HISTORIES` names a directory."""
 
 import asyncio
+import base64
 import gzip
+import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from pydantic import TypeAdapter
+
 from deploy.lab.cache import cache
+from quorate.engine.operation import RestoreRequest
 from tests.support.e2e.quorate_cli import QuorateCli
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import wait_for_client
@@ -22,8 +27,9 @@ def record_history(quorate: QuorateCli, runbook: str, outcome: str) -> None:
     with ThreadPoolExecutor() as pool:
         history = pool.submit(asyncio.run, fetch_newest(quorate, runbook)).result()
     places = {str(quorate.lab.folder): "/lab", str(cache()): "/cache"}
+    history = cleaned(history, places)
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(gzip.compress(cleaned(history, places).encode(), mtime=0))
+    path.write_bytes(gzip.compress(cleaned(history, map_digest(history)).encode(), mtime=0))
 
 
 async def fetch_newest(quorate: QuorateCli, runbook: str) -> str:
@@ -31,3 +37,10 @@ async def fetch_newest(quorate: QuorateCli, runbook: str) -> str:
     runs = [each async for each in client.list_workflows() if each.workflow_type == runbook]
     newest = max(runs, key=lambda each: each.start_time)
     return (await client.get_workflow_handle(newest.id, run_id=newest.run_id).fetch_history()).to_json()
+
+
+def map_digest(history: str) -> dict[str, str]:
+    """Return the digest that was approved, and that of the plan with its changed paths."""
+    started = json.loads(history)["events"][0]["workflowExecutionStartedEventAttributes"]
+    request = TypeAdapter(RestoreRequest).validate_json(base64.b64decode(started["input"]["payloads"][0]["data"]))
+    return {request.approved: request.shown.digest()}
