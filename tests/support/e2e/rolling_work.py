@@ -155,12 +155,13 @@ class RunningCommand:
             "",
         )
 
-    def reach(self, step: str) -> bool:
-        """Wait until the step has begun; False if the command ends before."""
+    def reach(self, *steps: str) -> bool:
+        """Wait until one of the steps has a record; False if the command ends before."""
 
         def has_begun() -> bool:
             trails = (self.quorate.state / "operations" / (self.operation or "none")).glob("audit/*.jsonl")
-            return any(f'"step":"{step}"' in path.read_text() for path in trails)
+            text = "".join(path.read_text() for path in trails)
+            return any(f'"step":"{step}"' in text for step in steps)
 
         wait_until(lambda: has_begun() or self.process.poll() is not None, OPERATION_S, 0.1)
         return has_begun()
@@ -183,20 +184,18 @@ def run_runbook(
     steps = []
     if kill:
         plan = quorate.json(runbook, quorate.cluster, *words, "--dry-run")["plan"]
-        planned = [
-            step["id"] for step in plan["steps"] if not step["id"].startswith("backup")
-        ]  # operations of their own
+        # Backups are operations of their own.
+        planned = [step["id"] for step in plan["steps"] if not step["id"].startswith("backup")]
         steps = sorted(kill(planned), key=planned.index)
-    killed = []
     with begin_runbook(quorate, runbook, *words) as running:
-        for step in filter(running.reach, steps):
+        for step in steps:
+            assert running.reach(*planned[planned.index(step) :]), (
+                running.finish()
+            )  # one that only looks has no record
             quorate.kill("temporal")
             quorate.kill("daemon")
             wait_until(lambda: quorate.run("up", "--detach").returncode == 0, 300, 0.5)
-            killed.append(step)
-        result = running.finish(exit_code)
-    assert killed == steps
-    return result
+        return running.finish(exit_code)
 
 
 def list_refusals(quorate: QuorateCli, runbook: str, *words: str) -> list[str]:
