@@ -21,6 +21,7 @@ from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Runbook
 from quorate.errors import Refusal
+from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.models import Cluster
 from quorate.node.freeze_note import FreezeNote
 from quorate.node.leaf_files import list_replaced_files
@@ -125,8 +126,13 @@ class PlanActivities:
         )
 
     def maintain(self, request: RestoreRequest) -> Plan:
+        """Plan the maintenance. Under NOSPACE the members are compared only afterwards.
+
+        Hashing full databases can double the outage, and one that differs cannot be replaced without writes.
+        """
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
-        return maintain.plan_maintain(request, seen, read_hashes(self.surveyor.etcds, request, seen))
+        hashes = {} if list_nospace_members(seen.answering) else read_hashes(self.surveyor.etcds, request, seen)
+        return maintain.plan_maintain(request, seen, hashes)
 
     def lay(self, request: RestoreRequest) -> Plan:
         """Plan the restore of files.

@@ -166,16 +166,10 @@ class TestHashes:
         planning = replace(world.planning, surveyor=surveyor)  # type: ignore[arg-type]
         return planning.maintain(world.request("maintain", overrides=()))
 
-    def test_under_nospace_all_members_are_hashed_at_once(self, world: OperationsOnFakes) -> None:
-        together, hashed = threading.Barrier(3, timeout=20), []
-
-        def hashing(found: HashKV) -> HashKV:
-            together.wait()
-            hashed.append(found)
-            return found
-
-        assert refusals(self.hash_all(world, hashing, alarms=NOSPACE)) == []
-        assert len(hashed) == 3
+    def test_under_nospace_no_hash_delays_the_first_write(self, world: OperationsOnFakes) -> None:
+        hashed = []
+        assert refusals(self.hash_all(world, hashed.append, alarms=NOSPACE)) == []
+        assert hashed == []
 
     def test_members_that_take_writes_are_hashed_one_after_another(self, world: OperationsOnFakes) -> None:
         alone, hashed = threading.Lock(), []
