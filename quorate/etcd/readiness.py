@@ -9,6 +9,7 @@ from quorate.etcd.members import EtcdStatus
 SETTLED_S = 10.0  # how long all has to be well; etcd itself counts a peer as connected only after 5 s
 LAG_MAX = 1000  # log entries: a member applies them in a moment
 SHRINKING_PART = 0.01  # of the data, between two looks: a compaction removes revisions
+SHRINKING_BYTES_MIN = 256 << 10  # the size in use goes up and down by some pages with every write
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +50,9 @@ def _list_unrest(
 
 
 def is_shrinking(before: EtcdStatus, now: EtcdStatus) -> bool:
-    return before.db_in_use_bytes - now.db_in_use_bytes > SHRINKING_PART * before.db_in_use_bytes
+    return before.db_in_use_bytes - now.db_in_use_bytes > max(
+        SHRINKING_PART * before.db_in_use_bytes, SHRINKING_BYTES_MIN
+    )
 
 
 def get_statuses(readings: Mapping[str, MemberReading]) -> dict[str, EtcdStatus]:

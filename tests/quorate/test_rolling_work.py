@@ -103,11 +103,15 @@ class TestReadiness:
             (MemberReading(etcd_status("a", leader="c")), "do not agree on a leader"),
             (MemberReading(etcd_status("a", leader="b", cluster_id="c9")), "different clusters"),
             (MemberReading(etcd_status("a", leader="b", raft_applied=50 - 1001)), "a is 1001 log entries behind"),
-            (MemberReading(etcd_status("a", leader="b", db_in_use_bytes=9 * 10**5)), "a still removes compacted"),
+            (MemberReading(etcd_status("a", leader="b", db_in_use_bytes=5 * 10**5)), "a still removes compacted"),
         ],
     )
     def test_work_on_next_member_waits_for_unready_member(self, reading: MemberReading, message: str) -> None:
         assert message in find_unrest({**readings(), "a": reading}, readings())
+
+    def test_few_pages_less_in_a_small_database_are_no_compaction(self) -> None:
+        smaller = MemberReading(etcd_status("a", leader="b", db_in_use_bytes=10**6 - 8 * 4096))
+        assert find_unrest({**readings(), "a": smaller}, readings()) == ""
 
 
 def sample(at: float, revision: int) -> RevisionSample:
