@@ -226,8 +226,9 @@ def describe_members(case: MembershipContext) -> Iterator[str]:
 def list_followups(case: MembershipContext) -> Iterator[str]:
     settings = case.settings
     for each in case.joining:
-        if case.get_unit(each.name).file_state == "disabled":
-            yield f"on {each.name}, so that it starts after a reboot: systemctl enable {settings.etcd.process}"
+        units = (settings.etcd.process, *(part.process for part in settings.control_plane))
+        if disabled := [unit for unit in units if case.get_unit(each.name, unit).file_state == "disabled"]:
+            yield f"on {each.name}, so that it starts after a reboot: systemctl enable {' '.join(disabled)}"
     for each in case.leaving:
         if each.name not in case.seen.reachable:
             yield f"{each.name} could not be reached: switch off its machine, or disable etcd there"

@@ -83,7 +83,8 @@ def add_target(request: "RestoreRequest", version: str, *, release: str, image: 
     if not pods and (image or not release):
         raise BadInput(
             f"etcd of {request.cluster} is a systemd unit: give --release with etcd's archive, such as "
-            f"etcd-v{version}-linux-amd64.tar.gz, and no --image"
+            f"etcd-v{version}-linux-amd64.tar.gz{', and no --image' if image else ''}",
+            next="quorate page upgrade",
         )
     if image and not re.fullmatch(r"\w[\w./:-]*:[\w.-]+(@sha256:[0-9a-f]{64})?", image, re.ASCII):
         raise BadInput(f"{image!r} is no image with a tag")
