@@ -117,8 +117,10 @@ def test_member_is_not_defragmented_twice_after_daemon_was_killed(small: Quorate
     made = small.lab
     fill_up(made)
     known = list_operations(small)
-    with begin_maintenance(small) as running:
+    with begin_maintenance(small) as running, etcd(made, made.nodes[0]) as first:
         wait_until(lambda: has_begun_defragmentation(small, known) or bool(running.poll()), 300, 0.005)
+        # The record comes before the call, and a call that was never sent is rightly made again.
+        wait_until(lambda: first.look().db_bytes < QUOTA_MIB << 19, 60, 0.005)
         small.kill("daemon")
         wait_until(lambda: small.run("up", "--detach").returncode == 0, poll_s=0.5)
         answer, output = running.communicate(timeout=400)
