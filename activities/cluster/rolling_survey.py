@@ -13,7 +13,6 @@ from quorate.cluster.state import ClusterState
 from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Unreachable
-from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.members import HashKV, build_etcd_target
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.inventory.machines import Member
@@ -225,11 +224,7 @@ def add_api_machines(hosts: RemoteNodes, request: RestoreRequest, seen: ClusterS
 
 
 def read_hashes(etcds: EtcdClients, request: RestoreRequest, seen: ClusterState) -> dict[str, HashKV | NoAnswer]:
-    """Request hashes at a common revision, one after another, because each blocks its member's writes.
-
-    Under NOSPACE there are no writes to block, and all members hash at once: each may have to read its whole database
-    from disk.
-    """
+    """Request hashes at a common revision, one after another, because each blocks its member's writes."""
     members = {each.name: each for each in request.settings.members if each.name in seen.answering}
     revision = min((each.revision for each in seen.answering.values()), default=0)
 
@@ -237,5 +232,4 @@ def read_hashes(etcds: EtcdClients, request: RestoreRequest, seen: ClusterState)
         with etcds.at(build_etcd_target(request.settings, member)) as etcd:
             return etcd.hash_kv(revision)
 
-    with ThreadPoolExecutor(PARALLEL if list_nospace_members(seen.answering) else 1) as pool:
-        return dict(zip(members, pool.map(lambda each: try_asking(read, each), members.values()), strict=True))
+    return {name: try_asking(read, each) for name, each in members.items()}

@@ -88,6 +88,10 @@ def list_gates(table: GateTable[C], case: C) -> Iterator[Gate]:
     return (Gate(key, said, may) for key, check, may in table if (said := check(case)))
 
 
+def list_gate_ids(table: GateTable[C]) -> tuple[str, ...]:
+    return tuple(key for key, _, _ in table)
+
+
 def omit_gates(table: GateTable[C], *keys: str) -> GateTable[C]:
     return tuple(row for row in table if row[0] not in keys)
 

@@ -12,7 +12,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.members import HashKV
 from quorate.node.free_space import format_mib
 from quorate.node.probe import NodeState
-from quorate.rolling.maintain_gates import list_maintain_gates
+from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS, list_maintain_gates
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
@@ -105,4 +105,5 @@ RUNBOOK = Runbook(
     fields=("duration_s", "findings", "steps"),
     result=RestoreResult,
     serves=True,
+    gates=MAINTAIN_GATE_IDS,
 )

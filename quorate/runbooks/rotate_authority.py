@@ -17,7 +17,7 @@ from quorate.node.authority_files import AuthorityPlaces
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.rolling.api_servers import list_api_processes
 from quorate.rolling.authority_gates import AUTHORITY_GATES, AuthorityContext
-from quorate.rolling.rolling_gates import list_gates
+from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
     LAST_STEPS,
@@ -122,5 +122,6 @@ RUNBOOK = Runbook(
     fields=("duration_s", "findings", "steps"),
     result=RestoreResult,
     serves=True,
+    gates=list_gate_ids(AUTHORITY_GATES),
     question="Replace the certificate authority of",
 )

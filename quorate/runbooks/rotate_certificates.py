@@ -21,7 +21,7 @@ from quorate.node.certificates import DAY_S, Certificate
 from quorate.node.leaf_files import PEER, SERVER, LeafCertificate, NodeLeaves
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import get_reference_path
-from quorate.rolling.certificate_gates import RotationContext, list_rotation_gates
+from quorate.rolling.certificate_gates import ROTATION_GATE_IDS, RotationContext, list_rotation_gates
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
@@ -196,5 +196,6 @@ RUNBOOK = Runbook(
     ),
     fields=("duration_s", "findings", "steps"),
     result=RestoreResult,
+    gates=ROTATION_GATE_IDS,
     question="Rotate the certificates of",
 )

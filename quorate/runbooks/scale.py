@@ -21,7 +21,7 @@ from quorate.node.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
 from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host, list_api_processes
 from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, MembershipContext
-from quorate.rolling.rolling_gates import list_gates
+from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, UNBAR_STEP, UNEQUIP_STEP
 from quorate.runbooks.rolling_plan import (
     API_STEP,
@@ -254,4 +254,6 @@ RUNBOOK = Runbook(
     fields=("duration_s", "findings", "steps"),
     result=RestoreResult,
     serves=True,
+    gates=(*list_gate_ids(MEMBERSHIP_GATES), DISK_GATE),
+    changes_members=True,
 )

@@ -11,7 +11,14 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
 from quorate.node.probe import UnitState
 from quorate.node.processes import ETCD_PROGRAM
-from quorate.rolling.rolling_gates import ROLLING_GATES, GateTable, RollingContext, list_gates, omit_gates
+from quorate.rolling.rolling_gates import (
+    ROLLING_GATES,
+    GateTable,
+    RollingContext,
+    list_gate_ids,
+    list_gates,
+    omit_gates,
+)
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import assign_step, build_member_plan
@@ -89,5 +96,6 @@ RUNBOOK = Runbook(
     fields=("member", "duration_s", "steps"),
     result=RestoreResult,
     serves=True,
+    gates=list_gate_ids(START_GATES),
     question="Start a member of",
 )

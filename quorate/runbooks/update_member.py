@@ -19,7 +19,7 @@ from quorate.node.processes import ETCD_PROGRAM
 from quorate.rolling.address_gates import ADDRESS_GATES, AddressContext
 from quorate.rolling.api_servers import list_api_processes
 from quorate.rolling.certificate_gates import RotationContext
-from quorate.rolling.rolling_gates import list_gates
+from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.rolling_plan import (
     API_STEP,
     FIRST_STEPS,
@@ -152,5 +152,7 @@ RUNBOOK = Runbook(
     fields=("member", "duration_s", "findings", "steps"),
     result=RestoreResult,
     serves=True,
+    gates=list_gate_ids(ADDRESS_GATES),
+    changes_members=True,
     question="Change the address of a member of",
 )

@@ -20,7 +20,7 @@ from quorate.node.flag_edit import SettingsEdit
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.node.temporary_etcd import find_etcd_program
 from quorate.restore.outage import format_age
-from quorate.rolling.rolling_gates import list_gates
+from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.rolling.upgrade_gates import UPGRADE_GATES, UpgradeContext
 from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
@@ -161,5 +161,6 @@ RUNBOOK = Runbook(
     fields=("duration_s", "findings", "steps"),
     result=RestoreResult,
     serves=True,
+    gates=list_gate_ids(UPGRADE_GATES),
     question="Change the version of",
 )

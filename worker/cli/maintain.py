@@ -34,9 +34,7 @@ def maintain(
     Backs up, removes old revisions and defragments one member after another. The others serve meanwhile. Exit 3: the
     data itself fills the quota.
     """
-    from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS
-
     typed = RollingCommand(
         ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
     )
-    return typed.run("maintain", MAINTAIN_GATE_IDS)
+    return typed.run("maintain")

@@ -3,12 +3,13 @@
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from quorate.errors import BadInput, Busy, Detached, NotApproved, QuorateError
 from quorate.runbooks import get_runbook
+from worker.cli.changed_members import complete_member_change
 from worker.cli.follow import OperationFollower
 from worker.cli.options import (
     CliContext,
@@ -30,7 +31,7 @@ from worker.cli.server_query import ask_server_or_none
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.engine.operation import RestoreRequest
     from quorate.engine.plan import Plan
     from quorate.engine.runbook import Runbook
     from worker.inventory_file import Settings
@@ -62,7 +63,6 @@ def run_planned_command(
     request: "Callable[[Settings], RestoreRequest]",
     after_refusal: "Callable[[Plan, CliContext], str]",
     store: str = "",
-    after_success: "Callable[[Plan, RestoreResult, CliContext], RestoreResult] | None" = None,
     dry_run: bool = False,
 ) -> int:
     """Run the command of a runbook that changes nodes, from the plan to the exit code.
@@ -93,9 +93,7 @@ def run_planned_command(
             ask_for_name(runbook.question or name.capitalize(), cluster, fields)
         waiting = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
         result = waiting.begin(wiring.settings, name, approve_shown_plan(asked, plan))
-    if after_success and result.outcome == runbook.success:
-        result = after_success(plan, cast("RestoreResult", result), here)
-    return print_result(result, here, output)
+    return print_result(complete_member_change(result, plan, here), here, output)
 
 
 def print_dry_run(here: CliContext, output: OutputForm, fields: dict[str, Any], plan: "Plan") -> int:

@@ -67,11 +67,12 @@ def preflight(
     from activities.cluster.speed_survey import SpeedSurvey
     from quorate.remote.command import Ticket
     from quorate.rolling.preflight import PREFLIGHT_GATES
+    from quorate.rolling.rolling_gates import list_gate_ids
     from worker.cli.record_lookup import record_outcome
 
     here = cli_context(ctx)
     with json_errors(here, output, dict.fromkeys(FIELDS)) as fields:
-        check_gates(override_gate or (), [row[0] for row in PREFLIGHT_GATES], reason)
+        check_gates(override_gate or (), list_gate_ids(PREFLIGHT_GATES), reason)
         wiring = here.wiring(begins_operation=True)
         plan = plan_preflight(wiring, cluster, members or [], host or [], parse_duration_option(duration), load=load)
         require_open_gates(plan, override_gate or [])

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from quorate.runbooks import get_runbook
 from worker.cli.options import CliContext, OutputForm
 from worker.cli.plan import check_gates
 from worker.cli.planned_command import (
@@ -16,9 +17,9 @@ from worker.cli.planned_command import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable
 
-    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.engine.operation import RestoreRequest
     from quorate.engine.plan import Plan
     from worker.inventory_file import Settings
 
@@ -53,11 +54,7 @@ class RollingCommand:
     output: OutputForm
 
     def run(
-        self,
-        runbook: str,
-        gates: "Iterable[str]",
-        complete: "Callable[[RestoreRequest], RestoreRequest]" = lambda request: request,
-        after_success: "Callable[[Plan, RestoreResult, CliContext], RestoreResult] | None" = None,
+        self, runbook: str, complete: "Callable[[RestoreRequest], RestoreRequest]" = lambda request: request
     ) -> int:
         """Plan and run. `complete` adds the command's own arguments to the request."""
         return run_planned_command(
@@ -67,17 +64,16 @@ class RollingCommand:
             confirm=self.confirm,
             wait_timeout=self.wait_timeout,
             output=self.output,
-            request=lambda settings: complete(self.build_request(settings, runbook, tuple(gates))),
+            request=lambda settings: complete(self.build_request(settings, runbook)),
             after_refusal=partial(advise_after_refusal, runbook),
-            after_success=after_success,
             dry_run=self.dry_run,
         )
 
-    def build_request(self, settings: "Settings", runbook: str, gates: tuple[str, ...]) -> "RestoreRequest":
+    def build_request(self, settings: "Settings", runbook: str) -> "RestoreRequest":
         from quorate.backup.request import build_backup_request
 
         request = build_cluster_request(settings, runbook, self.cluster, self.who)
-        check_gates(self.overrides or (), gates, self.reason)
+        check_gates(self.overrides or (), get_runbook(runbook).gates, self.reason)
         return replace(
             request,
             overrides=tuple(dict.fromkeys(self.overrides or ())),
@@ -100,12 +96,3 @@ def advise_after_refusal(runbook: str, plan: "Plan", here: CliContext) -> str:
 def name_member(request: "RestoreRequest", member: str) -> "RestoreRequest":
     """Add the member to the request; BadInput if the inventory has none of this name."""
     return replace(request, member=request.settings.member(member, request.cluster).name)
-
-
-def advise_daemon_restart(_plan: "Plan", result: "RestoreResult", here: CliContext) -> "RestoreResult":
-    """Name the restart as the next command: the daemon reads the inventory only at its start."""
-    from worker.runtime.daemon_status import find_daemon_unit
-
-    unit = find_daemon_unit(here.read())
-    restart = f"sudo systemctl restart {unit}" if unit else f"quorate down && {here.command('quorate up --detach')}"
-    return replace(result, next=f"{restart}  # so that schedules and monitoring use the changed inventory")

@@ -33,10 +33,7 @@ def rotate_authority(
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Replace etcd's certificate authority and every certificate of it. Each member and API server restarts twice."""
-    from quorate.rolling.authority_gates import AUTHORITY_GATES
-
     typed = RollingCommand(
         ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
     )
-    gates = (row[0] for row in AUTHORITY_GATES)
-    return typed.run("rotate-authority", gates, lambda request: add_authority(request, authority_cert, authority_key))
+    return typed.run("rotate-authority", lambda request: add_authority(request, authority_cert, authority_key))

@@ -1,6 +1,5 @@
 """`quorate rotate-certificates`: new certificates for etcd's members and their clients, without a restart."""
 
-from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -14,18 +13,17 @@ from worker.cli.options import (
     OutputOption,
     WaitTimeoutOption,
 )
-from worker.cli.plan import OverrideGateOption, ReasonOption, check_gates
+from worker.cli.plan import OverrideGateOption, ReasonOption
 from worker.cli.planned_command import (
+    BreakGlassOption,
     ConfirmOption,
     DryRunOption,
-    build_cluster_request,
-    run_planned_command,
+    IncidentOption,
 )
-from worker.cli.rolling_command import advise_after_refusal
+from worker.cli.rolling_command import RollingCommand
 
 if TYPE_CHECKING:
     from quorate.engine.operation import RestoreRequest
-    from worker.inventory_file import Settings
 
 
 AuthorityCertOption = Annotated[
@@ -49,37 +47,17 @@ def rotate_certificates(
     dry_run: DryRunOption = False,
     override_gate: OverrideGateOption = None,
     reason: ReasonOption = "",
+    break_glass: BreakGlassOption = False,
+    incident: IncidentOption = "",
     wait_timeout: WaitTimeoutOption = HOUR,
     who: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Give etcd's members and their clients new certificates and keys, also expired ones. Nothing is restarted."""
-    return run_planned_command(
-        ctx,
-        "rotate-certificates",
-        cluster,
-        confirm=confirm,
-        wait_timeout=wait_timeout,
-        output=output,
-        request=lambda settings: add_authority(
-            build_rotation_request(settings, cluster, override_gate or [], reason, who), authority_cert, authority_key
-        ),
-        after_refusal=partial(advise_after_refusal, "rotate-certificates"),
-        dry_run=dry_run,
+    typed = RollingCommand(
+        ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
     )
-
-
-def build_rotation_request(
-    settings: "Settings", cluster: str, gates: list[str], reason: str, who: str
-) -> "RestoreRequest":
-    """Build the request. BadInput for an unknown gate, or an override without a reason."""
-    from dataclasses import replace
-
-    from quorate.rolling.certificate_gates import ROTATION_GATE_IDS
-
-    request = build_cluster_request(settings, "rotate-certificates", cluster, who)
-    check_gates(gates, ROTATION_GATE_IDS, reason)
-    return replace(request, overrides=tuple(dict.fromkeys(gates)), reason=reason)
+    return typed.run("rotate-certificates", lambda request: add_authority(request, authority_cert, authority_key))
 
 
 def add_authority(request: "RestoreRequest", cert: str, key: str) -> "RestoreRequest":

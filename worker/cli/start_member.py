@@ -32,9 +32,7 @@ def start_member(
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Start a member's etcd if systemd says that it has failed, and see it vote."""
-    from quorate.runbooks.start_member import START_GATES
-
     typed = RollingCommand(
         ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
     )
-    return typed.run("start-member", (row[0] for row in START_GATES), lambda request: name_member(request, member))
+    return typed.run("start-member", lambda request: name_member(request, member))

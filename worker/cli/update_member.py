@@ -13,7 +13,7 @@ from worker.cli.options import (
 )
 from worker.cli.plan import OverrideGateOption, ReasonOption
 from worker.cli.planned_command import BreakGlassOption, ConfirmOption, DryRunOption, IncidentOption
-from worker.cli.rolling_command import RollingCommand, advise_daemon_restart, name_member
+from worker.cli.rolling_command import RollingCommand, name_member
 
 
 def update_member(
@@ -32,10 +32,7 @@ def update_member(
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Give a member the URLs that the inventory has for it. It keeps its id and its data."""
-    from quorate.rolling.address_gates import ADDRESS_GATES
-
     typed = RollingCommand(
         ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
     )
-    gates = (row[0] for row in ADDRESS_GATES)
-    return typed.run("update-member", gates, lambda request: name_member(request, member), advise_daemon_restart)
+    return typed.run("update-member", lambda request: name_member(request, member))

@@ -60,15 +60,10 @@ def upgrade(
 
     Backs up and rehearses in the sandbox first. A failure before the last member is undone.
     """
-    from quorate.rolling.upgrade_gates import UPGRADE_GATES
-
     typed = RollingCommand(
         ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
     )
-    gates = (row[0] for row in UPGRADE_GATES)
-    return typed.run(
-        "upgrade", gates, lambda request: add_target(request, version, release=release, image=image, soak=soak)
-    )
+    return typed.run("upgrade", lambda request: add_target(request, version, release=release, image=image, soak=soak))
 
 
 def add_target(request: "RestoreRequest", version: str, *, release: str, image: str, soak: str) -> "RestoreRequest":

@@ -7,6 +7,7 @@ import typer
 
 from quorate.errors import NoDaemon
 from quorate.runbooks import get_runbook
+from worker.cli.changed_members import complete_watched_change
 from worker.cli.follow import HOUR, OperationFollower
 from worker.cli.options import (
     OutputForm,
@@ -57,11 +58,11 @@ def watch(
         )
         over = read_local_record(settings.operations, operation)
         if over and over.outcome and not is_operation_running(settings, operation):
-            return print_result(read_recorded_result(over.outcome), here, output)
-        result = OperationFollower(here, output, parse_duration_option(wait_timeout), fields).follow(
-            settings, operation
-        )
-    return print_result(result, here, output)
+            result = read_recorded_result(over.outcome)
+        else:
+            follower = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
+            result = follower.follow(settings, operation)
+    return print_result(complete_watched_change(result, here), here, output)
 
 
 def find_latest_operation(settings: "Settings") -> str:

@@ -1,0 +1,60 @@
+"""The inventory follows an operation that has removed members, also if only `watch` sees its end."""
+
+import os
+import time
+from pathlib import Path
+
+import pytest
+import yaml
+
+from quorate.engine.operation import RestoreResult, StepRecord
+from quorate.engine.operation_records import get_type_adapter
+from quorate.engine.plan import Plan
+from quorate.rolling.membership_gates import MembershipContext
+from quorate.runbooks.scale import plan_scale
+from tests.support.rolling_states import observe, request, settings
+from worker.cli.changed_members import complete_watched_change
+from worker.cli.options import CliContext
+
+
+@pytest.fixture
+def here(tmp_path: Path) -> CliContext:
+    """An inventory of three, and the recorded plan of scale-1, which removes b and c."""
+    cluster = settings().model_dump(mode="json", exclude_unset=True)
+    inventory = {"state_dir": str(tmp_path / "state"), "stores": {"here": {"directory": str(tmp_path)}}}
+    path = tmp_path / "quorate.yaml"
+    path.write_text(yaml.safe_dump(inventory | {"clusters": {"demo": cluster}}))
+    home = CliContext(path).settings().operations / "scale-1"
+    home.mkdir(parents=True)
+    plan = plan_scale(MembershipContext(request(settings(), remove=("b", "c")), observe(), {}))
+    (home / "plan.json").write_bytes(get_type_adapter(Plan).dump_json(plan))
+    return CliContext(path)
+
+
+def watch(here: CliContext, outcome: str = "scaled") -> tuple[str, str]:
+    """Return the members that the inventory has afterwards, and the next command."""
+    ended = RestoreResult("scale-1", outcome, "", 0, steps=(StepRecord("release", "a", "done", time.time(), 1.0),))
+    following = complete_watched_change(ended, here).next
+    return "".join(each.name for each in here.read().cluster("demo").members), following
+
+
+def test_watch_deletes_removed_members_keeps_the_former_file_and_advises_a_restart(here: CliContext) -> None:
+    before = here.config.read_text()
+    for _ in range(2):
+        members, following = watch(here)
+        assert (members, following.endswith("use the changed inventory")) == ("a", True)
+        assert Path(f"{here.config}.before-scale-1").read_text() == before
+
+
+def test_undone_operation_leaves_the_inventory(here: CliContext) -> None:
+    assert watch(here, "undone") == ("abc", "")
+
+
+def test_inventory_that_was_edited_after_the_operation_stays(here: CliContext) -> None:
+    os.utime(here.config, (time.time() + 60,) * 2)
+    assert watch(here) == ("abc", "")
+
+
+def test_members_that_a_later_operation_may_have_added_again_stay(here: CliContext) -> None:
+    (here.read().operations / "scale-2").mkdir()
+    assert watch(here) == ("abc", "")

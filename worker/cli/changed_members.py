@@ -1,0 +1,78 @@
+"""What follows on this machine when an operation has changed the members: the inventory, the daemon's restart."""
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, cast
+
+from quorate.errors import QuorateError
+from quorate.runbooks import get_result_runbook
+from worker.cli.options import CliContext
+
+if TYPE_CHECKING:
+    from quorate.engine.operation import RestoreResult
+    from quorate.engine.plan import Plan
+    from quorate.engine.runbook import OperationResult
+    from worker.inventory_file import Settings
+
+ADDING_RUNBOOKS = ("scale", "migrate", "replace-member", "restore")
+
+
+def has_changed_members(result: "OperationResult") -> bool:
+    runbook = get_result_runbook(result)
+    return runbook.changes_members and result.outcome == runbook.success
+
+
+def complete_member_change(result: "OperationResult", plan: "Plan", here: CliContext) -> "OperationResult":
+    """Update the inventory, and name the daemon's restart: it reads the inventory only at its start."""
+    if not has_changed_members(result):
+        return result
+    from worker.runtime.daemon_status import find_daemon_unit
+
+    settings, changed = here.read(), cast("RestoreResult", result)
+    unit = find_daemon_unit(settings)
+    restart = f"sudo systemctl restart {unit}" if unit else f"quorate down && {here.command('quorate up --detach')}"
+    return replace(
+        changed,
+        findings=(*changed.findings, *delete_removed_members(plan, settings)),
+        next=f"{restart}  # so that schedules and monitoring use the changed inventory",
+    )
+
+
+def complete_watched_change(result: "OperationResult", here: CliContext) -> "OperationResult":
+    """Complete a change whose own command was detached, or whose operation was held or adopted."""
+    if not has_changed_members(result) or is_outdated(cast("RestoreResult", result), here.read()):
+        return result
+    from worker.cli.record_lookup import find_record
+    from worker.state.operation_record import read_plan
+
+    try:
+        plan = read_plan(find_record(here.wiring(), result.operation))
+    except QuorateError:
+        plan = None  # `quorate inspect` reports members that only the inventory has
+    return complete_member_change(result, plan, here) if plan else result
+
+
+def is_outdated(result: "RestoreResult", settings: "Settings") -> bool:
+    """Tell whether a person or a later operation may have brought back a removed member."""
+    ended = max(((step.started or 0) + (step.duration_s or 0) for step in result.steps), default=0)
+    began = result.operation.rpartition("-")[2]
+    recorded = (path.name for runbook in ADDING_RUNBOOKS for path in settings.operations.glob(f"{runbook}-*"))
+    return settings.path.stat().st_mtime > ended or any(name.rpartition("-")[2] > began for name in recorded)
+
+
+def delete_removed_members(plan: "Plan", settings: "Settings") -> tuple[str, ...]:
+    """Take removed members out of the inventory, since a restore would bring them back. Return what to report."""
+    from activities.adapters.credential_files import LocalCredentialFiles
+    from quorate.inventory.member_removal import remove_members
+    from quorate.runbooks.scale import REMOVE_STEP
+
+    cluster, files = plan.chosen.cluster, LocalCredentialFiles()
+    removed = {step.member for step in plan.chosen.steps if step.verb == REMOVE_STEP.verb}
+    names = [each.name for each in settings.cluster(cluster).members if each.name in removed]
+    if not names:
+        return ()
+    path, listed = str(settings.path), ", ".join(names)
+    try:
+        files.replace({path: remove_members(files.read(path).decode(), cluster, names).encode()}, plan.operation)
+    except (QuorateError, UnicodeError) as error:
+        return (f"delete {listed} from {path} by hand, since Quorate could not: {error}",)
+    return (f"{path} no longer lists {listed}; the former file is {path}.before-{plan.operation}",)
