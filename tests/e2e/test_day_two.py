@@ -1,8 +1,8 @@
 """Every runbook between two disasters once on real nodes. In each the daemon and Temporal are killed at one step."""
 
 import base64
-import json
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -21,17 +21,7 @@ def changing() -> Iterator[QuorateCli]:
 
 
 def test_preflight_measures_a_member_and_a_new_machine_and_leaves_nothing(changing: QuorateCli) -> None:
-    member, new = list_members(changing)[0], changing.lab.spares[-1]
-    words = ("preflight", changing.cluster, member.name, "--host", new.address, "--duration", "2s", "--load")
-    figures = json.loads(changing.run(*words, "-o", "json").stdout)["figures"]
-    assert {(each["node"], each["what"], each["source"]) for each in figures if each["p99_s"] is not None} >= {
-        (member.name, "wal-sync", "member"),
-        (member.name, "write", "load"),
-        (member.name, "round-trip", new.address),
-        (new.address, "wal-sync", "scratch etcd"),
-        (new.address, "round-trip", member.name),
-    }, figures
-    assert on_node(changing, new, "ls -A /var/lib/etcd; pidof etcd || true") == ""
+    work.run_preflight(changing)
 
 
 def test_migration_moves_the_cluster_and_keeps_its_id_and_the_old_data(changing: QuorateCli) -> None:
@@ -54,8 +44,10 @@ def test_member_gets_another_address_and_keeps_its_id(changing: QuorateCli) -> N
     work.move(changing, list_members(changing)[0], at_seeded_step)
 
 
-def test_upgrade_is_rehearsed_in_the_sandbox_and_replaces_the_restore_tool_too(changing: QuorateCli) -> None:
-    version, *release = work.name_release("3.6")
+def test_upgrade_is_rehearsed_in_the_sandbox_and_replaces_the_restore_tool_too(
+    changing: QuorateCli, tmp_path: Path
+) -> None:
+    version, *release = work.pack_release("3.6", tmp_path)
     result = work.upgrade(changing, version, *release, kill=at_seeded_step)
     assert ("rehearse", "done") in {(step["id"], step["state"]) for step in result["steps"]}
     assert version in on_node(changing, list_members(changing)[0], "etcdutl version")

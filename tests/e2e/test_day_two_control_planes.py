@@ -2,18 +2,22 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import Any
 
 import pytest
+import yaml
 
 from deploy.lab import engine, pod_images
 from deploy.lab.binaries import ETCD, make
+from deploy.lab.https import Caller
 from deploy.lab.machine import NodeFile, packed
-from deploy.lab.ready import api
+from deploy.lab.ready import api_identity
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.rolling_work import list_members, on_node, override, run_runbook
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
+SYSTEM_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 LISTED_SERVERS = r"tr '\0' '\n' </proc/$(pidof kube-apiserver)/cmdline | sed -n 's/^--etcd-servers=//p'"
 
 
@@ -35,14 +39,49 @@ def assert_api_server_lists_members(quorate: QuorateCli) -> None:
     assert sorted(listed.split(",")) == sorted(each.client_url for each in members)
 
 
-def test_api_servers_follow_a_migration(served: QuorateCli) -> None:
+def call_api(quorate: QuorateCli, method: str, path: str, body: object = None) -> Any:
+    url = (quorate.lab.outside or list_members(quorate))[0].api_url
+    return Caller(url, api_identity(quorate.lab), 30).call(method, path, body, (200, 201))
+
+
+def test_preflight_measures_members_that_serve_an_api(served: QuorateCli) -> None:
+    work.run_preflight(served)
+
+
+def test_zone_labels_of_nodes_refuse_a_majority_in_one_zone(served: QuorateCli) -> None:
+    with work.temporary_inventory(served):
+        work.enlist(served, 2)
+        zones = dict(zip((each.name for each in list_members(served)), ("east", "west", "west"), strict=True))
+        for name, zone in zones.items():
+            metadata = {"name": name, "labels": {"topology.kubernetes.io/zone": zone}}
+            call_api(served, "POST", "/api/v1/nodes", {"metadata": metadata})
+        try:
+            assert work.list_refusals(served, "scale", *work.BUSY_MACHINE) == ["zone-majority"]
+            with work.edit_cluster(served) as cluster:
+                cluster["members"][-1]["zone"] = "north"
+            assert served.json("scale", served.cluster, *work.BUSY_MACHINE, "--dry-run")["outcome"] == "planned"
+        finally:
+            for name in zones:
+                call_api(served, "DELETE", f"/api/v1/nodes/{name}")
+
+
+def test_api_servers_and_kubeadms_endpoints_follow_a_migration(served: QuorateCli) -> None:
+    def build_config() -> dict[str, object]:
+        endpoints = [each.client_url for each in list_members(served)]
+        return {"kind": "ClusterConfiguration", "etcd": {"external": {"caFile": "/ca.crt", "endpoints": endpoints}}}
+
+    data = {"ClusterConfiguration": yaml.safe_dump(build_config())}
+    call_api(served, "POST", SYSTEM_MAPS, {"metadata": {"name": "kubeadm-config"}, "data": data})
     work.migrate(served, list_members(served))
     assert_api_server_lists_members(served)
+    data = call_api(served, "GET", f"{SYSTEM_MAPS}/kubeadm-config")["data"]
+    assert yaml.safe_load(data["ClusterConfiguration"]) == build_config()
 
 
 def test_api_servers_follow_a_cluster_that_grows_and_shrinks(served: QuorateCli) -> None:
     work.grow(served, 2)
     assert_api_server_lists_members(served)
+    work.start_failed_member(served, list_members(served)[0])
     work.shrink(served, list_members(served)[:2])
     assert_api_server_lists_members(served)
 
@@ -90,6 +129,20 @@ def import_etcd_image(quorate: QuorateCli, minor: str) -> None:
 
 
 @pytest.mark.kubeadm
+def test_preflight_measures_a_static_pod_and_a_node_without_etcd(stacked: QuorateCli) -> None:
+    work.run_preflight(stacked, "dd")
+
+
+@pytest.mark.kubeadm
+def test_static_pod_is_neither_started_nor_renumbered_behind_kubeadm(stacked: QuorateCli) -> None:
+    node = list_members(stacked)[0]
+    assert work.list_refusals(stacked, "start-member", node.name) == ["not-failed"]
+    with work.temporary_inventory(stacked):
+        work.renumber(stacked, node)
+        assert "stacked" in work.list_refusals(stacked, "update-member", node.name)
+
+
+@pytest.mark.kubeadm
 def test_kubeadm_joins_new_nodes_and_old_ones_stop(stacked: QuorateCli) -> None:
     work.grow(stacked, 2)
     work.migrate(stacked, list_members(stacked)[1:2])
@@ -109,7 +162,6 @@ def test_kubeadm_signs_with_the_new_authority(stacked: QuorateCli) -> None:
 def test_static_pod_is_upgraded_and_kubeadm_knows_its_image(stacked: QuorateCli) -> None:
     import_etcd_image(stacked, "3.7")
     work.upgrade(stacked, ETCD["3.7"].version)
-    node = list_members(stacked)[0]
-    config = api(stacked.lab, node.api_url, "/api/v1/namespaces/kube-system/configmaps/kubeadm-config")
+    node, config = list_members(stacked)[0], call_api(stacked, "GET", f"{SYSTEM_MAPS}/kubeadm-config")
     assert f"imageTag: {ETCD['3.7'].version}-0" in config["data"]["ClusterConfiguration"]
     assert on_node(stacked, node, "ls -A /etc/kubernetes/manifests | grep etcd") == "etcd.yaml"

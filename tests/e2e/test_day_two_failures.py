@@ -8,7 +8,9 @@ import pytest
 
 from deploy.lab.binaries import make
 from deploy.lab.etcd_release import OF_KUBEADM
+from deploy.lab.https import Caller
 from deploy.lab.lab import Node
+from deploy.lab.ready import etcd_identity
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
 from tests.support.e2e.replaced_member import read_status
@@ -124,10 +126,8 @@ def test_migration_is_adopted_after_its_temporal_server_was_lost(three: QuorateC
     three.json("adopt", three.cluster, exit_code=10)
     three.json("retry", running.operation)
     result = three.json("watch", running.operation)
-    findings = three.json("inspect", three.cluster, exit_code=3)["findings"]
-    assert [each["id"] for each in findings] == ["not-a-member"]
-    with work.edit_cluster(three) as cluster:
-        cluster["members"] = [each for each in cluster["members"] if each["name"] != old.name]
+    assert old not in list_members(three)
+    assert "up --detach" in result["next"]
     assert_whole(three, result, "migrated")
     assert new in list_members(three)
 
@@ -221,3 +221,22 @@ def test_cluster_goes_back_to_3_5_and_up_to_3_7_and_is_restored(three: QuorateCl
     work.upgrade(three, *work.name_release("3.6"))
     work.upgrade(three, *work.name_release("3.7"))
     assert three.restore(*override("quorum-healthy"))["outcome"] == "restored"
+
+
+@pytest.fixture
+def before_3_6() -> Iterator[QuorateCli]:
+    yield from work.run_changing_lab("y", members=1, etcd="3.5")
+
+
+def test_key_of_the_v2_api_stops_an_upgrade_before_any_restart(before_3_6: QuorateCli) -> None:
+    quorate, (node,) = before_3_6, before_3_6.lab.nodes
+    restart, setting = "systemctl daemon-reload; systemctl restart etcd", "Environment=ETCD_ENABLE_V2=true"
+    on_node(quorate, node, f"printf '[Service]\\n{setting}\\n' | install -D -m 0644 /dev/stdin {DROP_IN}; {restart}")
+    Caller(node.client_url, etcd_identity(quorate.lab), 30).call("PUT", "/v2/keys/flannel?value=1", None, (201,))
+    on_node(quorate, node, f"rm {DROP_IN}; {restart}")
+    started = on_node(quorate, node, "pidof etcd")
+    words = (*work.name_release("3.6"), *override("single-member", "no-rehearsal"))
+    result = run_runbook(quorate, "upgrade", *words, exit_code=9)
+    assert "etcd 3.6 does not start with keys of the v2 API" in result["error"]["message"]
+    assert on_node(quorate, node, "pidof etcd") == started
+    assert_whole(quorate, result, "undone")

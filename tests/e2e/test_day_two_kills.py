@@ -1,10 +1,11 @@
-"""The daemon and Temporal are killed at every kind of step of the runbooks between two disasters."""
+"""The daemon and Temporal are killed at every step of the runbooks between two disasters."""
 
 from collections.abc import Iterator
 
 import pytest
 
 from tests.support.e2e import rolling_work as work
+from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.rolling_work import at_every_step, list_members, override, run_runbook
 
@@ -13,13 +14,24 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 @pytest.fixture(scope="module")
 def killed() -> Iterator[QuorateCli]:
-    for quorate in work.run_changing_lab("k", members=3, etcd="3.6", spares=1, sandbox=True):
-        work.name_authority(quorate)
-        yield quorate
+    """Without a backup, so that the first runbook takes one."""
+    for lab in run_lab("k", members=3, etcd="3.6", control_plane="none", spares=2, sandbox=True):
+        for quorate in run_daemon(lab):
+            work.name_authority(quorate)
+            yield quorate
 
 
 def test_members_are_added_and_removed_despite_kills(killed: QuorateCli) -> None:
     work.migrate(killed, list_members(killed)[:1], at_every_step)
+
+
+def test_cluster_grows_to_five_and_shrinks_despite_kills(killed: QuorateCli) -> None:
+    work.grow(killed, 2, at_every_step)
+    work.shrink(killed, list_members(killed)[:2], at_every_step)
+
+
+def test_failed_member_is_started_despite_kills(killed: QuorateCli) -> None:
+    work.start_failed_member(killed, list_members(killed)[0], at_every_step)
 
 
 def test_member_gets_another_address_despite_kills(killed: QuorateCli) -> None:

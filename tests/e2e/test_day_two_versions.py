@@ -20,8 +20,16 @@ def versioned(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
         yield quorate
 
 
-def test_cluster_grows_and_migrates(versioned: QuorateCli) -> None:
+def test_preflight_measures_a_member_and_a_new_machine(versioned: QuorateCli) -> None:
+    work.run_preflight(versioned)
+
+
+def test_cluster_grows_and_starts_a_failed_member(versioned: QuorateCli) -> None:
     work.grow(versioned, 2)
+    work.start_failed_member(versioned, list_members(versioned)[-1])
+
+
+def test_member_is_migrated(versioned: QuorateCli) -> None:
     work.migrate(versioned, list_members(versioned)[:1])
 
 

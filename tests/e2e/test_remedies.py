@@ -11,6 +11,7 @@ from activities.adapters.etcd_client import GrpcEtcds
 from activities.adapters.local_secrets import LocalSecrets
 from activities.cluster.queries import try_asking
 from deploy.lab.leaf_certificates import sign_again
+from quorate.diagnosis.cluster_size import FRAGMENTED_BYTES_MIN, is_fragmented
 from quorate.errors import QuorateError
 from quorate.remote.command import Ticket
 from tests.support.cluster_states import NO_ANSWER
@@ -39,11 +40,11 @@ def mended() -> Iterator[QuorateCli]:
         yield quorate
 
 
-def watch_for_an_hour(quorate: QuorateCli) -> RemedyWatch:
+def watch_for_an_hour(quorate: QuorateCli, **policy: str) -> RemedyWatch:
     """Let a watch in this process survey three times in the hour up to now. The daemon carries out what it starts."""
     with work.temporary_inventory(quorate):
         with work.edit_cluster(quorate) as cluster:
-            cluster["remedies"] = {"default": "act", "data_lost": "act"}
+            cluster["remedies"] = {"default": "act", "data_lost": "act", **policy}
         wiring = Wiring(load_settings(quorate.config), "test")
     loop = asyncio.new_event_loop()
     try:
@@ -60,8 +61,8 @@ def watch_for_an_hour(quorate: QuorateCli) -> RemedyWatch:
     return watch
 
 
-def assert_mended(quorate: QuorateCli, fault: str, outcome: str) -> None:
-    watch = watch_for_an_hour(quorate)
+def assert_mended(quorate: QuorateCli, fault: str, outcome: str, **policy: str) -> None:
+    watch = watch_for_an_hour(quorate, **policy)
     assert len(watch.started) == 1, watch.notices
     work.assert_whole(quorate, quorate.json("watch", watch.started[0].operation), outcome)
     assert {each["actor"] for each in quorate.trail(watch.started[0].operation) if each["event"] == "intent"} == {
@@ -151,3 +152,23 @@ def test_quota_that_is_full_of_free_pages_is_freed(mended: QuorateCli) -> None:
             etcd.compact(etcd.linearizable_revision() - back)
         assert_mended(mended, "nospace", "maintained")
         assert etcd.put("again", b"")
+
+
+@pytest.fixture
+def roomy() -> Iterator[QuorateCli]:
+    yield from work.run_changing_lab("n", members=3)
+
+
+def test_much_free_space_is_released_only_in_the_window(roomy: QuorateCli) -> None:
+    def format_window(first_h: int, last_h: int) -> str:
+        return "-".join(f"{datetime.now(UTC) + timedelta(hours=hours):%H:%M}" for hours in (first_h, last_h))
+
+    with GrpcEtcds(LocalSecrets({})).at(etcd_target(roomy.lab, roomy.lab.nodes[0])) as etcd:
+        fill(etcd, FRAGMENTED_BYTES_MIN // 2)
+        etcd.compact(etcd.linearizable_revision())
+        wait_until(lambda: bool(etcd.put("counted", b"")) and is_fragmented(etcd.look()), poll_s=1)
+        outside = watch_for_an_hour(roomy, window=format_window(3, 5))
+        assert outside.started == ()
+        assert "remedies.window" in outside.notices[0].why
+        assert_mended(roomy, "fragmented", "maintained", window=format_window(-2, 2))
+        assert etcd.look().db_bytes < FRAGMENTED_BYTES_MIN // 10

@@ -4,12 +4,14 @@ import itertools
 import json
 import random
 import subprocess
+import tarfile
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -117,14 +119,23 @@ def name_release(minor: str) -> tuple[str, ...]:
     return ETCD[minor].version, "--release", str(ETCD[minor].folder)
 
 
+def pack_release(minor: str, folder: Path) -> tuple[str, ...]:
+    """Return the arguments of an upgrade from an archive that is laid out as etcd publishes them."""
+    version, flag, programs = name_release(minor)
+    name = f"etcd-v{version}-linux-amd64"
+    with tarfile.open(folder / f"{name}.tar.gz", "w:gz", compresslevel=1, dereference=True) as archive:
+        archive.add(programs, name)
+    return version, flag, str(archive.name)
+
+
 def at_seeded_step(steps: list[str]) -> list[str]:
-    return [random.Random(f"{SEED} {len(steps)}").choice(steps)]
+    """Draw a step that is no backup: a recent one makes that step needless."""
+    own = [step for step in steps if not step.startswith("backup")]
+    return [random.Random(f"{SEED} {len(own)}").choice(own)]
 
 
 def at_every_step(steps: list[str]) -> list[str]:
-    """Choose one step of each kind, of a member that the seed draws."""
-    shuffled = random.Random(SEED).sample(steps, len(steps))
-    return list({step.partition(":")[0]: step for step in shuffled}.values())
+    return steps
 
 
 @contextmanager
@@ -155,16 +166,22 @@ class RunningCommand:
             "",
         )
 
+    def is_backing_up(self) -> bool:
+        """A backup is an operation of its own, with its own records."""
+        return any(not (path / "outcome.json").exists() for path in self.quorate.state.glob("operations/backup-*"))
+
     def reach(self, *steps: str) -> bool:
         """Wait until one of the steps has a record; False if the command ends before."""
 
         def has_begun() -> bool:
+            if steps[0].startswith("backup") and self.is_backing_up():
+                return True
             trails = (self.quorate.state / "operations" / (self.operation or "none")).glob("audit/*.jsonl")
             text = "".join(path.read_text() for path in trails)
             return any(f'"step":"{step}"' in text for step in steps)
 
         wait_until(lambda: has_begun() or self.process.poll() is not None, OPERATION_S, 0.1)
-        return has_begun()
+        return self.process.poll() is None or has_begun()
 
     def finish(self, exit_code: int = 0) -> dict[str, Any]:
         code = self.process.wait(OPERATION_S)
@@ -184,14 +201,12 @@ def run_runbook(
     steps = []
     if kill:
         plan = quorate.json(runbook, quorate.cluster, *words, "--dry-run")["plan"]
-        # Backups are operations of their own.
-        planned = [step["id"] for step in plan["steps"] if not step["id"].startswith("backup")]
+        planned = [step["id"] for step in plan["steps"]]
         steps = sorted(kill(planned), key=planned.index)
     with begin_runbook(quorate, runbook, *words) as running:
         for step in steps:
-            assert running.reach(*planned[planned.index(step) :]), (
-                running.finish()
-            )  # one that only looks has no record
+            following = planned[planned.index(step) :]  # a step that only looks has no record
+            assert running.reach(*following), running.finish()
             quorate.kill("temporal")
             quorate.kill("daemon")
             wait_until(lambda: quorate.run("up", "--detach").returncode == 0, 300, 0.5)
@@ -330,3 +345,25 @@ def fail_etcd(quorate: QuorateCli, node: Node) -> None:
     on_node(quorate, node, f"mkdir -p {folder}; printf '[Service]\\nRestart=no\\n' >{folder}/once.conf")
     on_node(quorate, node, "systemctl enable etcd; systemctl daemon-reload; systemctl kill -s KILL etcd")
     wait_until(lambda: on_node(quorate, node, "systemctl is-active etcd || true") == "failed", poll_s=0.2)
+
+
+def start_failed_member(quorate: QuorateCli, node: Node, kill: ChooseSteps | None = None) -> None:
+    fail_etcd(quorate, node)
+    assert_whole(quorate, run_runbook(quorate, "start-member", node.name, kill=kill), "started")
+    on_node(quorate, node, "rm /etc/systemd/system/etcd.service.d/once.conf; systemctl daemon-reload")
+
+
+def run_preflight(quorate: QuorateCli, writer: str = "scratch etcd") -> None:
+    """Measure a member and a machine that was never one; `writer` is what measures the disk of the latter."""
+    known, new = list_members(quorate)[0], quorate.lab.spares[-1]
+    words = ("preflight", quorate.cluster, known.name, "--host", new.address, "--duration", "2s", "--load")
+    figures = json.loads(quorate.run(*words, "-o", "json").stdout)["figures"]
+    assert {(each["node"], each["what"], each["source"]) for each in figures if each["p99_s"] is not None} >= {
+        (known.name, "wal-sync", "member"),
+        (known.name, "write", "load"),
+        (known.name, "round-trip", new.address),
+        (new.address, "wal-sync", writer),
+        (new.address, "round-trip", known.name),
+    }, figures
+    assert on_node(quorate, new, "find /var/lib -path '/var/lib/etcd*' -type f; pidof etcd || true") == ""
+    assert on_node(quorate, new, "find /var/lib -maxdepth 2 -name '*preflight*'") == ""
