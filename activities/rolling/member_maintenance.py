@@ -1,5 +1,7 @@
 """Free space in the databases of a cluster, one member after another."""
 
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 
 from temporalio import activity
@@ -7,7 +9,7 @@ from temporalio import activity
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import DidNotConverge, Failed, NoSpace, Unreachable
+from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, Unreachable
 from quorate.etcd.compaction import KEPT_S, KUBERNETES_KEY, choose_compaction
 from quorate.etcd.consistency_checks import find_hash_mismatch
 from quorate.etcd.defragmentation import (
@@ -24,6 +26,7 @@ from quorate.etcd.space_usage import describe_largest_kinds, sample_keys
 from quorate.node.free_space import format_mib
 from quorate.node.probe import Probe
 from quorate.ports import RevisionSamples
+from quorate.remote.command import Command
 from quorate.rolling.maintain_gates import COPY_FACTOR
 
 AGAIN_S = 2.0
@@ -63,6 +66,8 @@ class MaintenanceActivities:
             raise Unreachable("no member answers")
         nospace = bool(list_nospace_members(seen))
         revision = self._choose_revision(cluster, seen, nospace=nospace)
+        if nospace:
+            preload_databases(cluster)
         if revision:
             with cluster.member(find_leader(seen)) as etcd:
                 # etcd counts the freed pages only with the next write, and under NOSPACE no client writes.
@@ -134,6 +139,21 @@ class MaintenanceActivities:
             if len({each.compact_revision for each in hashes.values()}) == 1 or clock.monotonic() >= until:
                 raise Failed(f"the members differ: {wrong}")
             clock.sleep(AGAIN_S)
+
+
+def preload_databases(cluster: RollingCluster) -> None:
+    """Read each database into its node's page cache; a failure only costs time.
+
+    No client reads old revisions, so the kernel may have dropped them, and a compaction fetches one page at a time.
+    """
+
+    def preload(name: str) -> None:
+        database = f"{cluster.shares[name].data_dir}/member/snap/db"
+        with suppress(CommandFailed, Unreachable):
+            cluster.read_output(name, Command(("dd", f"if={database}", "of=/dev/null", "bs=1048576")))
+
+    with ThreadPoolExecutor(len(cluster.shares)) as pool:
+        list(pool.map(preload, cluster.shares))
 
 
 def get_quotas(readings: dict[str, MemberReading]) -> dict[str, int]:

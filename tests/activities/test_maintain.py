@@ -321,7 +321,8 @@ class TestCompaction:
         bench = Bench()
         bench.cluster.alarms = (("a", "NOSPACE"),)
         assert bench.run("compact") == {"compacted": "50"}
-        assert bench.acts == ["etcd compact 49", "etcd compact 50"]
+        preload = "dd if=/var/lib/etcd/default/member/snap/db of=/dev/null bs=1048576"
+        assert bench.acts == [*[preload] * 3, "etcd compact 49", "etcd compact 50"]
 
 
 @pytest.mark.server
