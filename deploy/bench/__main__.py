@@ -64,13 +64,17 @@ def main() -> int:
 
 
 def separate_measurements(mib: int) -> dict[str, tuple[str, Measurement]]:
-    """Title and measurement of what has clusters of its own; the last three on databases of that size."""
+    """Title and measurement of what has clusters of its own; the last four on databases of that size."""
     return {
         "catalogue": ("ten thousand backups", catalogue.measured),
         "fleet": ("a hundred clusters, one daemon", fleet.measured),
         "wave": ("a restore among a hundred backups", wave.measured),
         "gaps": ("writes during restarts", write_gaps.measured),
         "maintain": (f"maintenance, {mib} MiB", partial(maintenance.defragmentation, mib=mib)),
+        "maintain-tmpfs": (
+            f"maintenance without a shared disk, {mib} MiB",
+            partial(maintenance.defragmentation, mib=mib, in_memory=True),
+        ),
         "nospace": (f"a full database, {mib} MiB", partial(maintenance.first_write, mib=mib)),
         "extract": (f"one namespace, {mib} MiB", partial(extract.measured, mib=mib)),
     }

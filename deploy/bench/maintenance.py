@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 WAIT_RATIO, FIRST_WRITE_S = 0.1, 60.0
 REFUSED_S = 1.0  # for so long no write may have succeeded before a full cluster is maintained
 DEFRAGMENTING = "\netcd_disk_defrag_inflight 1\n"
+STEADY = "steady"
+CLIENTS = {STEADY: "a steady load, through any member", ANY: "one client that changes member after 1 s"}
 FULL = "database space exceeded"
 
 
@@ -51,9 +53,13 @@ class Defragmented:
         return f"{self.seconds:.1f} s of defragmentation, no write for {self.outage_s:.2f} s at most; {kinds}"
 
 
-def defragmentation(say: Say, mib: int) -> Iterator[Row]:
-    """Writes while members are defragmented: by `quorate maintain`, then by `etcdctl defrag --cluster`."""
-    with own_lab(LabSpec("bench-maintain", control_plane="none"), say) as (lab, quorate, folder):
+def defragmentation(say: Say, mib: int, *, in_memory: bool = False) -> Iterator[Row]:
+    """Writes while members are defragmented: by `quorate maintain`, then by `etcdctl defrag --cluster`.
+
+    With `in_memory` each member has a tmpfs, so that its syncs do not wait for the copy that another one writes.
+    """
+    spec = LabSpec("bench-maintain", control_plane="none", data_tmpfs_mib=8 * mib if in_memory else None)
+    with own_lab(spec, say) as (lab, quorate, folder):
         load(lab, mib, 1)
         leave_old_revisions(lab, mib, 2)
         quorate.read("up", "--detach")
@@ -64,7 +70,7 @@ def defragmentation(say: Say, mib: int) -> Iterator[Row]:
         say(f"bench: etcdctl defrag --cluster: {script}")
         complete(lab, Shape(mib))
     for kind in ours.waits:
-        limit = WAIT_RATIO if kind == ANY and mib == JUDGED_MIB else None  # others cannot go to another member
+        limit = WAIT_RATIO if kind == STEADY and mib == JUDGED_MIB else None
         yield compared_waits(kind, limit, ours.waits[kind], script.waits[kind])
     yield Row(
         "the longest time without any write",
@@ -77,7 +83,7 @@ def defragmentation(say: Say, mib: int) -> Iterator[Row]:
 
 
 def compared_waits(kind: str, limit: float | None, ours: Waits, script: Waits) -> Row:
-    who = "a client of all members" if kind == ANY else f"through {kind.partition(':')[2]} alone"
+    who = CLIENTS.get(kind, f"through {kind.partition(':')[2]} alone")
     return Row(
         f"a write while members are defragmented, p99: {who}",
         limit,
@@ -151,7 +157,8 @@ def defragmented_by_etcdctl(lab: Lab, folder: Path, say: Say) -> Defragmented:
 def summarize(lab: Lab, probes: Probes, spans: list[tuple[float, float]]) -> Defragmented:
     kinds = (ANY, *(f"etcd:{node.name}" for node in lab.nodes))
     waits = {kind: waited([ms for span in spans for ms in probes.waits_ms(*span, kind)]) for kind in kinds}
-    return Defragmented(waits, sum(until - since for since, until in spans), probes.outage_s())
+    steady = waited([ms for span in spans for ms in probes.sample_waits_ms(*span)])
+    return Defragmented({STEADY: steady, **waits}, sum(until - since for since, until in spans), probes.outage_s())
 
 
 def await_writes(lab: Lab, probes: Probes) -> None:

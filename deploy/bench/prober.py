@@ -7,6 +7,7 @@ Kinds of writes: `etcd` and `api`, through each single member or API server, who
 
 from __future__ import annotations
 
+import bisect
 import itertools
 import subprocess
 import sys
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 
 PAUSE_S = 0.05  # between two successes: it must not be the load
 RETRY_S = 0.05  # a connection that is refused costs both sides processor time
+SAMPLE_S = 0.01
 ANY, API_ONLY = "any", "api-only"
 ANSWER_S = 1.0  # etcd holds a write back until there is a leader, then answers at once
 
@@ -47,6 +49,16 @@ class Probes:
     def waits_ms(self, since: float, until: float, kind: str = "etcd") -> list[float]:
         """Of every write that was waited for at some time between these moments."""
         return [took_s * 1000 for at, took_s in self._answered(kind) if at > since and at - took_s < until]
+
+    def sample_waits_ms(self, since: float, until: float) -> list[float]:
+        """Return, for evenly spread moments, the time until any member acknowledges a write.
+
+        A client that waits begins no further write, so `waits_ms` counts even a long stall only once. Here a stall
+        counts as often as writes of a steady load would meet it. The prober's own pauses count as waiting.
+        """
+        at = self.successes("etcd")
+        moments = (since + number * SAMPLE_S for number in range(round((until - since) / SAMPLE_S)))
+        return [1000 * (at[bisect.bisect_right(at, moment)] - moment) for moment in moments]
 
     def _answered(self, kind: str) -> list[tuple[float, float]]:
         """When, and after how long; a line that is only half written yet is left out."""
