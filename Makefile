@@ -61,10 +61,10 @@ tools: setup
 # Where tests on labs are: every worker reads all that it is given.
 ON_LABS := tests/contracts tests/e2e tests/lab
 
-# Most of the first part waits, so it has more workers than there are cores.
+# Tests wait much, so there are more workers than cores. Files on labs keep their order: the longest come early in it.
 test: setup tools  ## the tests, on the lab (about 45 minutes on two cores)
 	$(call tested,-n 5 --dist worksteal,"not lab and not long")
-	$(call tested,-n 2 --dist loadfile,"lab and not kubeadm and not long",,$(ON_LABS))
+	$(call tested,-n 3 --dist loadfile --no-loadscope-reorder,"lab and not kubeadm and not long",,$(ON_LABS))
 	$(call tested,,"kubeadm and not long",,$(ON_LABS))
 
 LONG := -p tests.support.long_run --part $(PART)

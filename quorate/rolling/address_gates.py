@@ -68,7 +68,8 @@ class AddressContext(RollingContext):
         old = (*self.row.peer_urls, *self.row.client_urls)
         both = ",".join(self.choose_listeners(keep_former=True).values()).split(",")
         return self.member.name in self.up and all(
-            self.has_address(url) and any(covers(each, self.bind(url)) and each[:5] == url[:5] for each in both)
+            self.has_address(url)
+            and any(is_listening_at(each, self.bind(url)) and each[:5] == url[:5] for each in both)
             for url in old
         )
 
@@ -77,7 +78,7 @@ class AddressContext(RollingContext):
         return host in LOOPBACK_HOSTS or not known or normalize_address(host) in known
 
 
-def covers(listener: str, url: str) -> bool:
+def is_listening_at(listener: str, url: str) -> bool:
     """Tell whether connections to a URL arrive at a listener."""
     hosts = {get_host(listener), get_host(url)}
     same = len(hosts) == 1 or hosts <= LOOPBACK_HOSTS or get_host(listener) in ANY_HOSTS
@@ -89,8 +90,10 @@ def merge_listeners(present: tuple[str, ...], *, add: tuple[str, ...], drop: set
     found = [each for each in present if each not in drop or get_host(each) in LOOPBACK_HOSTS]
     for url in add:
         scheme = urlsplit(url).scheme
-        found = [urlsplit(each)._replace(scheme=scheme).geturl() if covers(each, url) else each for each in found]
-        found += [] if any(covers(each, url) for each in found) else [url]
+        found = [
+            urlsplit(each)._replace(scheme=scheme).geturl() if is_listening_at(each, url) else each for each in found
+        ]
+        found += [] if any(is_listening_at(each, url) for each in found) else [url]
     return tuple(found)
 
 
@@ -131,7 +134,7 @@ def check_addresses(case: AddressContext) -> str:
     uses, found = {each.use for each in list_leaf_places(case.settings, node)}, []
     for use, urls in ((PEER, member.peer_urls), (SERVER, member.client_urls)):
         for url in (each for each in urls if each not in former and member.name in case.seen.reachable):
-            if not case.has_address(url) and not any(covers(each, url) for each in listeners):
+            if not case.has_address(url) and not any(is_listening_at(each, url) for each in listeners):
                 found.append(f"no interface of {member.name} has the address of {url}")
             if urlsplit(url).port in taken:
                 found.append(f"another process on {member.name} has the port of {url}")

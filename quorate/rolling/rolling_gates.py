@@ -190,7 +190,7 @@ def check_restart_keeps_quorum(case: RollingContext) -> str:
     return f"with {voters} voting, every restart of a member stops reads and writes" if 0 < voters < 3 else ""
 
 
-# Of runbooks that change the members, or restart them.
+# The gates of runbooks that change the members, or restart them.
 CHANGE_GATES: GateTable[RollingContext] = (
     *ROLLING_GATES,
     ("nospace", check_space_alarm, False),

@@ -101,6 +101,7 @@ def encrypted(whole: QuorateCli) -> QuorateCli:
     return whole
 
 
+@pytest.mark.long
 def test_undecryptable_secrets_are_reported_and_advice_fixes_them(encrypted: QuorateCli) -> None:
     whole = encrypted
     write_encryption_keys(whole, NEW_KEY)

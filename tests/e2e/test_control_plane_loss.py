@@ -88,6 +88,7 @@ def operations(whole: QuorateCli) -> set[str]:
     return {path.name for path in (whole.state / "operations").glob("*")}
 
 
+@pytest.mark.long
 def test_drill_restores_keys_of_all_api_servers_from_bundle(whole: QuorateCli) -> None:
     before, lines = state(whole), own(read_all_traces(whole))
     result = whole.json("drill", "start", "control-plane-loss", whole.cluster, "--confirm", whole.cluster)

@@ -8,7 +8,7 @@ from tests.support.e2e.drills import assert_drill_passes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.replaced_member import assert_member_replaced, replace_member, write_meanwhile
 
-pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
+pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
 
 
@@ -27,7 +27,6 @@ def test_static_pod_member_is_replaced_with_program_of_its_image(kubeadm: Quorat
     assert kubeadm.json("inspect", made.name)["findings"] == []
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "scenario",
     [

@@ -183,6 +183,7 @@ def test_store_loss_drill_restores_from_second_store(drilled: QuorateCli, tmp_pa
     drilled.json("tidy", drilled.cluster, "--older-than", "1s", "--confirm", drilled.cluster)
 
 
+@pytest.mark.long
 def test_bad_backup_drill_uses_previous_backup(drilled: QuorateCli) -> None:
     before = read_all_traces(drilled)
     result = drilled.json("drill", "start", "bad-backup", drilled.cluster)

@@ -122,6 +122,7 @@ def test_restore_from_wiped_member_is_refused(bare: QuorateCli) -> None:
     assert "has no member 'nobody'" in answer["error"]["message"]
 
 
+@pytest.mark.long
 def test_restore_without_lost_nodes_keeps_them_out(bare: QuorateCli) -> None:
     """The last test of this lab: it ends with one member.
 

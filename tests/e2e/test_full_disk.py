@@ -125,6 +125,7 @@ def test_backup_names_full_state_disk_and_next_one_succeeds(
         is_good(quorate, 1)
 
 
+@pytest.mark.long
 def test_state_disk_filled_during_backup_fails_at_most_that_backup(
     tmp_path: Path, disk: Disk, etcd: EtcdCluster, temporal_binary: Path
 ) -> None:
@@ -146,6 +147,7 @@ def test_state_disk_filled_during_backup_fails_at_most_that_backup(
         is_good(quorate, 1 + len(published))
 
 
+@pytest.mark.long
 def test_full_state_disk_pauses_backup_with_external_temporal(
     tmp_path: Path, disk: Disk, etcd: EtcdCluster, temporal_address: str
 ) -> None:

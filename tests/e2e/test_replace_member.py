@@ -264,6 +264,7 @@ def test_replaced_member_may_use_new_peer_urls(bare: QuorateCli) -> None:
     assert {row.peer_urls for row in read_status(made, node).members if row.name == node.name} == {(peer,)}
 
 
+@pytest.mark.long
 def test_member_is_replaced_on_another_machine(bare: QuorateCli) -> None:
     """A certificate for the old address is told before anything is done; the old machine may come back any time.
 

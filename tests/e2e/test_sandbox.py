@@ -236,6 +236,7 @@ def test_expired_leases_and_compaction_do_not_fail_proof(apart: QuorateCli) -> N
     assert (result["outcome"], result["notes"], "hash" in result["facts"]) == ("proved", [], True)
 
 
+@pytest.mark.long
 def test_scheduled_proof_runs_only_when_due(apart: QuorateCli) -> None:
     with temporary_backup_policy(apart.lab, schedule={"every": "1h"}, restore_within="1s"):
         apart.down()

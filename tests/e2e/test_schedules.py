@@ -165,6 +165,7 @@ def test_failed_scheduled_backup_is_recorded(quorate: QuorateCli, etcd: EtcdClus
     assert row(quorate, exit_code=3)["findings"][0]["message"] == "the last scheduled backup of demo: failed"
 
 
+@pytest.mark.long
 def test_scheduled_backup_continues_after_daemon_death(quorate: QuorateCli, etcd: EtcdCluster) -> None:
     with etcd.first.at() as member:
         for number in range(8):

@@ -115,6 +115,7 @@ KEPT = """cd /etc/kubernetes; find . -type f -o -type d | sort | while read -r f
 find . -type f -exec sha256sum {} + | sort -k2"""
 
 
+@pytest.mark.long
 def test_lost_static_pod_control_plane_is_restored_from_bundle(
     kubeadm: QuorateCli,
 ) -> None:

@@ -131,6 +131,7 @@ def test_lab_corruption_flips_bytes_in_database(lab: Lab) -> None:
     assert node_exec(lab, "1", db) != before
 
 
+@pytest.mark.long
 def test_rebooted_lab_node_keeps_address_and_host_key(lab: Lab) -> None:
     wreck(lab, "reboot")
     assert awaited(lambda: not missing_sshd(lab))
@@ -157,6 +158,7 @@ def test_lab_impostor_needs_several_members(lab: Lab) -> None:
         wreck(lab, "impostor")
 
 
+@pytest.mark.long
 def test_two_labs_run_side_by_side_and_down_removes_all(lab: Lab) -> None:
     name = f"u{os.getpid()}"
     other = up(LabSpec(name, members=3, control_plane="none"))

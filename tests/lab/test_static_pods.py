@@ -15,7 +15,7 @@ from deploy.lab.lab import Lab, LabSpec, digest, down, load, node_exec, up, wrec
 from deploy.lab.process import wait
 from deploy.lab.ready import STATIC_PODS, api_identity, await_ready, etcd_healthy
 
-pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
+pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
 
 PODS = "/api/v1/namespaces/kube-system/pods?labelSelector=tier%3Dcontrol-plane"
 
@@ -79,7 +79,6 @@ def test_full_disk_is_full_for_static_pod(lab: Lab) -> None:
     wreck(lab, "free-disk")
 
 
-@pytest.mark.long
 def test_wiped_static_pod_member_stays_stopped_through_reboot(lab: Lab) -> None:
     """Its manifest is out of the kubelet's sight; the other three come back by themselves."""
     wreck(lab, "wipe")

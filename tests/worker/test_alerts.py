@@ -103,6 +103,7 @@ class TestRules:
             assert done.returncode == 0, done.stdout + done.stderr
 
     @pytest.mark.server
+    @pytest.mark.long
     def test_promtool_tests_detect_alert_that_never_fires(self, name: str, tmp_path: Path) -> None:
         (tmp_path / "tests").mkdir()
         text = (RULES_DIR / "tests" / f"{name}.yaml").read_text()

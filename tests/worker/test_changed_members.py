@@ -23,7 +23,7 @@ def here(tmp_path: Path) -> CliContext:
     cluster = settings().model_dump(mode="json", exclude_unset=True)
     inventory = {"state_dir": str(tmp_path / "state"), "stores": {"here": {"directory": str(tmp_path)}}}
     path = tmp_path / "quorate.yaml"
-    path.write_text(yaml.safe_dump(inventory | {"clusters": {"demo": cluster}}))
+    path.write_text(yaml.safe_dump(inventory | {"apiVersion": "quorate/v1", "clusters": {"demo": cluster}}))
     home = CliContext(path).settings().operations / "scale-1"
     home.mkdir(parents=True)
     plan = plan_scale(MembershipContext(request(settings(), remove=("b", "c")), observe(), {}))

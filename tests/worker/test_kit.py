@@ -266,6 +266,7 @@ def test_rebuilt_wheel_has_all_platform_tags() -> None:
         assert any(each.endswith(".so") for each in archive.namelist())
 
 
+@pytest.mark.long
 def test_kit_installs_without_package_registry(site: Site, tmp_path: Path) -> None:
     """As its README says, and what was installed from it makes the same kit again."""
     home, venv = tmp_path / "kit", tmp_path / "venv" / "bin"

@@ -1,13 +1,16 @@
 """What tests share lies in tests/support, so that each test module can be read, moved and deleted alone."""
 
 import ast
+import re
 from pathlib import Path
 
 TESTS = Path(__file__).parents[1]
+IMPORT_STATEMENT = re.compile(r"^ *(import tests[\w.]*|from tests[\w.]* import (?:\([^)]*\)|.*))", re.MULTILINE)
 
 
 def imported_modules(path: Path) -> set[str]:
-    nodes = list(ast.walk(ast.parse(path.read_text())))
+    statements = IMPORT_STATEMENT.findall(path.read_text())  # parsing all tests takes seconds
+    nodes = ast.parse("\n".join(statements)).body
     found = {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
     for node in nodes:
         if isinstance(node, ast.ImportFrom) and node.module:
