@@ -11,7 +11,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
 import worker.__main__  # noqa: F401 - the environment that a command has, before anybody loads grpc
-from deploy.lab.binaries import TEMPORAL, make
+from deploy.lab.binaries import TEMPORAL, make_recipe
 
 # A failed assertion in a helper shows its values, too. By module: a plugin has already imported the package itself.
 HELPERS = Path(__file__).with_name("support").glob("[!_]*")
@@ -39,7 +39,7 @@ def nights(request: pytest.FixtureRequest) -> int:
 
 @pytest.fixture(scope="session")
 def temporal_binary() -> Path:
-    make(TEMPORAL, print)
+    make_recipe(TEMPORAL, print)
     return TEMPORAL.path("temporal")
 
 

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, NoReturn
 from docker.errors import DockerException
 
 from deploy.bench import catalogue, extract, fleet, maintenance, wave, write_gaps
-from deploy.bench.measuring import KINDS, Figures, Shape, measure
-from deploy.bench.rows import HEAD, JUDGED_MIB, rows, table
-from deploy.demo.telling import StoryError
+from deploy.bench.backup_and_restore import KINDS, Figures, Shape, measure_shape
+from deploy.bench.rows import HEAD, JUDGED_MIB, format_table, list_rows
+from deploy.demo.narration import StoryError
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError
 
@@ -38,12 +38,12 @@ NEEDED = ("ssh", "scp", "zstd")
 
 def main() -> int:
     """0 when everything was measured, reached or not; a missed target is said in its row."""
-    signal.signal(signal.SIGTERM, interrupted)
-    asked = parser().parse_args()
+    signal.signal(signal.SIGTERM, raise_interrupt)
+    asked = build_parser().parse_args()
     if absent := [program for program in NEEDED if not shutil.which(program)]:
         print(f"bench: the script needs {', '.join(absent)}: apt-get install openssh-client zstd", file=sys.stderr)
         return 2
-    say(machine())
+    say(describe_machine())
     separate = separate_measurements(asked.mib[0] if asked.mib else JUDGED_MIB)
     try:
         for name, (title, measurement) in separate.items():
@@ -51,9 +51,9 @@ def main() -> int:
                 show_rows(title, measurement(say))
         if asked.only in separate:
             return 0
-        for shape in shapes(asked):
+        for shape in list_shapes(asked):
             say(f"\nbench: {shape}; load average {load_average()}")
-            show(measure(shape, asked.only, asked.times, say))
+            print_figures(measure_shape(shape, asked.only, asked.times, say))
     except (LabError, StoryError, NoAnswerError, DockerException) as error:
         print(f"bench: FAILED: {error}", file=sys.stderr)
         return 1
@@ -66,21 +66,21 @@ def main() -> int:
 def separate_measurements(mib: int) -> dict[str, tuple[str, Measurement]]:
     """Title and measurement of what has clusters of its own; the last four on databases of that size."""
     return {
-        "catalogue": ("ten thousand backups", catalogue.measured),
-        "fleet": ("a hundred clusters, one daemon", fleet.measured),
-        "wave": ("a restore among a hundred backups", wave.measured),
-        "gaps": ("writes during restarts", write_gaps.measured),
-        "maintain": (f"maintenance, {mib} MiB", partial(maintenance.defragmentation, mib=mib)),
+        "catalogue": ("ten thousand backups", catalogue.measure_catalogue),
+        "fleet": ("a hundred clusters, one daemon", fleet.measure_fleet),
+        "wave": ("a restore among a hundred backups", wave.measure_wave),
+        "gaps": ("writes during restarts", write_gaps.measure_gaps),
+        "maintain": (f"maintenance, {mib} MiB", partial(maintenance.measure_defragmentation, mib=mib)),
         "maintain-tmpfs": (
             f"maintenance without a shared disk, {mib} MiB",
-            partial(maintenance.defragmentation, mib=mib, in_memory=True),
+            partial(maintenance.measure_defragmentation, mib=mib, in_memory=True),
         ),
-        "nospace": (f"a full database, {mib} MiB", partial(maintenance.first_write, mib=mib)),
-        "extract": (f"one namespace, {mib} MiB", partial(extract.measured, mib=mib)),
+        "nospace": (f"a full database, {mib} MiB", partial(maintenance.measure_first_write, mib=mib)),
+        "extract": (f"one namespace, {mib} MiB", partial(extract.measure_extract, mib=mib)),
     }
 
 
-def parser() -> argparse.ArgumentParser:
+def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(prog="python -m deploy.bench", description="Figures, beside a shell script.")
     top.add_argument("--mib", type=int, nargs="+", help="sizes; default: all sizes of docs/performance.md")
     top.add_argument("--control-plane", nargs="?", const="systemd", choices=KINDS, help="units if not said which")
@@ -89,7 +89,7 @@ def parser() -> argparse.ArgumentParser:
     return top
 
 
-def shapes(asked: argparse.Namespace) -> tuple[Shape, ...]:
+def list_shapes(asked: argparse.Namespace) -> tuple[Shape, ...]:
     """One lab each; SSH needs no data."""
     if asked.only == "ssh":
         return (Shape(100),)
@@ -100,18 +100,18 @@ def shapes(asked: argparse.Namespace) -> tuple[Shape, ...]:
     return ALL
 
 
-def show(figures: Figures) -> None:
-    lines = [row.cells for row in rows(figures)]
-    say(f"\n{figures.shape} (load average afterwards {load_average()})\n\n{table([HEAD, *lines])}")
+def print_figures(figures: Figures) -> None:
+    lines = [row.cells for row in list_rows(figures)]
+    say(f"\n{figures.shape} (load average afterwards {load_average()})\n\n{format_table([HEAD, *lines])}")
 
 
 def show_rows(title: str, measured: Iterable[Row]) -> None:
     """What is no comparison with the script."""
     lines = [row.cells for row in measured]
-    say(f"\n{title} (load average afterwards {load_average()})\n\n{table([HEAD, *lines])}")
+    say(f"\n{title} (load average afterwards {load_average()})\n\n{format_table([HEAD, *lines])}")
 
 
-def machine() -> str:
+def describe_machine() -> str:
     total = next(line.split()[1] for line in Path("/proc/meminfo").read_text().splitlines() if "MemTotal" in line)
     return (
         f"bench: {datetime.now(UTC):%Y-%m-%d %H:%M}Z, {os.cpu_count()} cores, {int(total) / 1024**2:.0f} GiB, "
@@ -123,7 +123,7 @@ def load_average() -> str:
     return " ".join(f"{value:.2f}" for value in os.getloadavg())
 
 
-def interrupted(_signal: int, _frame: object) -> NoReturn:
+def raise_interrupt(_signal: int, _frame: object) -> NoReturn:
     raise KeyboardInterrupt
 
 

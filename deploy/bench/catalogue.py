@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from activities.adapters.signing_key import load_signing_key
 from deploy.bench.rows import Row
 from deploy.lab import s3
-from deploy.lab.binaries import VERSITYGW, make
+from deploy.lab.binaries import VERSITYGW, make_recipe
 from deploy.lab.errors import LabError
 from quorate.backup.catalogue import (
     SNAPSHOT_FILE,
@@ -89,24 +89,24 @@ class Bench:
         return statistics.median(seen), f"{seen[0]:.2f} to {seen[-1]:.2f} s"
 
 
-def measured(say: Say, manifests: int = MANIFESTS) -> Iterator[Row]:
-    """On an S3 server of its own, gone afterwards."""
-    make(VERSITYGW, say)
+def measure_catalogue(say: Say, manifests: int = MANIFESTS) -> Iterator[Row]:
+    """Measure on a temporary S3 server."""
+    make_recipe(VERSITYGW, say)
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as root:
         server, folder = None, Path(root)
         try:
-            server = s3.start(folder / "s3", "catalogue")
-            bench = opened(folder, server)
+            server = s3.start_store(folder / "s3", "catalogue")
+            bench = open_bench(folder, server)
             empty_s, _ = bench_of_nothing(folder, server)
             began = time.monotonic()
-            fill(bench, manifests)
+            fill_store(bench, manifests)
             say(f"bench: {manifests} manifests written in {time.monotonic() - began:.0f} s")
-            yield from rows(bench, empty_s)
+            yield from measure_commands(bench, empty_s)
         finally:
-            s3.stop(folder / "s3")
+            s3.stop_store(folder / "s3")
 
 
-def opened(folder: Path, server: S3, name: str = "state") -> Bench:
+def open_bench(folder: Path, server: S3, name: str = "state") -> Bench:
     state = folder / name
     state.mkdir(mode=0o700)
     trust = load_signing_key(state / SIGNING_KEY_FILE).public_key
@@ -118,7 +118,7 @@ def opened(folder: Path, server: S3, name: str = "state") -> Bench:
 
 def bench_of_nothing(folder: Path, server: S3) -> tuple[float, str]:
     """What `quorate` needs before it has seen any backup."""
-    bench = opened(folder, server, "nothing")
+    bench = open_bench(folder, server, "nothing")
     argv = [sys.executable, "-P", "-m", "worker", "--config", str(bench.config)]
     seen = []
     for _ in range(TIMES):
@@ -128,7 +128,7 @@ def bench_of_nothing(folder: Path, server: S3) -> tuple[float, str]:
     return statistics.median(seen), ""
 
 
-def rows(bench: Bench, empty_s: float) -> Iterator[Row]:
+def measure_commands(bench: Bench, empty_s: float) -> Iterator[Row]:
     rebuilt_s, spread = bench.median_s("snapshots", "ls", "--rebuild")
     yield Row("catalogue read anew from the store", REBUILT_S, " s", rebuilt_s, spread)
     compared_s, spread = bench.median_s("snapshots", "ls", "--fresh")
@@ -142,12 +142,12 @@ def rows(bench: Bench, empty_s: float) -> Iterator[Row]:
     yield Row("`quorate` with an empty store", None, " s", empty_s)
 
 
-def fill(bench: Bench, manifests: int) -> None:
+def fill_store(bench: Bench, manifests: int) -> None:
     store = bench.wiring.stores.at(bench.wiring.settings.store("prod"))
     signing = bench.wiring.signing
 
     def written(number: int) -> None:
-        each = sign_manifest(manifest(number), signing)
+        each = sign_manifest(build_manifest(number), signing)
         store.put(each.key, (OBJECT,), lambda _: None)
         store.put(each.manifest_key, (each.encode(),), lambda _: None)
 
@@ -156,8 +156,8 @@ def fill(bench: Bench, manifests: int) -> None:
             pass
 
 
-def manifest(number: int) -> Manifest:
-    """Every five minutes since long ago, of three members with the flags that kubeadm gives them."""
+def build_manifest(number: int) -> Manifest:
+    """Build the manifest of one backup every five minutes, of three members with kubeadm's flags."""
     at, revision = datetime(2026, 1, 1, tzinfo=UTC) + timedelta(minutes=5 * number), 1000 + 100 * number
     where = format_snapshot_directory("prod", "c1", at, revision)
     digest = hashlib.sha256(str(number).encode()).hexdigest()

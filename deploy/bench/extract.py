@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from deploy.bench.own_lab import own_lab
 from deploy.bench.rows import Row
-from deploy.bench.spent import spent
+from deploy.bench.step_times import describe_step_times
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
 from deploy.lab.lab import LabSpec, load
@@ -41,8 +41,8 @@ KINDS: dict[str, tuple[str, dict[str, Any]]] = {  # each with its path in the AP
 }
 
 
-def measured(say: Say, mib: int) -> Iterator[Row]:
-    """With an API server that is started in the sandbox, on a database of that size."""
+def measure_extract(say: Say, mib: int) -> Iterator[Row]:
+    """Measure with an API server in the sandbox, on a database of that size."""
     spec = LabSpec("bench-extract", members=1, control_plane="systemd", sandbox=True)
     with own_lab(spec, say) as (lab, quorate, folder):
         load(lab, mib)
@@ -56,7 +56,7 @@ def measured(say: Say, mib: int) -> Iterator[Row]:
         took_s = time.monotonic() - began
         if (found := sum(result["objects"].get(kind, 0) for kind in KINDS)) != OBJECTS:
             raise LabError(f"{found} of {OBJECTS} objects were extracted")
-        say(f"bench: {result['objects']} extracted; {spent(lab, result['operation'])}")
+        say(f"bench: {result['objects']} extracted; {describe_step_times(lab, result['operation'])}")
     what = f"a namespace of {OBJECTS} objects: from the command to its manifests"
     yield Row(what, EXTRACTED_S, " s", took_s, f"{mib} MiB of database")
 

@@ -17,10 +17,10 @@ import yaml
 
 from deploy.bench.rows import Row
 from deploy.demo.quorate import PROGRAM
-from deploy.lab.binaries import ETCD, TEMPORAL, make
+from deploy.lab.binaries import ETCD, TEMPORAL, make_recipe
 from deploy.lab.errors import LabError
-from deploy.lab.pki import authority
-from deploy.lab.process import last_line, wait
+from deploy.lab.pki import create_authority
+from deploy.lab.process import last_line, poll_until
 from worker.runtime.temporal_server import find_free_port, is_port_open
 
 if TYPE_CHECKING:
@@ -48,22 +48,22 @@ class Fleet:
         return cls(int(fields[17]), (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"))
 
 
-def measured(say: Say) -> Iterator[Row]:
+def measure_fleet(say: Say) -> Iterator[Row]:
     for recipe in (ETCD["3.6"], TEMPORAL):
-        make(recipe, say)
+        make_recipe(recipe, say)
     home = Path(tempfile.mkdtemp(prefix="quorate-fleet-"))
     try:
         with ExitStack() as stack:
-            urls = [stack.enter_context(etcd(home / f"etcd-{number}")) for number in range(MEMBERS)]
+            urls = [stack.enter_context(run_member(home / f"etcd-{number}")) for number in range(MEMBERS)]
             config = home / "quorate.yaml"
-            config.write_text(yaml.safe_dump(inventory(home, urls)))
+            config.write_text(yaml.safe_dump(build_inventory(home, urls)))
             yield from daemon_rows(config, say)
     finally:
         shutil.rmtree(home, ignore_errors=True)
 
 
 def daemon_rows(config: Path, say: Say) -> Iterator[Row]:
-    quorate(config, "up", "--detach")
+    run_quorate(config, "up", "--detach")
     try:
         say(f"bench: a daemon with {CLUSTERS} clusters runs; its first minute is not measured")
         time.sleep(SETTLES_S)
@@ -76,13 +76,13 @@ def daemon_rows(config: Path, say: Say) -> Iterator[Row]:
         yield Row(f"{CLUSTERS} clusters: threads of the daemon", THREADS, "", most)
         yield Row(f"{CLUSTERS} clusters: processor time a minute", PROCESSOR_S, " s", used_s * 60 / MEASURED_S)
         began = time.monotonic()
-        quorate(config, fine=(0, FOUND))
+        run_quorate(config, fine=(0, FOUND))
         yield Row(f"{CLUSTERS} clusters: `quorate`", COMMAND_S, " s", time.monotonic() - began)
     finally:
-        quorate(config, "down")
+        run_quorate(config, "down")
 
 
-def quorate(config: Path, *words: str, fine: tuple[int, ...] = (0,)) -> None:
+def run_quorate(config: Path, *words: str, fine: tuple[int, ...] = (0,)) -> None:
     done = subprocess.run([PROGRAM, "--config", config, *words], capture_output=True, text=True, check=False)
     if done.returncode not in fine:
         raise LabError(
@@ -91,9 +91,9 @@ def quorate(config: Path, *words: str, fine: tuple[int, ...] = (0,)) -> None:
 
 
 @contextmanager
-def etcd(folder: Path) -> Iterator[str]:
+def run_member(folder: Path) -> Iterator[str]:
     """Run one member with mutual TLS, and give its client URL."""
-    ca = authority("etcd-ca")
+    ca = create_authority("etcd-ca")
     ca.pair.write(folder, "ca")
     ca.sign("server", hosts=("127.0.0.1",)).write(folder, "server")
     ca.sign("client").write(folder, "client")
@@ -110,7 +110,7 @@ def etcd(folder: Path) -> Iterator[str]:
     with (folder / "etcd.log").open("ab") as log:
         process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
-        if not wait(lambda: is_port_open(port), START_S):
+        if not poll_until(lambda: is_port_open(port), START_S):
             raise LabError(f"etcd does not start: {last_line(folder / 'etcd.log')}")
         yield url
     finally:
@@ -118,17 +118,17 @@ def etcd(folder: Path) -> Iterator[str]:
         process.wait()
 
 
-def inventory(home: Path, urls: list[str]) -> dict[str, Any]:
+def build_inventory(home: Path, urls: list[str]) -> dict[str, Any]:
     return {
         "apiVersion": "quorate/v1",
         "state_dir": str(home / "state"),
         "temporal": {"binary": str(TEMPORAL.path("temporal"))},
         "stores": {"here": {"directory": str(home / "store")}},
-        "clusters": {f"c{number:03}": cluster(home, urls, number) for number in range(CLUSTERS)},
+        "clusters": {f"c{number:03}": build_fleet_cluster(home, urls, number) for number in range(CLUSTERS)},
     }
 
 
-def cluster(home: Path, urls: list[str], number: int) -> dict[str, Any]:
+def build_fleet_cluster(home: Path, urls: list[str], number: int) -> dict[str, Any]:
     at = number % len(urls)
     pki = {key: f"file:{home}/etcd-{at}/{name}" for key, name in PKI.items()}
     member = {"name": "a", "host": "127.0.0.1", "peer_urls": ["http://127.0.0.1:1"], "client_urls": [urls[at]]}

@@ -48,12 +48,12 @@ class Units:
     lab: Lab
 
     def end(self, *names: str) -> None:
-        everywhere(self.lab, "systemctl", "kill", "--signal=SIGKILL", *names)
-        everywhere(self.lab, "systemctl", "stop", *names)
-        everywhere(self.lab, "systemctl", "reset-failed", *names)  # or systemd counts too many starts
+        run_on_all_nodes(self.lab, "systemctl", "kill", "--signal=SIGKILL", *names)
+        run_on_all_nodes(self.lab, "systemctl", "stop", *names)
+        run_on_all_nodes(self.lab, "systemctl", "reset-failed", *names)  # or systemd counts too many starts
 
     def begin(self, *names: str) -> None:
-        everywhere(self.lab, "systemctl", "start", "--no-block", *names)
+        run_on_all_nodes(self.lab, "systemctl", "start", "--no-block", *names)
 
     def runs(self, node: str, name: str) -> bool:
         return not node_exec(self.lab, node, ["systemctl", "is-active", "-q", name])[0]
@@ -74,7 +74,7 @@ class Pods:
         return bool(node_exec(self.lab, node, asked)[1].strip())
 
     def _everywhere(self, script: str, *names: str) -> None:
-        for code, output in everywhere(self.lab, "sh", "-ec", script, "sh", *names):
+        for code, output in run_on_all_nodes(self.lab, "sh", "-ec", script, "sh", *names):
             if code:
                 raise LabError(f"manifests of {', '.join(names)} could not be moved: {output.strip()[-300:]}")
 
@@ -88,10 +88,10 @@ def etcd_started_s(lab: Lab, probes: Probes) -> float:
     """A kubelet whose API server has no etcd waits for it and sees no manifest: so without the API servers."""
     if lab.spec.control_plane != "static-pods":
         return start_s(lab, probes, "etcd", "etcd")
-    kept(lab).end(*CONTROL_PLANE)
+    get_processes(lab).end(*CONTROL_PLANE)
     took = start_s(lab, probes, "etcd", "etcd")
     began = time.time()
-    kept(lab).begin(*CONTROL_PLANE)
+    get_processes(lab).begin(*CONTROL_PLANE)
     probes.first_after(began, "api")
     return took
 
@@ -102,25 +102,25 @@ def api_start_s(lab: Lab, probes: Probes) -> float:
 
 
 def start_s(lab: Lab, probes: Probes, name: str, kind: str) -> float:
-    kept(lab).end(name)
+    get_processes(lab).end(name)
     began = time.time()
-    kept(lab).begin(name)
+    get_processes(lab).begin(name)
     took = probes.first_after(began, kind)
     for node in lab.nodes:
-        awaited(kept(lab), node.name, name)
+        await_process(get_processes(lab), node.name, name)
     return took
 
 
-def kept(lab: Lab) -> Kept:
+def get_processes(lab: Lab) -> Kept:
     return Pods(lab) if lab.spec.control_plane == "static-pods" else Units(lab)
 
 
-def everywhere(lab: Lab, *argv: str) -> list[tuple[int, str]]:
+def run_on_all_nodes(lab: Lab, *argv: str) -> list[tuple[int, str]]:
     with ThreadPoolExecutor(len(lab.nodes)) as pool:
         return list(pool.map(lambda node: node_exec(lab, node, argv), lab.nodes))
 
 
-def awaited(there: Kept, node: str, name: str) -> None:
+def await_process(there: Kept, node: str, name: str) -> None:
     limit = time.monotonic() + AWAITED_S
     while not there.runs(node, name):
         if time.monotonic() > limit:

@@ -11,12 +11,12 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from deploy.bench.measuring import Shape, complete, steps
+from deploy.bench.backup_and_restore import Shape, describe_steps, require_all_keys
 from deploy.bench.own_lab import own_lab
-from deploy.bench.prober import ANY, probing
+from deploy.bench.prober import ANY, run_prober
 from deploy.bench.rows import JUDGED_MIB, Row
-from deploy.bench.spent import act_spans, records, trail
-from deploy.bench.waiting import Waits, waited
+from deploy.bench.step_times import act_spans, list_chains, read_records
+from deploy.bench.write_latency import Waits, summarize_times
 from deploy.lab.binaries import ETCD
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
@@ -53,7 +53,7 @@ class Defragmented:
         return f"{self.seconds:.1f} s of defragmentation, no write for {self.outage_s:.2f} s at most; {kinds}"
 
 
-def defragmentation(say: Say, mib: int, *, in_memory: bool = False) -> Iterator[Row]:
+def measure_defragmentation(say: Say, mib: int, *, in_memory: bool = False) -> Iterator[Row]:
     """Writes while members are defragmented: by `quorate maintain`, then by `etcdctl defrag --cluster`.
 
     With `in_memory` each member has a tmpfs, so that its syncs do not wait for the copy that another one writes.
@@ -68,7 +68,7 @@ def defragmentation(say: Say, mib: int, *, in_memory: bool = False) -> Iterator[
         leave_old_revisions(lab, mib, 3)
         script = defragmented_by_etcdctl(lab, folder / "etcdctl", say)
         say(f"bench: etcdctl defrag --cluster: {script}")
-        complete(lab, Shape(mib))
+        require_all_keys(lab, Shape(mib))
     for kind in ours.waits:
         limit = WAIT_RATIO if kind == STEADY and mib == JUDGED_MIB else None
         yield compared_waits(kind, limit, ours.waits[kind], script.waits[kind])
@@ -94,28 +94,28 @@ def compared_waits(kind: str, limit: float | None, ours: Waits, script: Waits) -
     )
 
 
-def first_write(say: Say, mib: int) -> Iterator[Row]:
+def measure_first_write(say: Say, mib: int) -> Iterator[Row]:
     """Etcd refuses every write: from the command to the first that succeeds."""
     spec = LabSpec("bench-nospace", control_plane="none", quota_mib=2 * mib)
     with own_lab(spec, say) as (lab, quorate, folder):
         load(lab, mib, 1)
-        with probing(lab, folder / "quorate") as probes:
+        with run_prober(lab, folder / "quorate") as probes:
             fill_quota(lab, mib, 2)
             quorate.read("up", "--detach")
             began = begin_refused(probes)
             result = quorate.read("maintain", lab.name, "--confirm", lab.name)
             ours_s = probes.first_after(began)
-        say(f"bench: quorate maintain: first write after {ours_s:.1f} s; {steps(result)}")
-        complete(lab, Shape(mib))
-        with probing(lab, folder / "etcdctl") as probes:
+        say(f"bench: quorate maintain: first write after {ours_s:.1f} s; {describe_steps(result)}")
+        require_all_keys(lab, Shape(mib))
+        with run_prober(lab, folder / "etcdctl") as probes:
             fill_quota(lab, mib, 3)
             time.sleep(2 * REFUSED_S)
             began = begin_refused(probes)
-            compact(lab)
+            compact_history(lab)
             say(f"bench: {defragment_cluster(lab)}")
-            etcdctl(lab, "alarm", "disarm")
+            run_etcdctl(lab, "alarm", "disarm")
             script_s = probes.first_after(began)
-        complete(lab, Shape(mib))
+        require_all_keys(lab, Shape(mib))
     yield Row(
         "NOSPACE: from the command to the first write",
         FIRST_WRITE_S if mib == JUDGED_MIB else None,
@@ -135,29 +135,33 @@ def begin_refused(probes: Probes) -> float:
 
 
 def defragmented_by_quorate(lab: Lab, quorate: Quorate, folder: Path, say: Say) -> Defragmented:
-    with probing(lab, folder, ANY) as probes:
+    with run_prober(lab, folder, ANY) as probes:
         result = quorate.read("maintain", lab.name, "--confirm", lab.name)
         await_writes(lab, probes)
-    say(f"bench: {steps(result)}")
-    spans = [span for path in trail(lab, result["operation"]) for span in act_spans(records(path), "etcd", "defrag")]
+    say(f"bench: {describe_steps(result)}")
+    spans = [
+        span
+        for path in list_chains(lab, result["operation"])
+        for span in act_spans(read_records(path), "etcd", "defrag")
+    ]
     if len(spans) != len(lab.nodes):
         raise LabError(f"{len(spans)} of {len(lab.nodes)} members were defragmented")
-    return summarize(lab, probes, spans)
+    return summarize_waits(lab, probes, spans)
 
 
 def defragmented_by_etcdctl(lab: Lab, folder: Path, say: Say) -> Defragmented:
-    with probing(lab, folder, ANY) as probes:
+    with run_prober(lab, folder, ANY) as probes:
         began = time.time()
         say(f"bench: {defragment_cluster(lab)}")
         span = (began, time.time())
         await_writes(lab, probes)
-    return summarize(lab, probes, [span])
+    return summarize_waits(lab, probes, [span])
 
 
-def summarize(lab: Lab, probes: Probes, spans: list[tuple[float, float]]) -> Defragmented:
+def summarize_waits(lab: Lab, probes: Probes, spans: list[tuple[float, float]]) -> Defragmented:
     kinds = (ANY, *(f"etcd:{node.name}" for node in lab.nodes))
-    waits = {kind: waited([ms for span in spans for ms in probes.waits_ms(*span, kind)]) for kind in kinds}
-    steady = waited([ms for span in spans for ms in probes.sample_waits_ms(*span)])
+    waits = {kind: summarize_times([ms for span in spans for ms in probes.waits_ms(*span, kind)]) for kind in kinds}
+    steady = summarize_times([ms for span in spans for ms in probes.sample_waits_ms(*span)])
     return Defragmented({STEADY: steady, **waits}, sum(until - since for since, until in spans), probes.outage_s())
 
 
@@ -171,7 +175,7 @@ def await_writes(lab: Lab, probes: Probes) -> None:
 def leave_old_revisions(lab: Lab, mib: int, seed: int) -> None:
     """Overwrite every key, and turn what was there before into free pages."""
     load(lab, mib, seed)
-    compact(lab)
+    compact_history(lab)
 
 
 def fill_quota(lab: Lab, mib: int, seed: int) -> None:
@@ -185,22 +189,22 @@ def fill_quota(lab: Lab, mib: int, seed: int) -> None:
         raise LabError(f"{lab.name} has room for more than its quota")
 
 
-def compact(lab: Lab) -> None:
-    revision = json.loads(etcdctl(lab, "get", "x", "--write-out", "json"))["header"]["revision"]
-    etcdctl(lab, "compaction", "--physical", str(revision), "--command-timeout", "60s")
+def compact_history(lab: Lab) -> None:
+    revision = json.loads(run_etcdctl(lab, "get", "x", "--write-out", "json"))["header"]["revision"]
+    run_etcdctl(lab, "compaction", "--physical", str(revision), "--command-timeout", "60s")
 
 
 def defragment_cluster(lab: Lab) -> str:
     """As it is typed mostly. The command gives up a member after 5 s, which is defragmented all the same."""
-    said = etcdctl(lab, "defrag", "--cluster", fine=(0, 1))
+    said = run_etcdctl(lab, "defrag", "--cluster", fine=(0, 1))
     callers = [Caller(url, etcd_identity(lab)) for url in lab.etcd.endpoints]
     while any(DEFRAGMENTING in caller.call("GET", "/metrics") for caller in callers):
         time.sleep(0.1)
     return "; ".join(line for line in said.splitlines() if not line.startswith("{"))  # without the client's log
 
 
-def etcdctl(lab: Lab, *words: str, fine: tuple[int, ...] = (0,)) -> str:
-    """What it prints."""
+def run_etcdctl(lab: Lab, *words: str, fine: tuple[int, ...] = (0,)) -> str:
+    """Run etcdctl, and return its output."""
     program, etcd = ETCD[lab.spec.etcd].path("etcdctl"), lab.etcd
     access = ("--endpoints", etcd.endpoints[0], "--cacert", etcd.ca, "--cert", etcd.cert, "--key", etcd.key)
     ran = subprocess.run([program, *access, *words], check=False, capture_output=True, text=True)

@@ -31,7 +31,7 @@ class Sampled:
         return max(self.seen)
 
 
-def pid(lab: Lab) -> int:
+def read_daemon_pid(lab: Lab) -> int:
     return int(json.loads((lab.folder / "state" / "daemon.json").read_text())["pid"])
 
 
@@ -43,12 +43,12 @@ def resident_mib(process: int) -> float:
 def idle_mib(lab: Lab) -> float:
     """After it has come to rest."""
     time.sleep(3)
-    return resident_mib(pid(lab))
+    return resident_mib(read_daemon_pid(lab))
 
 
 @contextmanager
-def sampling(lab: Lab) -> Iterator[Sampled]:
-    sampled, over, process = Sampled(), threading.Event(), pid(lab)
+def sample_memory(lab: Lab) -> Iterator[Sampled]:
+    sampled, over, process = Sampled(), threading.Event(), read_daemon_pid(lab)
 
     def sample() -> None:
         while not over.wait(EVERY_S):

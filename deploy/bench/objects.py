@@ -10,7 +10,7 @@ from deploy.lab.lab import load_lab
 
 def main(lab_name: str, verb: str, source: str, target: str) -> None:
     store = load_lab(lab_name).s3
-    client = s3.client(store)
+    client = s3.connect_store(store)
     if verb == "put":
         client.upload_file(source, store.bucket, target)
     else:

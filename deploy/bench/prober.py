@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 from deploy.lab.https import Caller, NoAnswerError
 from deploy.lab.lab import load_lab
-from deploy.lab.load import MAPS, text
+from deploy.lab.load import MAPS, encode_base64
 from deploy.lab.ready import api_identity, etcd_identity
 
 if TYPE_CHECKING:
@@ -82,8 +82,8 @@ class Probes:
 
 
 @contextmanager
-def probing(lab: Lab, folder: Path, *more: str) -> Iterator[Probes]:
-    """Until the block ends; it begins with a first success."""
+def run_prober(lab: Lab, folder: Path, *more: str) -> Iterator[Probes]:
+    """Probe until the block ends; the block begins after a first success."""
     folder.mkdir(parents=True, exist_ok=True)
     probes, began = Probes(folder), time.time()
     (folder / "probes").write_text("")
@@ -100,20 +100,20 @@ def probing(lab: Lab, folder: Path, *more: str) -> Iterator[Probes]:
         child.wait(10)
 
 
-def writes(caller: Caller) -> None:
-    caller.call("POST", "/v3/kv/put", {"key": text(b"/quorate-bench/probe"), "value": text(b"1")})
+def write_key(caller: Caller) -> None:
+    caller.call("POST", "/v3/kv/put", {"key": encode_base64(b"/quorate-bench/probe"), "value": encode_base64(b"1")})
 
 
-def writes_through_any(callers: deque[Caller]) -> None:
+def write_through_any(callers: deque[Caller]) -> None:
     """Stay with one member until it does not answer, then go on to the next."""
     try:
-        writes(callers[0])
+        write_key(callers[0])
     except NoAnswerError:
         callers.rotate(-1)
         raise
 
 
-def creates(caller: Caller) -> None:
+def write_config_map(caller: Caller) -> None:
     """A dry run would not reach etcd; the same object over and over is a write through the API server."""
     body = {"metadata": {"name": "probe"}, "data": {"at": str(time.time())}}
     fine = (200, 201)
@@ -125,7 +125,7 @@ def creates(caller: Caller) -> None:
         caller.call("POST", MAPS, body, fine)
 
 
-def again_and_again(kind: str, attempt: Callable[[], None], sink: Path) -> None:
+def repeat_writes(kind: str, attempt: Callable[[], None], sink: Path) -> None:
     with sink.open("a", buffering=1) as file:
         asked = time.time()
         while True:
@@ -146,15 +146,15 @@ def main(name: str, folder: str, *more: str) -> None:
     def etcd(node: Node) -> Caller:
         return Caller(node.client_url, etcd_identity(lab), ANSWER_S)
 
-    work = [(f"etcd:{node.name}", partial(writes, etcd(node))) for node in lab.nodes if API_ONLY not in more]
+    work = [(f"etcd:{node.name}", partial(write_key, etcd(node))) for node in lab.nodes if API_ONLY not in more]
     if ANY in more:
-        work.append((ANY, partial(writes_through_any, deque(map(etcd, lab.nodes)))))
+        work.append((ANY, partial(write_through_any, deque(map(etcd, lab.nodes)))))
     if lab.kubeconfig:
         work += [
-            (f"api:{node.name}", partial(creates, Caller(node.api_url, api_identity(lab), ANSWER_S)))
+            (f"api:{node.name}", partial(write_config_map, Caller(node.api_url, api_identity(lab), ANSWER_S)))
             for node in lab.nodes
         ]
-    threads = [threading.Thread(target=again_and_again, args=(*each, sink)) for each in work]
+    threads = [threading.Thread(target=repeat_writes, args=(*each, sink)) for each in work]
     for thread in threads:
         thread.start()
     for thread in threads:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from deploy.bench.measuring import Figures, Restored
+    from deploy.bench.backup_and_restore import Figures, Restored
 
 HEAD = ("what", "to reach", "quorate", "script", "seen", "reached")
 JUDGED_MIB = 700  # the comparison with the script is one at this size
@@ -40,13 +40,13 @@ class Row:
         )
 
 
-def rows(figures: Figures) -> Iterator[Row]:
+def list_rows(figures: Figures) -> Iterator[Row]:
     yield from backup_rows(figures)
     if figures.restore and figures.usual_restore:
         yield from restore_rows(figures, figures.restore, figures.usual_restore)
     if figures.lost_s and figures.usual_lost_s:
         what = "quorum lost: from the command to verified etcd"
-        yield compared(what, limit(figures, LOST_RATIO), figures.lost_s, figures.usual_lost_s)
+        yield compare_times(what, get_limit(figures, LOST_RATIO), figures.lost_s, figures.usual_lost_s)
     if figures.ssh_ms:
         p50, p99 = figures.ssh_ms
         yield Row("SSH command round trip, p50", SSH_MS, " ms", p50, f"p99 {p99:.2f} ms")
@@ -54,8 +54,8 @@ def rows(figures: Figures) -> Iterator[Row]:
 
 def backup_rows(figures: Figures) -> Iterator[Row]:
     if figures.backup_s and figures.usual_backup_s:
-        ratio = limit(figures, BACKUP_RATIO)
-        yield compared("backup, encrypted and read back", ratio, figures.backup_s, figures.usual_backup_s)
+        ratio = get_limit(figures, BACKUP_RATIO)
+        yield compare_times("backup, encrypted and read back", ratio, figures.backup_s, figures.usual_backup_s)
     elif figures.backup_s:
         size = f"{figures.backed_up_mib:.0f} MiB of database"
         yield Row("backup, encrypted and read back", None, " s", figures.backup_s, size)
@@ -72,30 +72,30 @@ def backup_rows(figures: Figures) -> Iterator[Row]:
 
 
 def restore_rows(figures: Figures, ours: Restored, script: Restored) -> Iterator[Row]:
-    ratio = limit(figures, OUTAGE_RATIO)
-    yield compared("outage of etcd from the first stop", ratio, ours.from_stop_s, script.from_stop_s)
-    yield compared("as a client sees it", None, ours.outage_s, script.outage_s)
+    ratio = get_limit(figures, OUTAGE_RATIO)
+    yield compare_times("outage of etcd from the first stop", ratio, ours.from_stop_s, script.from_stop_s)
+    yield compare_times("as a client sees it", None, ours.outage_s, script.outage_s)
     own = f"own start {figures.etcd_start_s:.2f} s"
     rest = ours.from_stop_s - figures.etcd_start_s
     yield Row("from the first stop, without etcd's own start", REST_S, " s", rest, own)
     if ours.api_outage_s is not None and script.api_outage_s is not None:
-        yield compared("outage of the API", None, ours.api_outage_s, script.api_outage_s)
+        yield compare_times("outage of the API", None, ours.api_outage_s, script.api_outage_s)
         starts = figures.etcd_start_s + figures.api_start_s
         rest = ours.api_outage_s - starts
         yield Row("outage of the API without both starts", REST_API_S, " s", rest, f"starts {starts:.2f} s")
-    yield compared("whole restore", limit(figures, WHOLE_RATIO), ours.whole_s, script.whole_s)
+    yield compare_times("whole restore", get_limit(figures, WHOLE_RATIO), ours.whole_s, script.whole_s)
 
 
-def limit(figures: Figures, ratio: float) -> float | None:
+def get_limit(figures: Figures, ratio: float) -> float | None:
     return ratio if figures.shape.mib == JUDGED_MIB else None
 
 
-def compared(what: str, ratio: float | None, ours_s: float, script_s: float) -> Row:
+def compare_times(what: str, ratio: float | None, ours_s: float, script_s: float) -> Row:
     return Row(what, ratio, " x", ours_s / script_s, f"{ours_s:.2f} s", f"{script_s:.2f} s")
 
 
-def table(lines: list[tuple[str, ...]]) -> str:
-    """As Markdown, aligned, so that it can be pasted."""
+def format_table(lines: list[tuple[str, ...]]) -> str:
+    """Format an aligned Markdown table."""
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     text = [
         "| " + " | ".join(cell.ljust(size) for cell, size in zip(line, widths, strict=True)) + " |" for line in lines

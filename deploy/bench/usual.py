@@ -10,11 +10,11 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from deploy.lab.age import OURS, recipients
+from deploy.lab.age import OURS, make_recipients
 from deploy.lab.binaries import AGE, ETCD
 from deploy.lab.errors import LabError
 from deploy.lab.quorate_yaml import CONTROL_PLANE
-from deploy.lab.supervised import ASIDE, MANIFESTS, supervised
+from deploy.lab.supervised import ASIDE, MANIFESTS, get_supervisor
 
 if TYPE_CHECKING:
     from deploy.lab.lab import Lab
@@ -24,18 +24,22 @@ SCRIPT = Path(__file__).with_name("usual.sh")
 OBJECT = "usual/snapshot.db.zst.age"
 
 
-def usual(lab: Lab, verb: str, work: Path) -> tuple[float, str]:
-    """How long it took, and what it said."""
+def run_script(lab: Lab, verb: str, work: Path) -> tuple[float, str]:
+    """Run the script, and return its duration and output."""
     began = time.monotonic()
     ran = subprocess.run(
-        ["bash", SCRIPT, verb], env={**os.environ, **told(lab, work)}, check=False, capture_output=True, text=True
+        ["bash", SCRIPT, verb],
+        env={**os.environ, **build_environment(lab, work)},
+        check=False,
+        capture_output=True,
+        text=True,
     )
     if ran.returncode:
         raise LabError(f"usual.sh {verb} ended with {ran.returncode}: {(ran.stdout + ran.stderr)[-600:]}")
     return time.monotonic() - began, ran.stdout
 
 
-def told(lab: Lab, work: Path) -> dict[str, str]:
+def build_environment(lab: Lab, work: Path) -> dict[str, str]:
     move = f"{sys.executable} -m deploy.bench.objects {lab.name}"
     return {
         "NODES": " ".join(f"{node.name}={node.address}" for node in lab.nodes),
@@ -48,7 +52,7 @@ def told(lab: Lab, work: Path) -> dict[str, str]:
         "WORK": str(work),
         "ETCDCTL": str(ETCD[lab.spec.etcd].path("etcdctl")),
         "AGE": str(AGE.path("age")),
-        "RECIPIENTS": " ".join(recipients(lab.folder)),
+        "RECIPIENTS": " ".join(make_recipients(lab.folder)),
         "IDENTITY": str(lab.folder / OURS),
         "OBJECT": OBJECT,
         "UPLOAD": f"{move} put",
@@ -62,7 +66,7 @@ def kept_running(spec: LabSpec) -> dict[str, str]:
     """By units of systemd, or by a kubelet: there etcd is root's, and a wreck has moved a manifest where we would."""
     pods = spec.control_plane == "static-pods"
     return {
-        "DATA_DIR": supervised(spec).data_dir,
+        "DATA_DIR": get_supervisor(spec).data_dir,
         "OWNER": "root:root" if pods else "etcd:etcd",
         "MANIFESTS": MANIFESTS if pods else "",
         "ASIDE": ASIDE.format("%s") if pods else "",
@@ -70,7 +74,7 @@ def kept_running(spec: LabSpec) -> dict[str, str]:
     }
 
 
-def stages(said: str) -> str:
+def describe_stages(said: str) -> str:
     """`fetch 1.2, copy 3.4, ...` in seconds, from the moments that the script printed."""
     lines = [line.partition(" ") for line in said.splitlines()]
     spans = (f"{what} {float(after) - float(at):.1f}" for (at, _, what), (after, _, _) in itertools.pairwise(lines))

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from deploy.bench.fleet import CLUSTERS, MEMBERS, PKI, cluster, etcd
-from deploy.bench.measuring import WHY, steps
+from deploy.bench.backup_and_restore import WHY, describe_steps
+from deploy.bench.fleet import CLUSTERS, MEMBERS, PKI, build_fleet_cluster, run_member
 from deploy.bench.rows import Row
 from deploy.demo.quorate import Quorate
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, Identity
 from deploy.lab.lab import LabSpec, down, up
-from deploy.lab.load import text, value
+from deploy.lab.load import build_value, encode_base64
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -88,7 +88,7 @@ class Wave:
         asked = time.time()
         result = self.quorate.read("restore", self.lab.name, "--confirm", self.lab.name, *WHY)
         first = min(step["started"] for step in result["steps"])
-        begun = Begun(first - asked, float(result["outage_s"]), steps(result))
+        begun = Begun(first - asked, float(result["outage_s"]), describe_steps(result))
         self.say(f"bench: {when}: {begun}")
         return begun
 
@@ -105,28 +105,28 @@ class Wave:
         self.say(f"bench: all backups were over after {time.time() - due:.0f} s")
 
 
-def measured(say: Say) -> Iterator[Row]:
-    """On a lab that is gone afterwards; the small clusters are a few etcds on this machine."""
+def measure_wave(say: Say) -> Iterator[Row]:
+    """Measure on a temporary lab; the small clusters are a few etcds on this machine."""
     home = Path(tempfile.mkdtemp(prefix="quorate-wave-"))
     down(SPEC.name)
     lab = up(SPEC, say)
     wave = Wave(lab, Quorate(lab), say)
     try:
         with ExitStack() as stack:
-            urls = [stack.enter_context(etcd(home / f"etcd-{number}")) for number in range(MEMBERS)]
+            urls = [stack.enter_context(run_member(home / f"etcd-{number}")) for number in range(MEMBERS)]
             for number, url in enumerate(urls):
-                fill(url, home / f"etcd-{number}")
+                fill_member(url, home / f"etcd-{number}")
             add_clusters(Path(lab.config), home, urls)
             wave.measure()
     finally:
         wave.quorate.down()
         down(SPEC.name, say)
         shutil.rmtree(home, ignore_errors=True)
-    yield from compared(wave.idle, wave.busy)
+    yield from compare_restores(wave.idle, wave.busy)
 
 
-def compared(idle: list[Begun], busy: list[Begun]) -> Iterator[Row]:
-    """By their medians."""
+def compare_restores(idle: list[Begun], busy: list[Begun]) -> Iterator[Row]:
+    """Compare the medians."""
     before_s, first_s = (statistics.median(each.first_step_s for each in kind) for kind in (idle, busy))
     what = f"a restore among {CLUSTERS} backups: "
     yield Row(
@@ -139,12 +139,15 @@ def compared(idle: list[Begun], busy: list[Begun]) -> Iterator[Row]:
 def add_clusters(config: Path, home: Path, urls: list[str]) -> None:
     inventory = yaml.safe_load(config.read_text())
     inventory["stores"]["here"] = {"directory": str(home / "store")}
-    inventory["clusters"] |= {f"c{number:03}": cluster(home, urls, number) for number in range(CLUSTERS)}
+    inventory["clusters"] |= {f"c{number:03}": build_fleet_cluster(home, urls, number) for number in range(CLUSTERS)}
     config.write_text(yaml.safe_dump(inventory))
 
 
-def fill(url: str, folder: Path) -> None:
+def fill_member(url: str, folder: Path) -> None:
     caller = Caller(url, Identity(**{key: str(folder / name) for key, name in PKI.items()}))
     for number in range(VALUES):
-        put = {"key": text(f"/quorate-load/{number}".encode()), "value": text(value(1, number))}
+        put = {
+            "key": encode_base64(f"/quorate-load/{number}".encode()),
+            "value": encode_base64(build_value(1, number)),
+        }
         caller.call("POST", "/v3/kv/put", put)

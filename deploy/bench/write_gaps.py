@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from deploy.bench.own_lab import own_lab
-from deploy.bench.prober import API_ONLY, probing
+from deploy.bench.prober import API_ONLY, run_prober
 from deploy.bench.rows import Row
-from deploy.lab.binaries import ETCD, make
+from deploy.lab.binaries import ETCD, make_recipe
 from deploy.lab.lab import LabSpec, load
 
 if TYPE_CHECKING:
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 TWO_ELECTIONS_S = 2.0
 
 
-def measured(say: Say) -> Iterator[Row]:
+def measure_gaps(say: Say) -> Iterator[Row]:
     release = ETCD["3.7"]
-    make(release, say)
+    make_recipe(release, say)
     with own_lab(LabSpec("bench-gaps"), say) as (lab, quorate, folder):
         load(lab, 4)
         quorate.read("up", "--detach")
@@ -30,7 +30,7 @@ def measured(say: Say) -> Iterator[Row]:
             "rotate-authority": ("--authority-cert", f"file:{pki}/ca.crt", "--authority-key", f"file:{pki}/ca.key"),
         }
         for runbook, words in commands.items():
-            with probing(lab, folder / runbook, API_ONLY) as probes:
+            with run_prober(lab, folder / runbook, API_ONLY) as probes:
                 result = quorate.read(runbook, lab.name, *words, "--confirm", lab.name)
             took = f"{result['duration_s']:.0f} s in all"
             yield Row(f"{runbook}: longest wait, any API server", TWO_ELECTIONS_S, " s", probes.outage_s("api"), took)

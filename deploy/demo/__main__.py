@@ -10,19 +10,19 @@ from typing import NoReturn
 
 from docker.errors import DockerException
 
+from deploy.demo.narration import StoryError, Teller
 from deploy.demo.quorate import Quorate
 from deploy.demo.story import NAME, Story
-from deploy.demo.telling import StoryError, Teller
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, down, load_lab
 
 
 def main() -> int:
     """0 when every check holds, 1 when one does not, 130 when interrupted; cleans up in each case."""
-    signal.signal(signal.SIGTERM, interrupted)
+    signal.signal(signal.SIGTERM, raise_interrupt)
     code = 1
     try:
-        clean()
+        remove_lab()
         Story(Teller()).tell()
         code = 0
     except (StoryError, LabError, NoAnswerError, DockerException) as error:
@@ -32,24 +32,24 @@ def main() -> int:
         code = 130
     finally:
         if os.environ.get("KEEP"):
-            keep()
+            print_kept_lab()
         else:
-            clean()
+            remove_lab()
     return code
 
 
-def interrupted(_signal: int, _frame: object) -> NoReturn:
+def raise_interrupt(_signal: int, _frame: object) -> NoReturn:
     raise KeyboardInterrupt
 
 
-def clean() -> None:
-    """The daemon first: it works on the lab."""
+def remove_lab() -> None:
+    """Stop the daemon first: it works on the lab."""
     with suppress(LabError):  # half-made or not there: no daemon was started on it
         Quorate(load_lab(NAME)).down()
     down(NAME)
 
 
-def keep() -> None:
+def print_kept_lab() -> None:
     print(f"\ndemo: kept; the inventory is .lab/{NAME}/quorate.yaml. Remove it all:")
     print(f"  .venv/bin/quorate --config .lab/{NAME}/quorate.yaml down && make lab-down LAB={NAME}", flush=True)
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from deploy.demo.telling import StoryError
+from deploy.demo.narration import StoryError
 
 if TYPE_CHECKING:
     from deploy.lab.lab import Lab

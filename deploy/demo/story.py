@@ -11,7 +11,7 @@ from deploy.demo.quorate import FINDINGS, Quorate
 from deploy.lab.lab import LabSpec, digest, load, up, wreck
 
 if TYPE_CHECKING:
-    from deploy.demo.telling import Teller
+    from deploy.demo.narration import Teller
     from deploy.lab.lab import Digest, Lab
 
 NAME = "demo-story"
@@ -72,8 +72,8 @@ class Story:
         )
         self.teller.fact(f"\n$ python -m deploy.lab load {NAME} --mib {MIB}")
         load(lab, MIB)
-        self.teller.holds("the controllers are at work", world.deploy(lab, "shop"))
-        before = Before(digest(lab), world.objects(lab))
+        self.teller.holds("the controllers are at work", world.create_deployment(lab, "shop"))
+        before = Before(digest(lab), world.hash_objects(lab))
         self.teller.fact(f"etcd        {before.data.keys} keys, digest {before.data.sha256[:16]}")
         self.teller.fact(f"Kubernetes  {before.objects}")
         return before
@@ -105,8 +105,8 @@ class Story:
             "them, so a restore must lose them, and has to say so beforehand.",
         )
         world.write_late(lab)
-        self.teller.check("late keys and objects", (world.LATE_KEYS, 1), world.late(lab))
-        before.high_water = world.revision(lab)
+        self.teller.check("late keys and objects", (world.LATE_KEYS, 1), world.count_late_writes(lab))
+        before.high_water = world.read_revision(lab)
         self.teller.fact(f"the backup holds revision {before.revision}; the cluster is at {before.high_water} now")
 
     def disaster(self, lab: Lab) -> None:
@@ -118,7 +118,7 @@ class Story:
         self.teller.fact(f"\n$ python -m deploy.lab wreck {NAME} quorum-loss")
         self.wrecked = time.time()
         self.teller.fact(wreck(lab, "quorum-loss"))
-        self.teller.check("a write to etcd", "refused by every member", world.refused(lab))
+        self.teller.check("a write to etcd", "refused by every member", world.read_write_refusal(lab))
 
     def inspection(self, quorate: Quorate, before: Before) -> None:
         self.teller.chapter(
@@ -170,12 +170,16 @@ class Story:
         )
         tell = self.teller
         tell.check("keys and digest of etcd", asdict(before.data), asdict(digest(lab)))
-        tell.check("Kubernetes objects", before.objects, world.objects(lab))
-        tell.check("late keys and objects, lost as announced", (0, 0), world.late(lab))
+        tell.check("Kubernetes objects", before.objects, world.hash_objects(lab))
+        tell.check("late keys and objects, lost as announced", (0, 0), world.count_late_writes(lab))
         for at, node in enumerate(lab.nodes):
             word = f"written through {node.name}"
-            tell.check(f"a write through {node.name}", word, world.write(lab, at, f"/quorate-story/proof-{at}", word))
-        tell.holds("the controllers are at work", world.deploy(lab, "after"))
+            tell.check(
+                f"a write through {node.name}",
+                word,
+                world.write_and_read(lab, at, f"/quorate-story/proof-{at}", word),
+            )
+        tell.holds("the controllers are at work", world.create_deployment(lab, "after"))
         served = int(self.result["served_revision"])
         tell.above("the revision never went back, so no watch misses a change", before.high_water, served)
 

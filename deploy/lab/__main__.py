@@ -16,7 +16,7 @@ from deploy.lab.wreck import KINDS
 
 def main() -> int:
     """Errors are a sentence on stderr, never a traceback."""
-    asked = parser().parse_args()
+    asked = build_parser().parse_args()
     try:
         VERBS[asked.verb](asked)
     except labs.LabError as error:
@@ -31,7 +31,7 @@ def main() -> int:
     return 0
 
 
-def parser() -> argparse.ArgumentParser:
+def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(prog="python -m deploy.lab", description="Real clusters to wreck.")
     verbs = top.add_subparsers(dest="verb", required=True)
     for verb, does in VERBS.items():
@@ -99,7 +99,7 @@ def wreck(asked: argparse.Namespace) -> None:
 
 def ls(_: argparse.Namespace) -> None:
     """List the labs and whether they are healthy."""
-    for name, state in labs.labs():
+    for name, state in labs.list_labs():
         print(f"{name:20} {state}")
 
 

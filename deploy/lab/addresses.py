@@ -17,8 +17,8 @@ POOL = IPv4Network("172.30.0.0/16")
 FIRST_NODE = 11
 
 
-def subnet(name: str, taken: Iterable[IPv4Network]) -> IPv4Network:
-    """Where the name's checksum points, or the next free one after it."""
+def choose_subnet(name: str, taken: Iterable[IPv4Network]) -> IPv4Network:
+    """Choose the subnet by the name's checksum, or the next free one after it."""
     subnets, busy = list(POOL.subnets(new_prefix=24)), list(taken)
     start = zlib.crc32(name.encode()) % len(subnets)
     for candidate in subnets[start:] + subnets[:start]:
@@ -27,12 +27,12 @@ def subnet(name: str, taken: Iterable[IPv4Network]) -> IPv4Network:
     raise LabError(f"every /24 of {POOL} is taken; `python -m deploy.lab ls` shows the labs to take down")
 
 
-def address(network: IPv4Network, number: int) -> str:
+def get_node_address(network: IPv4Network, number: int) -> str:
     """The nth node's address; n counts from 1."""
     return str(network[FIRST_NODE + number - 1])
 
 
-def taken(client: DockerClient) -> list[IPv4Network]:
+def list_used_networks(client: DockerClient) -> list[IPv4Network]:
     """Docker's networks and the host's own routes."""
     docker = [
         IPv4Network(config["Subnet"])
@@ -40,10 +40,10 @@ def taken(client: DockerClient) -> list[IPv4Network]:
         for config in (network.attrs["IPAM"]["Config"] or ())
         if ":" not in config.get("Subnet", ":")
     ]
-    return docker + routes(Path("/proc/net/route").read_text())
+    return docker + parse_routes(Path("/proc/net/route").read_text())
 
 
-def routes(table: str) -> list[IPv4Network]:
+def parse_routes(table: str) -> list[IPv4Network]:
     """The kernel's routing table without its default; it writes addresses backwards, in hex."""
     rows = [line.split() for line in table.splitlines()[1:]]
     found = [(bytes.fromhex(row[1])[::-1], bytes.fromhex(row[7])[::-1]) for row in rows if len(row) > 7]

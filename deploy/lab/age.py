@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 OURS, ESCROW = "age.key", "escrow.key"
 
 
-def recipients(folder: Path) -> tuple[str, ...]:
-    """Of both; a key that is there is kept, for nothing else opens what was stored for it."""
-    return tuple(recipient(folder / name) for name in (OURS, ESCROW))
+def make_recipients(folder: Path) -> tuple[str, ...]:
+    """Return the recipients of both keys. An existing key is kept: nothing else opens its backups."""
+    return tuple(make_recipient(folder / name) for name in (OURS, ESCROW))
 
 
-def recipient(key: Path) -> str:
-    """In a file as `age-keygen` writes it."""
+def make_recipient(key: Path) -> str:
+    """Return the recipient of a key file in the format of `age-keygen`."""
     if not key.is_file():
         made = x25519.Identity.generate()
         write_secret(key, f"# public key: {made.to_public()}\n{made}\n".encode())

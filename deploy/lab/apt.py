@@ -8,9 +8,9 @@ import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
-from deploy.lab.cache import cache
+from deploy.lab.cache import get_cache
 from deploy.lab.errors import LabError
-from deploy.lab.process import run
+from deploy.lab.process import run_program
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -29,7 +29,7 @@ def missing_packages(
     return tuple(dict.fromkeys(package for program, package in packages.items() if not find(program)))
 
 
-def install(packages: tuple[str, ...], say: Say) -> None:
+def install_packages(packages: tuple[str, ...], say: Say) -> None:
     """Install packages on this machine, and say so."""
     if not shutil.which("apt-get"):
         raise LabError(f"install {', '.join(packages)} with this machine's package manager, then try again")
@@ -37,12 +37,12 @@ def install(packages: tuple[str, ...], say: Say) -> None:
         raise LabError(f"{', '.join(packages)} are missing: run `apt-get install {' '.join(packages)}` as root")
     say(f"lab: installing {', '.join(packages)} on this machine with apt-get (about 30 s)")
     quiet = {"DEBIAN_FRONTEND": "noninteractive"}
-    apt_log = cache() / "logs" / "apt.log"
-    run(["apt-get", "update"], apt_log, say, env=quiet)
-    run(["apt-get", "install", "-y", "--no-install-recommends", *packages], apt_log, say, env=quiet)
+    apt_log = get_cache() / "logs" / "apt.log"
+    run_program(["apt-get", "update"], apt_log, say, env=quiet)
+    run_program(["apt-get", "install", "-y", "--no-install-recommends", *packages], apt_log, say, env=quiet)
 
 
-def unpack(packages: tuple[str, ...], folder: Path) -> None:
+def unpack_packages(packages: tuple[str, ...], folder: Path) -> None:
     """Download packages and unpack all of them into one folder."""
     downloads = folder.with_name(f"{folder.name}-packages")
     for each in (folder, downloads):
@@ -54,13 +54,13 @@ def unpack(packages: tuple[str, ...], folder: Path) -> None:
     shutil.rmtree(downloads)
 
 
-def update() -> None:
-    run_apt(("apt-get", "-qq", "update"), cache())
+def update_index() -> None:
+    run_apt(("apt-get", "-qq", "update"), get_cache())
 
 
 def not_installed(packages: tuple[str, ...]) -> tuple[str, ...]:
     """Return these packages and all that they need, as far as this machine has not installed them."""
-    said = run_apt(("apt-get", "install", "--simulate", "--no-install-recommends", *packages), cache())
+    said = run_apt(("apt-get", "install", "--simulate", "--no-install-recommends", *packages), get_cache())
     return tuple(re.findall(r"^Inst (\S+)", said, re.MULTILINE))
 
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
-def cache() -> Path:
+def get_cache() -> Path:
     """`$QUORATE_LAB_CACHE`, else `~/.cache/quorate/lab`."""
     named = os.environ.get("QUORATE_LAB_CACHE")
     folder = Path(named) if named else Path.home() / ".cache" / "quorate" / "lab"
@@ -21,8 +21,8 @@ def cache() -> Path:
 
 
 @contextmanager
-def held(name: str) -> Iterator[None]:
+def lock_cache(name: str) -> Iterator[None]:
     """One process at a time: two labs that start together make a part once."""
-    with (cache() / f".{name}.lock").open("w") as lock:
+    with (get_cache() / f".{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from deploy.lab import apt
-from deploy.lab.cache import cache, held
+from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.errors import LabError
 
 if TYPE_CHECKING:
@@ -61,21 +61,21 @@ class Chromium:
         return {**os.environ, "LD_LIBRARY_PATH": ":".join(libraries)}
 
 
-def folder() -> Path:
-    return cache() / "chromium"
+def get_folder() -> Path:
+    return get_cache() / "chromium"
 
 
 def make_chromium(say: Say) -> Chromium:
     """Return the browser, unpacked unless the cache has it; LabError says what is missing."""
-    with held("build-chromium"):
-        if not all((folder() / name).is_file() for name in (BROWSER, BESIDE)):
+    with lock_cache("build-chromium"):
+        if not all((get_folder() / name).is_file() for name in (BROWSER, BESIDE)):
             say("lab: unpacking Debian's package chromium and what it needs (usually 40 s)")
-            apt.update()
-            unpacked = cache() / "work" / "chromium"
-            apt.unpack(packages_to_unpack(apt.not_installed(PACKAGES)), unpacked)
-            shutil.rmtree(folder(), ignore_errors=True)
-            unpacked.rename(folder())
-    return Chromium(folder())
+            apt.update_index()
+            unpacked = get_cache() / "work" / "chromium"
+            apt.unpack_packages(packages_to_unpack(apt.not_installed(PACKAGES)), unpacked)
+            shutil.rmtree(get_folder(), ignore_errors=True)
+            unpacked.rename(get_folder())
+    return Chromium(get_folder())
 
 
 def packages_to_unpack(not_installed: tuple[str, ...]) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, NoAnswerError
-from deploy.lab.load import PREFIX, count_objects, text
+from deploy.lab.load import PREFIX, count_objects, encode_base64
 from deploy.lab.ready import etcd_healthy, etcd_identity
 
 if TYPE_CHECKING:
@@ -32,13 +32,13 @@ class Digest:
 def digest(lab: Lab) -> Digest:
     """Every key under the load's prefix, and how many ConfigMaps the API server lists."""
     try:
-        keys, total = fold(pairs(lab))
+        keys, total = sum_hashes(read_pairs(lab))
         return Digest(keys, total, count_objects(lab))
     except NoAnswerError as error:
         raise LabError(f"cannot read {lab.name}: {error}; `python -m deploy.lab ls` shows what is down") from error
 
 
-def fold(found: Iterator[tuple[bytes, bytes]]) -> tuple[int, str]:
+def sum_hashes(found: Iterator[tuple[bytes, bytes]]) -> tuple[int, str]:
     """A sum does not depend on the order; two equal pairs do not cancel each other out as with xor."""
     count = total = 0
     for key, value in found:
@@ -47,13 +47,13 @@ def fold(found: Iterator[tuple[bytes, bytes]]) -> tuple[int, str]:
     return count, f"{total:064x}"
 
 
-def pairs(lab: Lab) -> Iterator[tuple[bytes, bytes]]:
-    """Page by page from the first member that answers, all at one revision."""
+def read_pairs(lab: Lab) -> Iterator[tuple[bytes, bytes]]:
+    """Read keys and values in pages from the first member that answers, all at one revision."""
     url = next((url for url in lab.etcd.endpoints if etcd_healthy(lab, url)), lab.etcd.endpoints[0])
     caller = Caller(url, etcd_identity(lab))
     start, end, revision = PREFIX.encode(), PREFIX[:-1].encode() + b"0", "0"  # "0" comes right after "/"
     while True:
-        asked = {"key": text(start), "range_end": text(end), "limit": PAGE, "revision": revision}
+        asked = {"key": encode_base64(start), "range_end": encode_base64(end), "limit": PAGE, "revision": revision}
         answer = caller.call("POST", "/v3/kv/range", asked)
         revision = answer["header"]["revision"] if revision == "0" else revision
         for pair in answer.get("kvs", ()):

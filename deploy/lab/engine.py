@@ -11,9 +11,9 @@ import docker
 from docker.errors import DockerException
 
 from deploy.lab import apt
-from deploy.lab.cache import cache, held
+from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.errors import LabError
-from deploy.lab.process import detach, last_line, run, runs, wait
+from deploy.lab.process import is_running, last_line, poll_until, run_program, start_detached
 
 if TYPE_CHECKING:
     from docker import DockerClient
@@ -26,21 +26,21 @@ CONTAINERD_PID_FILE = Path("/var/run/docker/containerd/containerd.pid")
 START_S = 60
 
 
-def connect(say: Say) -> DockerClient:
+def connect_engine(say: Say) -> DockerClient:
     """A client of an engine that answers; starts one when none does, and says so."""
-    with held("engine"):
-        if client := answering():
+    with lock_cache("engine"):
+        if client := find_engine():
             return client
         if os.geteuid():
             raise LabError("no Docker engine answers; start one (Debian: apt install docker.io), or run this as root")
         install_missing(say)
-        start(say)
-    if client := answering():
+        start_engine(say)
+    if client := find_engine():
         return client
-    raise LabError("the Docker engine stopped right after its start; see " + str(log()))
+    raise LabError("the Docker engine stopped right after its start; see " + str(get_log_path()))
 
 
-def answering() -> DockerClient | None:
+def find_engine() -> DockerClient | None:
     """A client, or None when no engine answers."""
     try:
         client = docker.from_env(timeout=120)
@@ -50,42 +50,44 @@ def answering() -> DockerClient | None:
     return client
 
 
-def installed() -> bool:
-    """Whether there can be anything to remove: nobody needs an engine for that on a machine that had none."""
-    return answering() is not None or bool(shutil.which("dockerd"))
+def is_installed() -> bool:
+    """Tell whether Docker is installed; without it there is no lab to remove."""
+    return find_engine() is not None or bool(shutil.which("dockerd"))
 
 
 def install_missing(say: Say) -> None:
     """Install Debian's packages of the programs that are not there."""
     if packages := apt.missing_packages(PACKAGES):
-        apt.install(packages, say)
+        apt.install_packages(packages, say)
 
 
-def start(say: Say) -> None:
-    """Through systemd where it is process 1, else dockerd in a session of its own."""
+def start_engine(say: Say) -> None:
+    """Start Docker through systemd where that is process 1, else as a detached dockerd."""
     say("lab: starting the Docker engine on this machine (a few seconds); it stays up after the lab")
     if Path("/run/systemd/system").is_dir():
-        run(["systemctl", "start", "docker"], log(), say)
-    elif not starting():
+        run_program(["systemctl", "start", "docker"], get_log_path(), say)
+    elif not is_starting():
         for left, program in ((PID_FILE, "dockerd"), (CONTAINERD_PID_FILE, "containerd")):
-            if not alive(left, program):  # of an engine that was killed: a new one would refuse, or wait for it
+            if not is_alive(left, program):  # of an engine that was killed: a new one would refuse, or wait for it
                 left.unlink(missing_ok=True)
-        detach(["dockerd"], log())
-    if not wait(lambda: answering() is not None, START_S):
-        raise LabError(f"the Docker engine did not answer within {START_S} s: {last_line(log())}; see {log()}")
+        start_detached(["dockerd"], get_log_path())
+    if not poll_until(lambda: find_engine() is not None, START_S):
+        raise LabError(
+            f"the Docker engine did not answer within {START_S} s: {last_line(get_log_path())}; see {get_log_path()}"
+        )
 
 
-def starting() -> bool:
+def is_starting() -> bool:
     """Whether the engine of the pid file still lives, only too busy to answer."""
-    return alive(PID_FILE, "dockerd")
+    return is_alive(PID_FILE, "dockerd")
 
 
-def alive(pid_file: Path, program: str) -> bool:
+def is_alive(pid_file: Path, program: str) -> bool:
     try:
-        return runs(int(pid_file.read_text()), program)
+        return is_running(int(pid_file.read_text()), program)
     except (OSError, ValueError):
         return False
 
 
-def log() -> Path:
-    return cache() / "logs" / "dockerd.log"
+def get_log_path() -> Path:
+    return get_cache() / "logs" / "dockerd.log"

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from deploy.lab.binaries import ETCD, Recipe, etcd
+from deploy.lab.binaries import ETCD, Recipe, build_etcd_recipe
 
 if TYPE_CHECKING:
     from deploy.lab.spec import LabSpec
 
-OF_KUBEADM = ETCD | {"3.6": etcd("3.6.4", 50)}  # what kubeadm 1.34.0 came with
+OF_KUBEADM = ETCD | {"3.6": build_etcd_recipe("3.6.4", 50)}  # what kubeadm 1.34.0 came with
 PACKAGED = ("debian", "centos")
 FIRST_IMAGE_WITH_ETCDUTL = (3, 6, 5)  # of those that Kubernetes publishes
 
 
-def release(spec: LabSpec) -> Recipe:
+def get_release(spec: LabSpec) -> Recipe:
     """Return what is built from source; etcd 3.4 is not."""
     return (OF_KUBEADM if spec.shape == "kubeadm" else ETCD)[spec.etcd]
 
@@ -30,5 +30,5 @@ def restore_tool(spec: LabSpec) -> str:
 
 def image_programs(spec: LabSpec) -> tuple[str, ...]:
     """Return the programs in Kubernetes' own image of this release."""
-    version = tuple(map(int, release(spec).version.split(".")))
+    version = tuple(map(int, get_release(spec).version.split(".")))
     return ("etcd", "etcdctl", *(("etcdutl",) if version >= FIRST_IMAGE_WITH_ETCDUTL else ()))

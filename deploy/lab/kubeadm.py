@@ -40,7 +40,7 @@ def kubeadm_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Tr
         *authority_files(f"{KUBE_PKI}/etcd/ca", trust.etcd.pair),
         NodeFile(f"{KUBE_PKI}/sa.pub", trust.service_accounts.cert),
         NodeFile(f"{KUBE_PKI}/sa.key", trust.service_accounts.key, 0o600),
-        NodeFile(CONFIG, configuration(spec, nodes[number - 1], nodes).encode(), 0o600),
+        NodeFile(CONFIG, format_init_config(spec, nodes[number - 1], nodes).encode(), 0o600),
     ]
 
 
@@ -85,14 +85,14 @@ def authority_files(stem: str, pair: Pair) -> list[NodeFile]:
     return [NodeFile(f"{stem}.crt", pair.cert), NodeFile(f"{stem}.key", pair.key, 0o600)]
 
 
-def configuration(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> str:
+def format_init_config(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> str:
     """`kubeadm init` on every node: etcd's members know each other from the start, as in a lab of units."""
     init = {
         "localAPIEndpoint": {"advertiseAddress": node.address, "bindPort": 6443},
         "nodeRegistration": {
             "name": node.name,
             "criSocket": "unix:///run/containerd/containerd.sock",
-            "kubeletExtraArgs": arguments({"node-ip": node.address}),
+            "kubeletExtraArgs": format_extra_args({"node-ip": node.address}),
         },
     }
     if spec.shape == "moved":
@@ -103,14 +103,14 @@ def configuration(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> str:
         "imageRepository": REPOSITORY,
         "encryptionAlgorithm": "ECDSA-P256",
         "networking": {"serviceSubnet": SERVICE_NETWORK},
-        "etcd": {"local": {"imageTag": etcd_tag(spec), "extraArgs": arguments(etcd_arguments(spec, nodes))}},
+        "etcd": {"local": {"imageTag": etcd_tag(spec), "extraArgs": format_extra_args(etcd_arguments(spec, nodes))}},
     }
     if spec.spares:
         cluster["controlPlaneEndpoint"] = f"{nodes[0].address}:6443"
     documents = [
         {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "InitConfiguration", **init},
         {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", **cluster},
-        {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", **kubelet()},
+        {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", **build_kubelet_config()},
     ]
     return yaml.safe_dump_all(documents, sort_keys=False)
 
@@ -126,7 +126,7 @@ def etcd_arguments(spec: LabSpec, nodes: tuple[Node, ...]) -> dict[str, str]:
     }
 
 
-def kubelet() -> dict[str, object]:
+def build_kubelet_config() -> dict[str, object]:
     """kubeadm's own settings, but for what a container and a full disk make different."""
     return {
         "cgroupDriver": "cgroupfs",
@@ -138,5 +138,5 @@ def kubelet() -> dict[str, object]:
     }
 
 
-def arguments(values: dict[str, str]) -> list[dict[str, str]]:
+def format_extra_args(values: dict[str, str]) -> list[dict[str, str]]:
     return [{"name": name, "value": value} for name, value in values.items()]

@@ -11,16 +11,16 @@ if TYPE_CHECKING:
     from deploy.lab.pki import Pair
 
 
-def kubeconfig(server: str, ca: bytes, pair: Pair, user: str) -> bytes:
+def format_kubeconfig(server: str, ca: bytes, pair: Pair, user: str) -> bytes:
     """One cluster, one user, one context."""
     text = {
         "apiVersion": "v1",
         "kind": "Config",
-        "clusters": [{"name": "lab", "cluster": {"server": server, "certificate-authority-data": encoded(ca)}}],
+        "clusters": [{"name": "lab", "cluster": {"server": server, "certificate-authority-data": encode_pem(ca)}}],
         "users": [
             {
                 "name": user,
-                "user": {"client-certificate-data": encoded(pair.cert), "client-key-data": encoded(pair.key)},
+                "user": {"client-certificate-data": encode_pem(pair.cert), "client-key-data": encode_pem(pair.key)},
             }
         ],
         "contexts": [{"name": "lab", "context": {"cluster": "lab", "user": user}}],
@@ -29,5 +29,5 @@ def kubeconfig(server: str, ca: bytes, pair: Pair, user: str) -> bytes:
     return yaml.safe_dump(text, sort_keys=False).encode()
 
 
-def encoded(pem: bytes) -> str:
+def encode_pem(pem: bytes) -> str:
     return b64encode(pem).decode()

@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING
 from docker.errors import APIError, DockerException, NotFound
 
 from deploy.lab import addresses, age, engine, image, kubeadm, machine, parts, pod_images, s3
-from deploy.lab.cache import held
+from deploy.lab.cache import lock_cache
 from deploy.lab.digest import Digest, digest
 from deploy.lab.errors import LabError
-from deploy.lab.kubeconfig import kubeconfig
+from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.load import load
 from deploy.lab.node_files import Trust, node_files, outside_files, sandbox_files, spare_files
-from deploy.lab.pki import authority, signing_pair, write_secret
+from deploy.lab.pki import create_authority, signing_pair, write_secret
 from deploy.lab.quorate_yaml import quorate_yaml
-from deploy.lab.ready import ADMINS, await_ready, missing
+from deploy.lab.ready import ADMINS, await_ready, find_unready
 from deploy.lab.spec import HOME, LABEL, Etcd, Lab, LabSpec, Node, check_name, load_lab
 from deploy.lab.ssh import ssh_key, write_identity, write_known_hosts
 from deploy.lab.supervised import MOVED_DATA_DIR, STATIC_POD
-from deploy.lab.wreck import do, node_exec, wreck
+from deploy.lab.wreck import node_exec, run_checked, wreck
 
 if TYPE_CHECKING:
     from docker import DockerClient
@@ -39,7 +39,7 @@ __all__ = [
     "Node",
     "digest",
     "down",
-    "labs",
+    "list_labs",
     "load",
     "load_lab",
     "node_exec",
@@ -50,23 +50,23 @@ __all__ = [
 READY_S = 300  # on a busy machine kubelets take minutes to report their pods
 
 
-def quiet(_: str) -> None:
-    """For callers that do not want to hear it."""
+def ignore_progress(_: str) -> None:
+    """Drop a line of progress."""
 
 
-def up(spec: LabSpec, say: Say = quiet) -> Lab:
+def up(spec: LabSpec, say: Say = ignore_progress) -> Lab:
     """A healthy lab of this shape; an existing one is not changed."""
-    with held(f"lab-{spec.name}"):
-        if lab := standing(spec):
+    with lock_cache(f"lab-{spec.name}"):
+        if lab := find_healthy_lab(spec):
             say(f"lab: {spec.name} is up already")
             return lab
-        client = engine.connect(say)
+        client = engine.connect_engine(say)
         parts.make_parts(spec, say)
         node_image = make_image(spec, client, say)
         began = time.monotonic()
-        remove(spec.name, client)
-        say(f"lab: starting {spec.name}: {shape(spec)} (usually 20 s to 30 s)")
-        lab = assemble(spec, client, node_image)
+        remove_machines(spec.name, client)
+        say(f"lab: starting {spec.name}: {describe_shape(spec)} (usually 20 s to 30 s)")
+        lab = assemble_lab(spec, client, node_image)
         say(f"lab: {spec.name} is up after {time.monotonic() - began:.0f} s; config: {lab.config}")
         return lab
 
@@ -83,29 +83,29 @@ def make_image(spec: LabSpec, client: DockerClient, say: Say) -> str:
     return name
 
 
-def shape(spec: LabSpec) -> str:
+def describe_shape(spec: LabSpec) -> str:
     bound = f", data on {spec.data_tmpfs_mib} MiB" if spec.data_tmpfs_mib else ""
     beside = ", a sandbox" if spec.sandbox else ""
     like = "" if spec.shape == "plain" else f" of shape {spec.shape}"
     return f"{spec.members} x etcd {spec.etcd}{like}, control plane: {spec.control_plane}{bound}{beside}"
 
 
-def standing(spec: LabSpec) -> Lab | None:
+def find_healthy_lab(spec: LabSpec) -> Lab | None:
     """The lab of that name if everything in it answers; a healthy one of another shape is not thrown away."""
-    if not (HOME / spec.name / "lab.json").is_file() or missing(lab := load_lab(spec.name)):
+    if not (HOME / spec.name / "lab.json").is_file() or find_unready(lab := load_lab(spec.name)):
         return None
     if lab.spec != spec:
-        raise LabError(f"{spec.name} is up as {shape(lab.spec)}: `make lab-down LAB={spec.name}` first")
+        raise LabError(f"{spec.name} is up as {describe_shape(lab.spec)}: `make lab-down LAB={spec.name}` first")
     return lab
 
 
-def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
-    """Files first, then every machine at once, then wait."""
-    with held("subnets"):
-        subnet = addresses.subnet(spec.name, addresses.taken(client))
-        machine.network(spec, subnet)
+def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
+    """Write the files, start all machines at once, and wait for them."""
+    with lock_cache("subnets"):
+        subnet = addresses.choose_subnet(spec.name, addresses.list_used_networks(client))
+        machine.create_network(spec, subnet)
     machines = tuple(
-        Node(f"{spec.name}-{number}", addresses.address(subnet, number), f"quorate-{spec.name}-{number}")
+        Node(f"{spec.name}-{number}", addresses.get_node_address(subnet, number), f"quorate-{spec.name}-{number}")
         for number in range(1, spec.machines + 1)
     )
     taken = spec.machines - spec.spares
@@ -126,7 +126,7 @@ def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
             files = node_files(spec, number, nodes, trust, host_key)
         else:
             files = outside_files(spec, number, nodes, node, trust, host_key)
-        machine.machine(spec, node, node_image, files, programs).start()
+        machine.build_container(spec, node, node_image, files, programs).start()
 
     try:
         with ThreadPoolExecutor() as pool:
@@ -137,7 +137,7 @@ def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     if spec.shape == "moved":
         leave_old_data(lab)
     if spares and spec.control_plane == "static-pods":
-        do(lab, nodes[0], "kubeadm", "init", "phase", "bootstrap-token", "--config", kubeadm.CONFIG)
+        run_checked(lab, nodes[0], "kubeadm", "init", "phase", "bootstrap-token", "--config", kubeadm.CONFIG)
     lab.save()
     return lab
 
@@ -145,11 +145,11 @@ def assemble(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
 def leave_old_data(lab: Lab) -> None:
     """A restore by hand leaves what was there before where the pod still seems to have its data."""
     for node in lab.nodes:
-        do(lab, node, "cp", "-a", f"{MOVED_DATA_DIR}/member", STATIC_POD.data_dir)
+        run_checked(lab, node, "cp", "-a", f"{MOVED_DATA_DIR}/member", STATIC_POD.data_dir)
 
 
 def new_trust() -> Trust:
-    etcd, kubernetes, front_proxy = (authority(f"{name}-ca") for name in ("etcd", "kubernetes", "front-proxy"))
+    etcd, kubernetes, front_proxy = (create_authority(f"{name}-ca") for name in ("etcd", "kubernetes", "front-proxy"))
     return Trust(etcd, kubernetes, front_proxy, signing_pair(), ssh_key())
 
 
@@ -163,9 +163,9 @@ def write_lab(
     trust.etcd.pair.write(pki, "ca")
     trust.etcd.sign("quorate").write(pki, "client")
     write_identity(folder / "ssh", trust.operator)
-    store = s3.start(folder / "s3", spec.name)
+    store = s3.start_store(folder / "s3", spec.name)
     config = folder / "quorate.yaml"
-    config.write_text(quorate_yaml(spec, nodes, store, age.recipients(folder), outside, sandbox))
+    config.write_text(quorate_yaml(spec, nodes, store, age.make_recipients(folder), outside, sandbox))
     etcd = Etcd(
         tuple(node.client_url for node in nodes),
         *(str(pki / name) for name in ("ca.crt", "client.crt", "client.key")),
@@ -184,25 +184,25 @@ def write_admin(spec: LabSpec, api_nodes: tuple[Node, ...], trust: Trust) -> str
     authority, url = trust.kubernetes, api_nodes[0].api_url
     authority.pair.write(folder, "ca")
     admin = authority.sign("quorate-lab-admin", "system:masters").write(folder, "admin")
-    whole = kubeconfig(url, authority.pair.cert, admin, "quorate-lab-admin")
+    whole = format_kubeconfig(url, authority.pair.cert, admin, "quorate-lab-admin")
     if spec.control_plane == "static-pods":
         write_secret(spec.folder / "super-admin.kubeconfig", whole)
         bound = authority.sign("kubernetes-admin", ADMINS)
-        whole = kubeconfig(url, authority.pair.cert, bound, "kubernetes-admin")
+        whole = format_kubeconfig(url, authority.pair.cert, bound, "kubernetes-admin")
     write_secret(path, whole)
     return str(path)
 
 
-def down(name: str, say: Say = quiet) -> None:
+def down(name: str, say: Say = ignore_progress) -> None:
     """Nothing of it is left: machines, network, store, files."""
     check_name(name)
-    with held(f"lab-{name}"):
-        found = engine.installed() and remove(name, engine.connect(say))
+    with lock_cache(f"lab-{name}"):
+        found = engine.is_installed() and remove_machines(name, engine.connect_engine(say))
     say(f"lab: {name} is gone" if found else f"lab: there was no {name}")
 
 
-def remove(name: str, client: DockerClient) -> bool:
-    """By label, so that a half-made lab goes too; true if there was anything."""
+def remove_machines(name: str, client: DockerClient) -> bool:
+    """Remove by label, so that a half-made lab goes too; true if there was anything."""
     only = {"label": f"{LABEL}={name}"}
     containers, networks = client.containers.list(all=True, filters=only), client.networks.list(filters=only)
     with ThreadPoolExecutor() as pool:
@@ -210,7 +210,7 @@ def remove(name: str, client: DockerClient) -> bool:
     for network in networks:
         network.remove()
     folder = HOME / name
-    s3.stop(folder / "s3")
+    s3.stop_store(folder / "s3")
     there = folder.exists()
     shutil.rmtree(folder, ignore_errors=True)
     return bool(containers or networks or there)
@@ -226,7 +226,7 @@ def remove_container(container: Container) -> None:
         raise LabError(f"Docker cannot remove {container.name}: {error}") from error
 
 
-def labs() -> list[tuple[str, str]]:
+def list_labs() -> list[tuple[str, str]]:
     """The labs there are, and the first thing that does not answer in each."""
     found = []
     for folder in sorted(HOME.iterdir()) if HOME.is_dir() else ():
@@ -235,6 +235,8 @@ def labs() -> list[tuple[str, str]]:
         except LabError:
             found.append((folder.name, "half-made"))
             continue
-        wrong = missing(lab)
-        found.append((folder.name, f"{shape(lab.spec)}; " + (f"{wrong} does not answer" if wrong else "healthy")))
+        wrong = find_unready(lab)
+        found.append(
+            (folder.name, f"{describe_shape(lab.spec)}; " + (f"{wrong} does not answer" if wrong else "healthy"))
+        )
     return found

@@ -27,19 +27,19 @@ HEX_DIGITS = 56  # beside about as many bytes that repeat: three to four times s
 MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 
 
-def key(index: int) -> bytes:
+def build_key(index: int) -> bytes:
     return f"{PREFIX}{index:08d}".encode()
 
 
-def value(seed: int, index: int, size: int = VALUE_BYTES) -> bytes:
+def build_value(seed: int, index: int, size: int = VALUE_BYTES) -> bytes:
     """Lines of JSON with ids that nobody can guess but everybody can compute."""
-    count = size // len(line("0" * HEX_DIGITS)) + 1
+    count = size // len(format_pod_line("0" * HEX_DIGITS)) + 1
     digits = hashlib.shake_128(f"{seed}/{index}".encode()).hexdigest(count * HEX_DIGITS // 2)
-    lines = (line(digits[at : at + HEX_DIGITS]) for at in range(0, len(digits), HEX_DIGITS))
+    lines = (format_pod_line(digits[at : at + HEX_DIGITS]) for at in range(0, len(digits), HEX_DIGITS))
     return "".join(lines).encode()[:size]
 
 
-def line(digits: str) -> str:
+def format_pod_line(digits: str) -> str:
     return f'{{"kind":"Pod","namespace":"default","uid":"{digits}","phase":"Running"}}\n'
 
 
@@ -61,7 +61,10 @@ def put_all(lab: Lab, writer: int, batches: Iterable[range], seed: int) -> None:
     """One writer, one member."""
     caller = Caller(lab.etcd.endpoints[writer % len(lab.etcd.endpoints)], etcd_identity(lab))
     for batch in batches:
-        puts = [{"requestPut": {"key": text(key(at)), "value": text(value(seed, at))}} for at in batch]
+        puts = [
+            {"requestPut": {"key": encode_base64(build_key(at)), "value": encode_base64(build_value(seed, at))}}
+            for at in batch
+        ]
         caller.call("POST", "/v3/kv/txn", {"success": puts})
 
 
@@ -71,11 +74,11 @@ def create_objects(lab: Lab) -> None:
     fine = (200, 201, 409)
     caller.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}, fine)
     for at in range(OBJECTS):
-        data = {"line": line(hashlib.sha256(str(at).encode()).hexdigest()[:HEX_DIGITS])}
+        data = {"line": format_pod_line(hashlib.sha256(str(at).encode()).hexdigest()[:HEX_DIGITS])}
         caller.call("POST", MAPS, {"metadata": {"name": f"load-{at:04d}"}, "data": data}, fine)
 
 
-def text(raw: bytes) -> str:
+def encode_base64(raw: bytes) -> str:
     return b64encode(raw).decode()
 
 

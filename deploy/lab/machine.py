@@ -39,7 +39,7 @@ class NodeFile:
     target: str = ""
 
 
-def packed(files: Iterable[NodeFile]) -> bytes:
+def pack_files(files: Iterable[NodeFile]) -> bytes:
     """One archive with owners and modes."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
@@ -53,7 +53,7 @@ def packed(files: Iterable[NodeFile]) -> bytes:
     return buffer.getvalue()
 
 
-def network(spec: LabSpec, subnet: IPv4Network) -> Network:
+def create_network(spec: LabSpec, subnet: IPv4Network) -> Network:
     """A bridge of the lab's own."""
     made = Network(
         docker_network_kw={
@@ -70,7 +70,7 @@ def network_name(lab: str) -> str:
     return f"quorate-{lab}"
 
 
-def machine(
+def build_container(
     spec: LabSpec, node: Node, image: str, files: Iterable[NodeFile], programs: Iterable[Path]
 ) -> DockerContainer:
     """Not privileged: systemd boots with two capabilities and no seccomp profile."""
@@ -84,14 +84,14 @@ def machine(
         cap_add=["SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE"],
         security_opt=["seccomp=unconfined", "apparmor=unconfined"],
     )
-    container.tmpfs = tmpfs(spec)
+    container.tmpfs = list_tmpfs_mounts(spec)
     for folder in programs:
         container.with_volume_mapping(str(folder), f"/opt/{folder.parent.name}", "ro")
-    return container.with_copy_into_container(packed(files), "/node.tar", 0o600)
+    return container.with_copy_into_container(pack_files(files), "/node.tar", 0o600)
 
 
-def tmpfs(spec: LabSpec) -> dict[str, str]:
-    """What a boot wants empty, and the data filesystem where it is to be bounded."""
+def list_tmpfs_mounts(spec: LabSpec) -> dict[str, str]:
+    """List the directories that a boot needs empty, and the data file system if it is bounded."""
     mounts = {"/run": "", "/tmp": "exec"}
     if spec.data_tmpfs_mib:
         owner = OWNERS["root" if spec.control_plane == "static-pods" else "etcd"]

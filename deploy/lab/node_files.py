@@ -9,7 +9,7 @@ from uuid import uuid4
 from deploy.lab.etcd_release import program_folder
 from deploy.lab.hardened import hardened_files
 from deploy.lab.kubeadm import blank_files, kubeadm_files
-from deploy.lab.kubeconfig import kubeconfig
+from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.machine import NodeFile
 from deploy.lab.packaged import PACKAGES
 from deploy.lab.units import (
@@ -53,8 +53,8 @@ class Trust:
 def node_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Trust, host_key: SshKey) -> list[NodeFile]:
     """Identity, etcd and, where wanted, the control plane."""
     if spec.control_plane == "static-pods":
-        return identity(spec, trust, host_key) + kubeadm_files(spec, number, nodes, trust)
-    files = identity(spec, trust, host_key) + etcd_files(spec, number, nodes, trust)
+        return list_identity_files(spec, trust, host_key) + kubeadm_files(spec, number, nodes, trust)
+    files = list_identity_files(spec, trust, host_key) + etcd_files(spec, number, nodes, trust)
     if spec.control_plane == "systemd":
         files += control_plane_files(nodes[number - 1], number, nodes, trust)
     return files
@@ -63,9 +63,9 @@ def node_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Trust
 def spare_files(spec: LabSpec, nodes: tuple[Node, ...], node: Node, trust: Trust, host_key: SshKey) -> list[NodeFile]:
     """A node whose units are not enabled, or one on which kubeadm has not run."""
     if spec.control_plane == "static-pods":
-        return identity(spec, trust, host_key) + blank_files()
+        return list_identity_files(spec, trust, host_key) + blank_files()
     files = node_files(spec, len(nodes) + 1, (*nodes, node), trust, host_key)
-    own = {each.path for each in identity(spec, trust, host_key)}
+    own = {each.path for each in list_identity_files(spec, trust, host_key)}
     return [each for each in files if ".wants/" not in each.path or each.path in own]
 
 
@@ -73,17 +73,17 @@ def outside_files(
     spec: LabSpec, number: int, nodes: tuple[Node, ...], node: Node, trust: Trust, host_key: SshKey
 ) -> list[NodeFile]:
     """A control plane whose etcd is on other machines."""
-    return identity(spec, trust, host_key) + control_plane_files(node, number, nodes, trust)
+    return list_identity_files(spec, trust, host_key) + control_plane_files(node, number, nodes, trust)
 
 
 def sandbox_files(spec: LabSpec, trust: Trust, host_key: SshKey) -> list[NodeFile]:
     """The programs, and nothing that runs."""
-    files = identity(spec, trust, host_key) + program_files(spec)
+    files = list_identity_files(spec, trust, host_key) + program_files(spec)
     return files if spec.control_plane == "none" else [*files, kubernetes_program("kube-apiserver")]
 
 
-def identity(spec: LabSpec, trust: Trust, host_key: SshKey) -> list[NodeFile]:
-    """A machine id, a host key, the one key that may log in, and what else is peculiar to whoever does."""
+def list_identity_files(spec: LabSpec, trust: Trust, host_key: SshKey) -> list[NodeFile]:
+    """List machine id, host key, the authorized key, and the login's own files."""
     return [
         NodeFile("/etc/machine-id", f"{uuid4().hex}\n".encode(), 0o444),
         NodeFile("/etc/ssh/ssh_host_ed25519_key", host_key.private, 0o600),
@@ -150,7 +150,7 @@ def control_plane_files(node: Node, number: int, members: tuple[Node, ...], trus
         *(
             NodeFile(
                 f"/etc/kubernetes/{name}.conf",
-                kubeconfig(node.api_url, trust.kubernetes.pair.cert, signs(user, user), user),
+                format_kubeconfig(node.api_url, trust.kubernetes.pair.cert, signs(user, user), user),
                 0o600,
             )
             for name, user in users.items()

@@ -8,11 +8,11 @@ import tarfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from deploy.lab.binaries import CONTROL_PLANE, CRICTL, NODE_AGENT, TEMPORAL, VERSITYGW, Recipe, make
-from deploy.lab.cache import cache, held
+from deploy.lab.binaries import CONTROL_PLANE, CRICTL, NODE_AGENT, TEMPORAL, VERSITYGW, Recipe, make_recipe
+from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.errors import LabError
-from deploy.lab.etcd_release import release
-from deploy.lab.pod_images import folder as pod_images
+from deploy.lab.etcd_release import get_release
+from deploy.lab.pod_images import get_folder as pod_images
 from deploy.lab.spec import LABEL
 
 if TYPE_CHECKING:
@@ -34,19 +34,19 @@ UNPACK = (
 )
 
 
-def recipes(spec: LabSpec) -> tuple[Recipe, ...]:
+def list_recipes(spec: LabSpec) -> tuple[Recipe, ...]:
     """What is built from source for this lab."""
-    wanted = (*(() if spec.etcd == "3.4" else (release(spec),)), VERSITYGW, TEMPORAL)
+    wanted = (*(() if spec.etcd == "3.4" else (get_release(spec),)), VERSITYGW, TEMPORAL)
     return (*wanted, *KUBERNETES_PARTS[spec.control_plane])
 
 
 def make_parts(spec: LabSpec, say: Say) -> None:
     """Every program built from source; the ones on the host also get a name without a version."""
-    for recipe in recipes(spec):
-        make(recipe, say)
+    for recipe in list_recipes(spec):
+        make_recipe(recipe, say)
     for recipe in (TEMPORAL, VERSITYGW):
         for name, _ in recipe.programs:
-            link(cache() / "bin" / name, recipe.path(name))
+            replace_link(get_cache() / "bin" / name, recipe.path(name))
 
 
 def node_programs(spec: LabSpec) -> list[Path]:
@@ -63,30 +63,30 @@ def sandbox_programs(spec: LabSpec) -> list[Path]:
 
 
 def etcd_programs(spec: LabSpec) -> Path:
-    return debian_etcd_folder() if spec.etcd == "3.4" else release(spec).folder
+    return debian_etcd_folder() if spec.etcd == "3.4" else get_release(spec).folder
 
 
 def debian_etcd_folder() -> Path:
-    return cache() / "etcd" / DEBIAN_ETCD
+    return get_cache() / "etcd" / DEBIAN_ETCD
 
 
 def make_debian_etcd(client: DockerClient, image: str, say: Say) -> None:
     """etcd 3.4 is no Go module: Debian's packages, unpacked in a container and not installed."""
     folder = debian_etcd_folder()
-    with held("build-etcd"):
+    with lock_cache("build-etcd"):
         if (folder / "etcdctl").is_file():
             return
         say(f"lab: unpacking etcd {DEBIAN_ETCD} from Debian's packages (usually 10 s)")
-        beside = cache() / "work" / "etcd-3.4"
+        beside = get_cache() / "work" / "etcd-3.4"
         for stale in (beside, folder):
             shutil.rmtree(stale, ignore_errors=True)
-        with tarfile.open(fileobj=io.BytesIO(unpack(client, image))) as unpacked:
+        with tarfile.open(fileobj=io.BytesIO(fetch_packaged_programs(client, image))) as unpacked:
             unpacked.extractall(beside, filter="data")
         folder.parent.mkdir(parents=True, exist_ok=True)
         (beside / "bin").rename(folder)
 
 
-def unpack(client: DockerClient, image: str) -> bytes:
+def fetch_packaged_programs(client: DockerClient, image: str) -> bytes:
     """The packages' programs as a tar; through the archive call, for logs mangle what is no text."""
     container = client.containers.create(image, ["-c", UNPACK], entrypoint="/bin/sh", labels={LABEL: "-"})
     try:
@@ -98,8 +98,8 @@ def unpack(client: DockerClient, image: str) -> bytes:
         container.remove(force=True, v=True)
 
 
-def link(name: Path, target: Path) -> None:
-    """Replaced in one step: another lab may be starting the program."""
+def replace_link(name: Path, target: Path) -> None:
+    """Replace a link in one step: another lab may be starting the program."""
     name.parent.mkdir(parents=True, exist_ok=True)
     if name.is_symlink() and name.resolve() == target:
         return

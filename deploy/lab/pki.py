@@ -46,7 +46,7 @@ class Authority:
         key = ec.generate_private_key(ec.SECP256R1())
         usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         builder = (
-            template(subject(common_name, organization), self.name, key.public_key(), until)
+            begin_certificate(build_subject(common_name, organization), self.name, key.public_key(), until)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(key_usage(ca=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -54,28 +54,28 @@ class Authority:
         )
         if hosts:
             builder = builder.add_extension(
-                x509.SubjectAlternativeName([san(host) for host in hosts]), critical=False
+                x509.SubjectAlternativeName([build_alternative_name(host) for host in hosts]), critical=False
             )
-        return Pair(builder.sign(self.key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM), pem(key))
+        return Pair(builder.sign(self.key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM), encode_key(key))
 
 
-def authority(common_name: str) -> Authority:
+def create_authority(common_name: str) -> Authority:
     """A new CA that signs itself."""
-    key, name = ec.generate_private_key(ec.SECP256R1()), subject(common_name, "Quorate lab")
+    key, name = ec.generate_private_key(ec.SECP256R1()), build_subject(common_name, "Quorate lab")
     cert = (
-        template(name, name, key.public_key())
+        begin_certificate(name, name, key.public_key())
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(key_usage(ca=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return Authority(name, key, Pair(cert.public_bytes(serialization.Encoding.PEM), pem(key)))
+    return Authority(name, key, Pair(cert.public_bytes(serialization.Encoding.PEM), encode_key(key)))
 
 
-def template(
+def begin_certificate(
     owner: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, until: datetime | None = None
 ) -> x509.CertificateBuilder:
-    """Valid from now on, or for as long before `until`."""
+    """Begin a certificate that is valid from now on, or for as long before `until`."""
     ends = until or datetime.now(UTC) + LIFE
     return (
         x509.CertificateBuilder()
@@ -88,13 +88,13 @@ def template(
     )
 
 
-def subject(common_name: str, organization: str) -> x509.Name:
+def build_subject(common_name: str, organization: str) -> x509.Name:
     """Kubernetes reads the user from the common name and the group from the organization."""
     names = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization)] if organization else []
     return x509.Name([*names, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
-def san(host: str) -> x509.GeneralName:
+def build_alternative_name(host: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ip_address(host))
     except ValueError:
@@ -121,10 +121,10 @@ def signing_pair() -> Pair:
     public = key.public_key().public_bytes(
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
-    return Pair(public, pem(key))
+    return Pair(public, encode_key(key))
 
 
-def pem(key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) -> bytes:
+def encode_key(key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) -> bytes:
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
     )

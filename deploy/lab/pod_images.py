@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from deploy.lab.binaries import CONTROL_PLANE, KUBERNETES
-from deploy.lab.cache import cache, held
-from deploy.lab.etcd_release import image_programs, release
-from deploy.lab.image import build
+from deploy.lab.cache import get_cache, lock_cache
+from deploy.lab.etcd_release import get_release, image_programs
+from deploy.lab.image import build_image
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -45,47 +45,47 @@ class PodImage:
 
 def etcd_tag(spec: LabSpec) -> str:
     """kubeadm reads the version from it, and chooses its flags by that."""
-    return f"{release(spec).version}-0"
+    return f"{get_release(spec).version}-0"
 
 
-def wanted(spec: LabSpec) -> tuple[PodImage, ...]:
+def list_images(spec: LabSpec) -> tuple[PodImage, ...]:
     """Everything that kubeadm's four manifests name, and the sandbox."""
     components = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
     return (
         PodImage("pause", PAUSE),
-        PodImage("etcd", etcd_tag(spec), tuple(release(spec).path(name) for name in image_programs(spec))),
+        PodImage("etcd", etcd_tag(spec), tuple(get_release(spec).path(name) for name in image_programs(spec))),
         *(PodImage(name, f"v{KUBERNETES}", (CONTROL_PLANE.path(name),)) for name in components),
     )
 
 
-def folder(spec: LabSpec) -> Path:
+def get_folder(spec: LabSpec) -> Path:
     """Archives as `docker save` writes them; a node imports all of one folder."""
-    return cache() / "pod-images" / f"{KUBERNETES}-etcd-{release(spec).version}"
+    return get_cache() / "pod-images" / f"{KUBERNETES}-etcd-{get_release(spec).version}"
 
 
 def make_pod_images(client: DockerClient, node_image: str, spec: LabSpec, say: Say) -> None:
     """Unless the cache has them."""
-    with held("pod-images"):
-        missing = [image for image in wanted(spec) if not archive(spec, image).is_file()]
+    with lock_cache("pod-images"):
+        missing = [image for image in list_images(spec) if not get_archive(spec, image).is_file()]
         if missing:
             say(f"lab: making {len(missing)} images of the control plane's programs (usually 15 s)")
         for image in missing:
-            make(client, node_image, image, archive(spec, image))
+            make_archive(client, node_image, image, get_archive(spec, image))
 
 
-def archive(spec: LabSpec, image: PodImage) -> Path:
-    return folder(spec) / f"{image.name}.tar"
+def get_archive(spec: LabSpec, image: PodImage) -> Path:
+    return get_folder(spec) / f"{image.name}.tar"
 
 
-def make(client: DockerClient, node_image: str, image: PodImage, into: Path) -> None:
-    """Built, saved and forgotten by the engine; the archive is renamed when it is whole."""
-    work = cache() / "work" / "pod-images" / image.name
+def make_archive(client: DockerClient, node_image: str, image: PodImage, into: Path) -> None:
+    """Build an image, save it and remove it from the engine. The archive is renamed when it is complete."""
+    work = get_cache() / "work" / "pod-images" / image.name
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(parents=True)
     (work / "Dockerfile").write_text(image.dockerfile(node_image))
     for program in image.programs:
         os.link(program, work / program.name)
-    build(client, image.reference, work, lambda _: None)
+    build_image(client, image.reference, work, lambda _: None)
     saved = work / "saved.tar"
     with saved.open("wb") as sink:
         sink.writelines(client.images.get(image.reference).save(named=image.reference))

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab import apt
-from deploy.lab.cache import cache, held
+from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.errors import LabError
-from deploy.lab.process import last_line, wait
+from deploy.lab.process import last_line, poll_until
 from worker.runtime.temporal_server import find_free_port
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class PostgreSql:
 
 
 @contextmanager
-def running(say: Say) -> Iterator[PostgreSql]:
+def run_postgresql(say: Say) -> Iterator[PostgreSql]:
     """Run a new server, and remove it with all its data at the end of the block."""
     unpacked = make_postgresql(say)
     with tempfile.TemporaryDirectory(prefix="quorate-postgresql-") as name:
@@ -57,34 +57,39 @@ def running(say: Say) -> Iterator[PostgreSql]:
         if unpacked != Path("/"):  # the cache may be readable for root alone
             unpacked = shutil.copytree(unpacked, home / "programs", symlinks=True)
         give_to_account(home)
-        with started(server, home, unpacked):
+        with run_server(server, home, unpacked):
             yield server
 
 
 @contextmanager
-def started(server: PostgreSql, home: Path, root: Path) -> Iterator[None]:
-    initialize(server, home, root)
+def run_server(server: PostgreSql, home: Path, root: Path) -> Iterator[None]:
+    run_initdb(server, home, root)
     settings = [word for name, value in SETTINGS.items() for word in ("-c", f"{name}={value}")]
     argv = [str(root / PROGRAMS / "postgres"), "-D", str(home / "data"), "-p", str(server.port), *settings]
     log = home / "postgresql.log"
     with log.open("ab") as sink:
-        process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=sink, stderr=sink, **surroundings(root))
+        process = subprocess.Popen(
+            argv, stdin=subprocess.DEVNULL, stdout=sink, stderr=sink, **build_process_options(root)
+        )
     try:
-        if not wait(lambda: serves(home) or process.poll() is not None, START_S) or process.poll() is not None:
+        if (
+            not poll_until(lambda: is_serving(home) or process.poll() is not None, START_S)
+            or process.poll() is not None
+        ):
             raise LabError(f"PostgreSQL does not start: {last_line(log)}")
         yield
     finally:
-        stop(process)
+        stop_server(process)
 
 
-def serves(home: Path) -> bool:
-    """It listens before it lets anybody in, and says in this file when it does."""
+def is_serving(home: Path) -> bool:
+    """Read readiness from the pid file: the server listens before it accepts logins."""
     status = home / "data" / "postmaster.pid"
     return status.is_file() and status.read_text().rstrip().endswith("ready")
 
 
-def stop(process: subprocess.Popen[bytes]) -> None:
-    """At SIGTERM it would wait for its clients."""
+def stop_server(process: subprocess.Popen[bytes]) -> None:
+    """Stop the server at once: at SIGTERM it would wait for its clients."""
     process.send_signal(signal.SIGINT)
     try:
         process.wait(STOP_S)
@@ -93,21 +98,21 @@ def stop(process: subprocess.Popen[bytes]) -> None:
         process.wait()
 
 
-def initialize(server: PostgreSql, home: Path, root: Path) -> None:
+def run_initdb(server: PostgreSql, home: Path, root: Path) -> None:
     password = home / "password"
     password.write_text(server.password)
     argv = [str(root / PROGRAMS / "initdb"), "-D", str(home / "data"), "-U", server.user, "--pwfile", str(password)]
     argv += ["--auth", "scram-sha-256", "--encoding", "UTF8", "--locale", "C", "--no-sync"]
-    done = subprocess.run(argv, capture_output=True, text=True, check=False, cwd=home, **surroundings(root))
+    done = subprocess.run(argv, capture_output=True, text=True, check=False, cwd=home, **build_process_options(root))
     if done.returncode:
         raise LabError(f"PostgreSQL's initdb exited {done.returncode}: {done.stderr.strip()[-300:]}")
 
 
-def surroundings(root: Path) -> dict[str, Any]:
+def build_process_options(root: Path) -> dict[str, Any]:
     """Return the account to run as, where we are root, and the environment."""
     own: dict[str, Any] = {}
     if not os.geteuid():
-        own = {"user": account().pw_uid, "group": account().pw_gid, "extra_groups": ()}
+        own = {"user": find_account().pw_uid, "group": find_account().pw_gid, "extra_groups": ()}
     return {**own, "env": {**os.environ, **library_path(root)}}
 
 
@@ -120,10 +125,10 @@ def library_path(root: Path) -> dict[str, str]:
 
 def give_to_account(home: Path) -> None:
     if not os.geteuid():
-        os.chown(home, account().pw_uid, account().pw_gid)
+        os.chown(home, find_account().pw_uid, find_account().pw_gid)
 
 
-def account() -> pwd.struct_passwd:
+def find_account() -> pwd.struct_passwd:
     known = {each.pw_name: each for each in pwd.getpwall()}
     return next(known[name] for name in ACCOUNTS if name in known)
 
@@ -132,13 +137,13 @@ def make_postgresql(say: Say) -> Path:
     """Return the root directory below which its files lie; LabError says what is missing."""
     if (Path("/") / PROGRAMS / "initdb").is_file():
         return Path("/")
-    unpacked = cache() / "postgresql"
-    with held("build-postgresql"):
+    unpacked = get_cache() / "postgresql"
+    with lock_cache("build-postgresql"):
         if not (unpacked / PROGRAMS / "initdb").is_file():
             say(f"lab: unpacking Debian's package {PACKAGE} (usually 20 s)")
-            apt.update()
-            work = cache() / "work" / "postgresql"
-            apt.unpack((PACKAGE, *needed_libraries(apt.not_installed((PACKAGE,)))), work)
+            apt.update_index()
+            work = get_cache() / "work" / "postgresql"
+            apt.unpack_packages((PACKAGE, *needed_libraries(apt.not_installed((PACKAGE,)))), work)
             shutil.rmtree(unpacked, ignore_errors=True)
             work.rename(unpacked)
     return unpacked

@@ -17,7 +17,7 @@ TICK_S = 15
 GRACE_S = 5
 
 
-def run(
+def run_program(
     argv: Sequence[str], log: Path, say: Say, cwd: Path | None = None, env: Mapping[str, str] | None = None
 ) -> None:
     """Run to the end, output to `log`, a line of progress every quarter minute."""
@@ -27,13 +27,13 @@ def run(
         child = subprocess.Popen(
             argv, cwd=cwd, env={**os.environ, **(env or {})}, stdin=subprocess.DEVNULL, stdout=sink, stderr=sink
         )
-        while (code := ended(child)) is None:
+        while (code := poll_exit_code(child)) is None:
             say(f"  ... {time.monotonic() - began:.0f} s, {last_line(log)}")
     if code:
         raise LabError(f"`{' '.join(argv[:3])} ...` ended with {code}; its last words: {last_line(log)}. See {log}")
 
 
-def ended(child: subprocess.Popen[bytes]) -> int | None:
+def poll_exit_code(child: subprocess.Popen[bytes]) -> int | None:
     """The exit code, or None after one tick."""
     try:
         return child.wait(TICK_S)
@@ -47,7 +47,7 @@ def last_line(log: Path) -> str:
     return lines[-1].strip()[:160] if lines else "nothing written yet"
 
 
-def detach(argv: Sequence[str], log: Path, env: Mapping[str, str] | None = None) -> int:
+def start_detached(argv: Sequence[str], log: Path, env: Mapping[str, str] | None = None) -> int:
     """Start in a session of its own, so that it outlives us; returns its pid."""
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("ab") as sink:
@@ -61,7 +61,7 @@ def detach(argv: Sequence[str], log: Path, env: Mapping[str, str] | None = None)
         ).pid
 
 
-def runs(pid: int, program: str) -> bool:
+def is_running(pid: int, program: str) -> bool:
     """Whether this pid is still that program: pids are used again."""
     try:
         name = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[0].decode()
@@ -71,17 +71,17 @@ def runs(pid: int, program: str) -> bool:
     return Path(name).name == program and state != "Z"
 
 
-def end(pid: int, program: str) -> None:
+def end_process(pid: int, program: str) -> None:
     """SIGTERM, then SIGKILL after a grace; only if the pid is still that program."""
     for sent in (signal.SIGTERM, signal.SIGKILL):
-        if not runs(pid, program):
+        if not is_running(pid, program):
             return
         os.kill(pid, sent)
-        wait(lambda: not runs(pid, program), GRACE_S)
+        poll_until(lambda: not is_running(pid, program), GRACE_S)
 
 
-def wait(done: Callable[[], bool], deadline_s: float, poll_s: float = 0.1) -> bool:
-    """Look until it is so or the deadline has passed."""
+def poll_until(done: Callable[[], bool], deadline_s: float, poll_s: float = 0.1) -> bool:
+    """Poll until the condition holds or the deadline has passed."""
     limit = time.monotonic() + deadline_s
     while not done():
         if time.monotonic() > limit:

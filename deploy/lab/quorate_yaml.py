@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 import yaml
 
 from deploy.lab.age import OURS
-from deploy.lab.cache import cache
+from deploy.lab.cache import get_cache
 from deploy.lab.etcd_release import restore_tool
 from deploy.lab.s3 import REGION
-from deploy.lab.supervised import MANIFESTS, supervised
+from deploy.lab.supervised import MANIFESTS, get_supervisor
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -32,49 +32,51 @@ def quorate_yaml(
     text = {
         "apiVersion": "quorate/v1",
         "state_dir": str(spec.folder / "state"),
-        "temporal": {"binary": str(cache() / "bin" / "temporal")},
-        "clusters": {spec.name: cluster(spec, nodes, recipients, outside) | proving(spec, sandbox)},
-        "stores": {"offsite": {"s3": offsite(spec, store)}},
+        "temporal": {"binary": str(get_cache() / "bin" / "temporal")},
+        "clusters": {
+            spec.name: build_cluster_entry(spec, nodes, recipients, outside) | build_sandbox_entry(spec, sandbox)
+        },
+        "stores": {"offsite": {"s3": build_store_entry(spec, store)}},
         "metrics": {"listen": "127.0.0.1:0"},  # labs run side by side; `daemon.json` says which port it is
     }
     return yaml.safe_dump(text, sort_keys=False, width=110)
 
 
-def cluster(
+def build_cluster_entry(
     spec: LabSpec, nodes: tuple[Node, ...], recipients: tuple[str, ...], outside: tuple[Node, ...]
 ) -> dict[str, object]:
     text: dict[str, object] = {
         "environment": "staging",
         "ssh": {
             "user": spec.account,
-            "identity": secret(spec.folder, "ssh/id_ed25519"),
+            "identity": format_file_reference(spec.folder, "ssh/id_ed25519"),
             "known_hosts": str(spec.folder / "ssh" / "known_hosts"),
         },
         "etcd": {
-            **process(spec, "etcd"),
-            "data_dir": supervised(spec).data_dir,
+            **build_process_entry(spec, "etcd"),
+            "data_dir": get_supervisor(spec).data_dir,
             "restore_tool": restore_tool(spec),
             "tls": {
-                "ca": secret(spec.folder, "pki/ca.crt"),
-                "cert": secret(spec.folder, "pki/client.crt"),
-                "key": secret(spec.folder, "pki/client.key"),
+                "ca": format_file_reference(spec.folder, "pki/ca.crt"),
+                "cert": format_file_reference(spec.folder, "pki/client.crt"),
+                "key": format_file_reference(spec.folder, "pki/client.key"),
             },
         },
-        "members": [member(node) for node in nodes],
+        "members": [build_member_entry(node) for node in nodes],
     }
     if spec.control_plane in ("systemd", "static-pods"):
-        text["control_plane"] = [{"role": role, **process(spec, role)} for role in CONTROL_PLANE]
+        text["control_plane"] = [{"role": role, **build_process_entry(spec, role)} for role in CONTROL_PLANE]
     if spec.control_plane != "none":
         text["kubernetes"] = {
-            "kubeconfig": secret(spec.folder, "admin.kubeconfig"),
+            "kubeconfig": format_file_reference(spec.folder, "admin.kubeconfig"),
             "api_urls": [node.api_url for node in outside or nodes],
         }
-    policy = {"backup": backup(spec, recipients), "objectives": {"rto": "15m", "rpo": "30m"}}
+    policy = {"backup": build_backup_entry(spec, recipients), "objectives": {"rto": "15m", "rpo": "30m"}}
     return text | policy | {"drills": "allowed"}
 
 
-def proving(spec: LabSpec, sandbox: Node | None) -> dict[str, object]:
-    """Where backups are started; the account and its key are those of the nodes."""
+def build_sandbox_entry(spec: LabSpec, sandbox: Node | None) -> dict[str, object]:
+    """Describe the sandbox; its account and key are those of the nodes."""
     if sandbox is None:
         return {}
     text = {"name": sandbox.name, "host": sandbox.address, "restore_tool": restore_tool(spec)}
@@ -83,24 +85,24 @@ def proving(spec: LabSpec, sandbox: Node | None) -> dict[str, object]:
     return {"sandbox": text}
 
 
-def backup(spec: LabSpec, recipients: tuple[str, ...]) -> dict[str, object]:
-    """Encrypted, as it should be everywhere."""
+def build_backup_entry(spec: LabSpec, recipients: tuple[str, ...]) -> dict[str, object]:
+    """Describe encrypted backups."""
     return {
         "store": "offsite",
         "every": "15m",
         "recipients": list(recipients),
-        "identities": [secret(spec.folder, OURS)],
+        "identities": [format_file_reference(spec.folder, OURS)],
     }
 
 
-def process(spec: LabSpec, name: str) -> dict[str, object]:
+def build_process_entry(spec: LabSpec, name: str) -> dict[str, object]:
     """A unit, or the manifest of a static pod."""
     if spec.control_plane == "static-pods":
         return {"manifest": f"{MANIFESTS}/{name}.yaml"}
     return {"unit": f"{name}.service"}
 
 
-def member(node: Node) -> dict[str, object]:
+def build_member_entry(node: Node) -> dict[str, object]:
     return {
         "name": node.name,
         "host": node.address,
@@ -109,17 +111,17 @@ def member(node: Node) -> dict[str, object]:
     }
 
 
-def offsite(spec: LabSpec, store: S3) -> dict[str, object]:
+def build_store_entry(spec: LabSpec, store: S3) -> dict[str, object]:
     return {
         "bucket": store.bucket,
         "prefix": "quorate",
         "endpoint": store.endpoint,
         "region": REGION,
         "path_style": True,
-        "access_key": secret(spec.folder, "s3/access_key"),
-        "secret_key": secret(spec.folder, "s3/secret_key"),
+        "access_key": format_file_reference(spec.folder, "s3/access_key"),
+        "secret_key": format_file_reference(spec.folder, "s3/secret_key"),
     }
 
 
-def secret(folder: Path, name: str) -> str:
+def format_file_reference(folder: Path, name: str) -> str:
     return f"file:{folder / name}"

@@ -26,17 +26,17 @@ BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/"
 
 
-def checks(lab: Lab) -> Iterator[Check]:
+def list_checks(lab: Lab) -> Iterator[Check]:
     """Everything a lab is waited for, in words."""
     for node in lab.machines:
-        yield f"{node.name}: sshd", partial(greets, node.address)
+        yield f"{node.name}: sshd", partial(has_ssh_banner, node.address)
     for node in lab.nodes:
         yield f"{node.name}: etcd", partial(etcd_healthy, lab, node.client_url)
     if lab.kubeconfig:
         yield from control_plane_checks(lab)
     if lab.spec.control_plane == "static-pods":
         yield from pod_checks(lab)
-    yield "S3 server", partial(s3.answers, lab.folder / "s3", lab.s3)
+    yield "S3 server", partial(s3.is_answering, lab.folder / "s3", lab.s3)
 
 
 def control_plane_checks(lab: Lab) -> Iterator[Check]:
@@ -44,7 +44,7 @@ def control_plane_checks(lab: Lab) -> Iterator[Check]:
     for node in lab.api_nodes:
         yield f"{node.name}: kube-apiserver", partial(api_ready, lab, node.api_url)
     for name in ("kube-controller-manager", "kube-scheduler"):
-        yield f"{name}: a leader", partial(leads, lab, name)
+        yield f"{name}: a leader", partial(has_lease_holder, lab, name)
     yield "namespace default", partial(has_default, lab)
 
 
@@ -52,7 +52,7 @@ def pod_checks(lab: Lab) -> Iterator[Check]:
     """What a kubelet tells of its node and of the pods it runs by itself."""
     for node in lab.nodes:
         yield f"{node.name}: a Node that is ready", partial(node_ready, lab, node)
-        yield f"{node.name}: {len(STATIC_PODS)} mirror pods", partial(mirrored, lab, node)
+        yield f"{node.name}: {len(STATIC_PODS)} mirror pods", partial(has_mirror_pods, lab, node)
 
 
 def admin_checks(lab: Lab) -> Iterator[Check]:
@@ -60,19 +60,19 @@ def admin_checks(lab: Lab) -> Iterator[Check]:
     if lab.spec.control_plane == "static-pods":
         yield (
             f"ClusterRoleBinding {ADMINS}",
-            lambda: api(lab, lab.api_nodes[0].api_url, BINDINGS + ADMINS) is not None,
+            lambda: ask_api(lab, lab.api_nodes[0].api_url, BINDINGS + ADMINS) is not None,
         )
 
 
-def missing(lab: Lab) -> str:
+def find_unready(lab: Lab) -> str:
     """The first thing that does not answer, or nothing."""
-    return next((what for what, holds in checks(lab) if not holds()), "")
+    return next((what for what, holds in list_checks(lab) if not holds()), "")
 
 
 def await_ready(lab: Lab, deadline_s: float, *, new: bool = False) -> None:
     """Look at each until it answers; those that answered once are not asked again."""
     began = time.monotonic()
-    for what, holds in (*checks(lab), *(admin_checks(lab) if new else ())):
+    for what, holds in (*list_checks(lab), *(admin_checks(lab) if new else ())):
         while not holds():
             if time.monotonic() - began > deadline_s:
                 raise LabError(
@@ -81,7 +81,7 @@ def await_ready(lab: Lab, deadline_s: float, *, new: bool = False) -> None:
             time.sleep(0.1)
 
 
-def greets(address: str) -> bool:
+def has_ssh_banner(address: str) -> bool:
     try:
         with socket.create_connection((address, 22), PATIENCE_S) as connection:
             return connection.recv(4) == b"SSH-"
@@ -107,7 +107,7 @@ def etcd_healthy(lab: Lab, url: str) -> bool:
     return bool(answer.get("health") == "true")
 
 
-def api(lab: Lab, url: str, path: str) -> object:
+def ask_api(lab: Lab, url: str, path: str) -> object:
     """What the API server says, or None."""
     try:
         return Caller(url, api_identity(lab), PATIENCE_S).call("GET", path)
@@ -116,25 +116,25 @@ def api(lab: Lab, url: str, path: str) -> object:
 
 
 def api_ready(lab: Lab, url: str) -> bool:
-    return api(lab, url, "/readyz") == "ok"
+    return ask_api(lab, url, "/readyz") == "ok"
 
 
 def has_default(lab: Lab) -> bool:
-    return api(lab, lab.api_nodes[0].api_url, "/api/v1/namespaces/default") is not None
+    return ask_api(lab, lab.api_nodes[0].api_url, "/api/v1/namespaces/default") is not None
 
 
-def leads(lab: Lab, name: str) -> bool:
-    lease = api(lab, lab.api_nodes[0].api_url, LEASES + name)
+def has_lease_holder(lab: Lab, name: str) -> bool:
+    lease = ask_api(lab, lab.api_nodes[0].api_url, LEASES + name)
     return isinstance(lease, dict) and bool(lease["spec"].get("holderIdentity"))
 
 
 def node_ready(lab: Lab, node: Node) -> bool:
-    found = api(lab, node.api_url, f"/api/v1/nodes/{node.name}")
+    found = ask_api(lab, node.api_url, f"/api/v1/nodes/{node.name}")
     conditions = found["status"].get("conditions", ()) if isinstance(found, dict) else ()
     return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 
 
-def mirrored(lab: Lab, node: Node) -> bool:
-    """The kubelet has seen each of them running, and said so."""
-    found = (api(lab, node.api_url, f"{KUBE_SYSTEM}{pod}-{node.name}") for pod in STATIC_PODS)
+def has_mirror_pods(lab: Lab, node: Node) -> bool:
+    """Tell whether the kubelet reports every static pod as running."""
+    found = (ask_api(lab, node.api_url, f"{KUBE_SYSTEM}{pod}-{node.name}") for pod in STATIC_PODS)
     return all(isinstance(pod, dict) and pod["status"]["phase"] == "Running" for pod in found)

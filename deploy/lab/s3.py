@@ -12,7 +12,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from deploy.lab.binaries import VERSITYGW
 from deploy.lab.errors import LabError
 from deploy.lab.pki import write_secret
-from deploy.lab.process import detach, end, last_line, runs, wait
+from deploy.lab.process import end_process, is_running, last_line, poll_until, start_detached
 from deploy.lab.spec import S3
 from worker.runtime.temporal_server import find_free_port
 
@@ -23,8 +23,8 @@ REGION = "us-east-1"
 START_S = 15
 
 
-def start(folder: Path, lab: str) -> S3:
-    """On a free loopback port, with keys of its own and a bucket that can lock."""
+def start_store(folder: Path, lab: str) -> S3:
+    """Start the server on a free loopback port, with keys of its own and a bucket with object lock."""
     port = find_free_port()
     store = S3(f"http://127.0.0.1:{port}", f"quorate-{lab}", secrets.token_hex(10), secrets.token_hex(20))
     for kept in ("data", "versions"):
@@ -34,25 +34,25 @@ def start(folder: Path, lab: str) -> S3:
     argv = [str(VERSITYGW.path("versitygw")), "--port", f"127.0.0.1:{port}", "--region", REGION, "--quiet"]
     keys = {"ROOT_ACCESS_KEY": store.access_key, "ROOT_SECRET_KEY": store.secret_key}
     argv += ["posix", "--versioning-dir", str(folder / "versions"), str(folder / "data")]
-    pid = detach(argv, folder / "versitygw.log", env=keys)
+    pid = start_detached(argv, folder / "versitygw.log", env=keys)
     (folder / "pid").write_text(f"{pid}\n")
-    if not wait(lambda: makes_bucket(store), START_S):
+    if not poll_until(lambda: makes_bucket(store), START_S):
         raise LabError(f"the S3 server does not answer: {last_line(folder / 'versitygw.log')}")
     return store
 
 
-def stop(folder: Path) -> None:
-    """By the pid that was written down."""
+def stop_store(folder: Path) -> None:
+    """Stop the server by its recorded pid."""
     if (folder / "pid").is_file():
-        end(int((folder / "pid").read_text()), "versitygw")
+        end_process(int((folder / "pid").read_text()), "versitygw")
 
 
-def answers(folder: Path, store: S3) -> bool:
-    """Its process is there and so is the bucket."""
-    if not (folder / "pid").is_file() or not runs(int((folder / "pid").read_text()), "versitygw"):
+def is_answering(folder: Path, store: S3) -> bool:
+    """Tell whether the server runs and has its bucket."""
+    if not (folder / "pid").is_file() or not is_running(int((folder / "pid").read_text()), "versitygw"):
         return False
     try:
-        client(store).head_bucket(Bucket=store.bucket)
+        connect_store(store).head_bucket(Bucket=store.bucket)
     except (BotoCoreError, ClientError):
         return False
     return True
@@ -61,13 +61,13 @@ def answers(folder: Path, store: S3) -> bool:
 def makes_bucket(store: S3) -> bool:
     """Whether the server was up enough to make it."""
     try:
-        client(store).create_bucket(Bucket=store.bucket, ObjectLockEnabledForBucket=True)
+        connect_store(store).create_bucket(Bucket=store.bucket, ObjectLockEnabledForBucket=True)
     except (BotoCoreError, ClientError):
         return False
     return True
 
 
-def client(store: S3) -> Any:
+def connect_store(store: S3) -> Any:
     """boto3, without retries: the caller waits."""
     return boto3.client(
         "s3",

@@ -61,7 +61,7 @@ STATIC_POD = Supervised(
 )
 
 
-def supervised(spec: LabSpec) -> Supervised:
+def get_supervisor(spec: LabSpec) -> Supervised:
     if spec.shape == "moved":
         return replace(STATIC_POD, data_dir=MOVED_DATA_DIR)
     return STATIC_POD if spec.control_plane == "static-pods" else replace(UNIT, data_dir=data_dir(spec))

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 import yaml
 
 from deploy.lab import postgresql
-from deploy.lab.binaries import TEMPORAL, TEMPORAL_SERVER, make
+from deploy.lab.binaries import TEMPORAL, TEMPORAL_SERVER, make_recipe
 from deploy.lab.errors import LabError
-from deploy.lab.pki import authority
-from deploy.lab.process import last_line, wait
+from deploy.lab.pki import create_authority
+from deploy.lab.process import last_line, poll_until
 from worker.runtime.temporal_server import find_free_port
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ class TemporalServer:
         argv += ["--env", "lab", "--allow-no-auth", "start"]
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        if not wait(lambda: self.serves() or self.ended(), START_S, 0.5) or self.ended():
+        if not poll_until(lambda: self.serves() or self.ended(), START_S, 0.5) or self.ended():
             raise LabError(f"the Temporal server does not start: {last_line(self.log)}")
 
     def kill(self) -> None:
@@ -99,15 +99,15 @@ class TemporalServer:
 
 
 @contextmanager
-def running(folder: Path, namespace: str, say: Say) -> Iterator[TemporalServer]:
+def run_temporal(folder: Path, namespace: str, say: Say) -> Iterator[TemporalServer]:
     """Run a new server with one namespace; PostgreSQL and the server end with the block."""
     for recipe in (TEMPORAL_SERVER, TEMPORAL):
-        make(recipe, say)
-    with postgresql.running(say) as database:
+        make_recipe(recipe, say)
+    with postgresql.run_postgresql(say) as database:
         server = TemporalServer(folder, database)
         write_certificates(server.pki)
         (folder / "config").mkdir()
-        (folder / "config" / "lab.yaml").write_text(yaml.safe_dump(settings(server)))
+        (folder / "config" / "lab.yaml").write_text(yaml.safe_dump(build_settings(server)))
         for name in DATABASES:
             lay_schema(database, name)
         try:
@@ -119,7 +119,7 @@ def running(folder: Path, namespace: str, say: Say) -> Iterator[TemporalServer]:
 
 
 def write_certificates(pki: Path) -> None:
-    ca = authority("temporal-ca")
+    ca = create_authority("temporal-ca")
     ca.pair.write(pki, "ca")
     ca.sign("server", hosts=("127.0.0.1", SERVER_NAME)).write(pki, "server")
     ca.sign("client").write(pki, "client")
@@ -136,7 +136,7 @@ def lay_schema(database: PostgreSql, name: str) -> None:
             raise LabError(f"temporal-sql-tool {words[0]} exited {done.returncode}: {done.stderr.strip()[-300:]}")
 
 
-def settings(server: TemporalServer) -> dict[str, Any]:
+def build_settings(server: TemporalServer) -> dict[str, Any]:
     """As in config/development-postgres12.yaml of Temporal's repository, and TLS."""
     services = {
         name: {"rpc": {"grpcPort": grpc, "membershipPort": membership, "bindOnLocalHost": True}}
@@ -149,9 +149,12 @@ def settings(server: TemporalServer) -> dict[str, Any]:
             "defaultStore": "temporal",
             "visibilityStore": "visibility",
             "numHistoryShards": 4,
-            "datastores": {name: {"sql": sql(server.database, name)} for name in DATABASES},
+            "datastores": {name: {"sql": build_sql_settings(server.database, name)} for name in DATABASES},
         },
-        "global": {"membership": {"maxJoinDuration": "30s", "broadcastAddress": "127.0.0.1"}, "tls": tls(server.pki)},
+        "global": {
+            "membership": {"maxJoinDuration": "30s", "broadcastAddress": "127.0.0.1"},
+            "tls": build_tls_settings(server.pki),
+        },
         "services": services,
         "clusterMetadata": {
             "enableGlobalNamespace": False,
@@ -163,7 +166,7 @@ def settings(server: TemporalServer) -> dict[str, Any]:
     }
 
 
-def sql(database: PostgreSql, name: str) -> dict[str, Any]:
+def build_sql_settings(database: PostgreSql, name: str) -> dict[str, Any]:
     return {
         "pluginName": "postgres12",
         "databaseName": name,
@@ -177,7 +180,7 @@ def sql(database: PostgreSql, name: str) -> dict[str, Any]:
     }
 
 
-def tls(pki: Path) -> dict[str, Any]:
+def build_tls_settings(pki: Path) -> dict[str, Any]:
     """Both sides show a certificate, between the services too."""
     own = {"certFile": str(pki / "server.crt"), "keyFile": str(pki / "server.key")}
     asked = {"serverName": SERVER_NAME, "rootCaFiles": [str(pki / "ca.crt")]}

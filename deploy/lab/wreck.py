@@ -10,7 +10,7 @@ from docker.errors import APIError, NotFound
 from deploy.lab import engine
 from deploy.lab.errors import LabError
 from deploy.lab.leaf_certificates import leaf_certificates, sign_again
-from deploy.lab.supervised import supervised
+from deploy.lab.supervised import get_supervisor
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -51,14 +51,14 @@ def wreck(lab: Lab, kind: str, node: str | None = None) -> str:
 
 def node_exec(lab: Lab, node: Node | str, argv: Sequence[str]) -> tuple[int, str]:
     """Run it inside the node, beside SSH and past every cut."""
-    ran = container(lab, node).exec_run(list(argv))
+    ran = get_container(lab, node).exec_run(list(argv))
     return int(ran.exit_code or 0), ran.output.decode(errors="replace")
 
 
-def container(lab: Lab, node: Node | str) -> Container:
-    """The node's own, running or not."""
+def get_container(lab: Lab, node: Node | str) -> Container:
+    """Return the node's container, running or not."""
     wanted = lab.node(node) if isinstance(node, str) else node
-    if not (client := engine.answering()):
+    if not (client := engine.find_engine()):
         raise LabError("no Docker engine answers, so the lab's nodes are down: `make lab-up` starts it again")
     try:
         return client.containers.get(wanted.container)
@@ -66,8 +66,8 @@ def container(lab: Lab, node: Node | str) -> Container:
         raise LabError(f"{wanted.name} has no container any more; `make lab-up LAB={lab.name}`") from error
 
 
-def do(lab: Lab, node: Node, *argv: str) -> str:
-    """Run it there; a failure is an error."""
+def run_checked(lab: Lab, node: Node, *argv: str) -> str:
+    """Run a command on the node; a failure is an error."""
     try:
         code, output = node_exec(lab, node, argv)
     except APIError as error:
@@ -77,49 +77,49 @@ def do(lab: Lab, node: Node, *argv: str) -> str:
     return output
 
 
-def kill(lab: Lab, node: Node) -> str:
-    """SIGKILL; what comes then is up to whoever keeps it running."""
-    do(lab, node, *supervised(lab.spec).kill)
-    return f"{node.name}: etcd got SIGKILL; {supervised(lab.spec).comes_back}"
+def kill_etcd(lab: Lab, node: Node) -> str:
+    """Send SIGKILL; systemd or the kubelet may start etcd again."""
+    run_checked(lab, node, *get_supervisor(lab.spec).kill)
+    return f"{node.name}: etcd got SIGKILL; {get_supervisor(lab.spec).comes_back}"
 
 
-def stop(lab: Lab, node: Node) -> str:
+def stop_etcd(lab: Lab, node: Node) -> str:
     """SIGKILL and no coming back: a plain stop of all members costs seconds of leader transfer."""
-    do(lab, node, *supervised(lab.spec).stop)
+    run_checked(lab, node, *get_supervisor(lab.spec).stop)
     return f"{node.name}: etcd is stopped"
 
 
-def start(lab: Lab, node: Node) -> str:
-    do(lab, node, *supervised(lab.spec).start)
+def start_etcd(lab: Lab, node: Node) -> str:
+    run_checked(lab, node, *get_supervisor(lab.spec).start)
     return f"{node.name}: etcd was told to start"
 
 
-def restart(lab: Lab, node: Node) -> str:
-    """Everywhere, which is what people try first."""
+def restart_all(lab: Lab, node: Node) -> str:
+    """Restart etcd on every node, as people try first."""
     for each in from_here(lab, node):
-        do(lab, each, *supervised(lab.spec).restart)
+        run_checked(lab, each, *get_supervisor(lab.spec).restart)
     return "etcd was restarted on every node"
 
 
-def wipe(lab: Lab, node: Node) -> str:
-    """The data directory itself, not only what is in it."""
-    stop(lab, node)
-    data_dir = supervised(lab.spec).data_dir
-    do(lab, node, "sh", "-c", WIPE, "sh", data_dir)
+def wipe_data(lab: Lab, node: Node) -> str:
+    """Remove the data directory itself, not only its contents."""
+    stop_etcd(lab, node)
+    data_dir = get_supervisor(lab.spec).data_dir
+    run_checked(lab, node, "sh", "-c", WIPE, "sh", data_dir)
     return f"{node.name}: etcd is stopped and {data_dir} is gone"
 
 
-def reinstall(lab: Lab, node: Node) -> str:
-    """As after purge, install and the old configuration."""
-    wipe(lab, node)
-    start(lab, node)
+def reinstall_etcd(lab: Lab, node: Node) -> str:
+    """Leave the node as a purge and a new installation with the old configuration do."""
+    wipe_data(lab, node)
+    start_etcd(lab, node)
     return f"{node.name}: etcd was started on an empty data directory, with the configuration of before"
 
 
 def delete_data(lab: Lab, node: Node) -> str:
     """Under the running etcd, which goes on with the files that it has open."""
-    data_dir = supervised(lab.spec).data_dir
-    do(lab, node, "find", data_dir, "-mindepth", "1", "-delete")
+    data_dir = get_supervisor(lab.spec).data_dir
+    run_checked(lab, node, "find", data_dir, "-mindepth", "1", "-delete")
     return f"{node.name}: what was in {data_dir} is deleted, and etcd runs on"
 
 
@@ -127,15 +127,15 @@ def lose_kubernetes(lab: Lab, node: Node) -> str:
     """The data of etcd too, as with a new disk."""
     if lab.spec.control_plane not in {"systemd", "static-pods"}:
         raise LabError(f"{node.name} has no control plane")
-    wipe(lab, node)
-    do(lab, node, "sh", "-c", "rm -rf /etc/kubernetes/*")
+    wipe_data(lab, node)
+    run_checked(lab, node, "sh", "-c", "rm -rf /etc/kubernetes/*")
     return f"{node.name}: etcd is stopped; its data and what was in /etc/kubernetes are gone"
 
 
 def quorum_loss(lab: Lab, node: Node) -> str:
     """A majority from this node on; those left have nobody to elect."""
     majority = from_here(lab, node)[: len(lab.nodes) // 2 + 1]
-    return "\n".join(wipe(lab, lost) for lost in majority)
+    return "\n".join(wipe_data(lab, lost) for lost in majority)
 
 
 def from_here(lab: Lab, node: Node) -> tuple[Node, ...]:
@@ -145,64 +145,64 @@ def from_here(lab: Lab, node: Node) -> tuple[Node, ...]:
 
 def stop_node(lab: Lab, node: Node) -> str:
     """As when the power goes."""
-    container(lab, node).kill()
+    get_container(lab, node).kill()
     return f"{node.name}: the machine is off"
 
 
 def start_node(lab: Lab, node: Node) -> str:
-    container(lab, node).start()
+    get_container(lab, node).start()
     return f"{node.name}: the machine is on"
 
 
-def reboot(lab: Lab, node: Node) -> str:
-    container(lab, node).restart(timeout=REBOOT_S)
+def reboot_node(lab: Lab, node: Node) -> str:
+    get_container(lab, node).restart(timeout=REBOOT_S)
     return f"{node.name}: rebooted; address, host key and files are the same"
 
 
-def cut(lab: Lab, node: Node) -> str:
-    """No packet in or out, from anywhere."""
-    do(lab, node, "sh", "-c", f"nft delete table inet lab_cut 2>/dev/null; echo '{CUT}' | nft -f -")
+def cut_network(lab: Lab, node: Node) -> str:
+    """Drop every packet from and to the node."""
+    run_checked(lab, node, "sh", "-c", f"nft delete table inet lab_cut 2>/dev/null; echo '{CUT}' | nft -f -")
     return f"{node.name}: cut off from everybody; `heal` undoes it"
 
 
-def heal(lab: Lab, node: Node) -> str:
-    do(lab, node, "nft", "delete", "table", "inet", "lab_cut")
+def heal_network(lab: Lab, node: Node) -> str:
+    run_checked(lab, node, "nft", "delete", "table", "inet", "lab_cut")
     return f"{node.name}: back on the network"
 
 
 def stop_kubelet(lab: Lab, node: Node) -> str:
     """Its pods run on, and nobody starts them again."""
-    kubelet(lab, node, "stop")
+    control_kubelet(lab, node, "stop")
     return f"{node.name}: the kubelet is stopped; `start-kubelet` undoes it"
 
 
 def start_kubelet(lab: Lab, node: Node) -> str:
-    kubelet(lab, node, "start")
+    control_kubelet(lab, node, "start")
     return f"{node.name}: the kubelet was started"
 
 
-def kubelet(lab: Lab, node: Node, verb: str) -> None:
+def control_kubelet(lab: Lab, node: Node, verb: str) -> None:
     if lab.spec.control_plane != "static-pods":
         raise LabError(f"{node.name} has no kubelet: that takes a lab with --control-plane static-pods")
-    do(lab, node, "systemctl", verb, "kubelet")
+    run_checked(lab, node, "systemctl", verb, "kubelet")
 
 
-def expire(lab: Lab, node: Node) -> str:
-    """Etcd is restarted: whoever has a connection would keep it."""
+def expire_certificates(lab: Lab, node: Node) -> str:
+    """Let the certificates expire, and restart etcd: open connections would outlast them."""
     ends = datetime.now(UTC) - timedelta(days=1)
     return f"{node.name}: {sign_leaves(lab, node, ends)} ended yesterday; `renew` undoes it"
 
 
-def renew(lab: Lab, node: Node) -> str:
+def renew_certificates(lab: Lab, node: Node) -> str:
     return f"{node.name}: {sign_leaves(lab, node)} are valid again"
 
 
 def sign_leaves(lab: Lab, node: Node, ends: datetime | None = None) -> str:
     paths = leaf_certificates(lab.spec)
     for path in paths:
-        signed = sign_again(lab.folder / "pki", do(lab, node, "cat", path), ends)
-        do(lab, node, "sh", "-c", 'printf %s "$1" >"$2"', "sh", signed, path)
-    do(lab, node, *supervised(lab.spec).restart)
+        signed = sign_again(lab.folder / "pki", run_checked(lab, node, "cat", path), ends)
+        run_checked(lab, node, "sh", "-c", 'printf %s "$1" >"$2"', "sh", signed, path)
+    run_checked(lab, node, *get_supervisor(lab.spec).restart)
     return " and ".join(paths)
 
 
@@ -210,57 +210,57 @@ def fill_disk(lab: Lab, node: Node) -> str:
     """Only where the lab bounded the filesystem: else this would fill the host's disk."""
     if lab.spec.data_tmpfs_mib is None:
         raise LabError(f"the data of {lab.name} is on this machine's own disk: bring it up with --data-tmpfs-mib 512")
-    do(lab, node, "sh", "-c", f"fallocate -l $(df --output=avail -B1 /var/lib/etcd | tail -1) {FILL}")
+    run_checked(lab, node, "sh", "-c", f"fallocate -l $(df --output=avail -B1 /var/lib/etcd | tail -1) {FILL}")
     return f"{node.name}: the data filesystem is full; `free-disk` undoes it"
 
 
 def free_disk(lab: Lab, node: Node) -> str:
-    do(lab, node, "rm", "-f", FILL)
+    run_checked(lab, node, "rm", "-f", FILL)
     return f"{node.name}: the data filesystem has room again"
 
 
-def corrupt(lab: Lab, node: Node) -> str:
-    """Flipped while it is down, and started again to see what it says."""
-    stop(lab, node)
-    do(lab, node, "perl", "-e", FLIP, f"{supervised(lab.spec).data_dir}/member/snap/db")
-    start(lab, node)
+def corrupt_database(lab: Lab, node: Node) -> str:
+    """Flip bytes of the database while etcd is down, and start it again."""
+    stop_etcd(lab, node)
+    run_checked(lab, node, "perl", "-e", FLIP, f"{get_supervisor(lab.spec).data_dir}/member/snap/db")
+    start_etcd(lab, node)
     return f"{node.name}: 1024 bytes of its db are flipped, and etcd was told to start on it"
 
 
-def impostor(lab: Lab, node: Node) -> str:
+def start_impostor(lab: Lab, node: Node) -> str:
     """All but this node come back as an empty cluster with the same ids."""
     if len(lab.nodes) == 1:
         raise LabError("an impostor needs at least three members")
-    stop(lab, node)
+    stop_etcd(lab, node)
     others = [other for other in lab.nodes if other != node]
     for other in others:
-        wipe(lab, other)
+        wipe_data(lab, other)
     for other in others:
-        start(lab, other)
+        start_etcd(lab, other)
     return f"{', '.join(other.name for other in others)}: an empty cluster with the same ids; {node.name} is stopped"
 
 
 KINDS: dict[str, Callable[[Lab, Node], str]] = {
-    "kill": kill,
-    "stop": stop,
-    "start": start,
-    "restart": restart,
-    "wipe": wipe,
-    "reinstall": reinstall,
+    "kill": kill_etcd,
+    "stop": stop_etcd,
+    "start": start_etcd,
+    "restart": restart_all,
+    "wipe": wipe_data,
+    "reinstall": reinstall_etcd,
     "delete-data": delete_data,
     "lose-kubernetes": lose_kubernetes,
     "quorum-loss": quorum_loss,
     "stop-node": stop_node,
     "start-node": start_node,
-    "reboot": reboot,
-    "cut": cut,
-    "heal": heal,
+    "reboot": reboot_node,
+    "cut": cut_network,
+    "heal": heal_network,
     "stop-kubelet": stop_kubelet,
     "start-kubelet": start_kubelet,
-    "expire": expire,
-    "renew": renew,
+    "expire": expire_certificates,
+    "renew": renew_certificates,
     "fill-disk": fill_disk,
     "free-disk": free_disk,
-    "corrupt": corrupt,
-    "impostor": impostor,
+    "corrupt": corrupt_database,
+    "impostor": start_impostor,
 }

@@ -15,21 +15,21 @@ from docker.errors import DockerException
 
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, LabSpec, down, up
-from deploy.lab.wreck import do
-from deploy.robustness.chance import COUNT, at_each, cases
+from deploy.lab.wreck import run_checked
 from deploy.robustness.faults import FAULTS, LOCKS
 from deploy.robustness.moments import COUNTED, OF_SHAPE
-from deploy.robustness.product import Product, ended
+from deploy.robustness.product import Product, remove_lab
 from deploy.robustness.restore import World
-from deploy.robustness.run import run
-from deploy.robustness.telling import entry, kept, line, summary, trouble
-from deploy.robustness.writing import load
+from deploy.robustness.run import run_case
+from deploy.robustness.run_report import append_entries, build_entry, format_run, format_summary, list_errors
+from deploy.robustness.seeded_cases import COUNT, at_each, list_cases
+from deploy.robustness.writers import load_base_keys
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from deploy.robustness.chance import Case
     from deploy.robustness.run import Ran
+    from deploy.robustness.seeded_cases import Case
 
 ROOM_MIB = 768
 LOCKS_MIB = 2
@@ -37,17 +37,17 @@ LOCKS_MIB = 2
 
 def main() -> int:
     """0 when every run ended in one of the three ways that are allowed."""
-    signal.signal(signal.SIGTERM, interrupted)
-    asked = understood(parser())
+    signal.signal(signal.SIGTERM, raise_interrupt)
+    asked = parse_arguments(build_parser())
     drawn = [
         replace(each, lost=asked.lost)
-        for each in cases(asked.seed, asked.runs, asked.only, asked.at, asked.faults, asked.control_plane)
+        for each in list_cases(asked.seed, asked.runs, asked.only, asked.at, asked.faults, asked.control_plane)
     ]
     done: list[Ran] = []
     try:
-        for ran in runs(asked.lab, drawn, asked.minutes, keep=asked.keep):
+        for ran in run_cases(asked.lab, drawn, asked.minutes, keep=asked.keep):
             done.append(ran)
-            say("\n".join([line(ran), *trouble(ran)]))
+            say("\n".join([format_run(ran), *list_errors(ran)]))
     except (LabError, NoAnswerError, DockerException) as error:
         say(f"robustness: FAILED: {error}")
         return 1
@@ -55,11 +55,11 @@ def main() -> int:
         say("robustness: interrupted")
         return 130
     finally:
-        told(done, asked.record)
+        print_summary(done, asked.record)
     return 1 if any(ran.wrong for ran in done) else 0
 
 
-def parser() -> argparse.ArgumentParser:
+def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(
         prog="python -m deploy.robustness", description="Restores with a fault or two each."
     )
@@ -87,8 +87,8 @@ def parser() -> argparse.ArgumentParser:
     return top
 
 
-def understood(top: argparse.ArgumentParser) -> argparse.Namespace:
-    """A moment is one of a fault's own."""
+def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
+    """Parse the arguments; a moment has to be one of its fault."""
     asked = top.parse_args()
     if asked.at and not asked.only:
         top.error("--at needs --only FAULT")
@@ -100,13 +100,13 @@ def understood(top: argparse.ArgumentParser) -> argparse.Namespace:
     return asked
 
 
-def runs(name: str, cases: Iterable[Case], minutes: float, *, keep: bool = False) -> Iterator[Ran]:
-    """One lab after the other, each for as long as it is of use."""
+def run_cases(name: str, cases: Iterable[Case], minutes: float, *, keep: bool = False) -> Iterator[Ran]:
+    """Run the cases, and replace the lab whenever it is no longer usable."""
     left, limit = sorted(cases, key=lambda each: each.bounded), time.monotonic() + minutes * 60
     while left and time.monotonic() < limit:
         kept_up = False
         try:
-            world = begun(name, left[0])
+            world = prepare_lab(name, left[0])
             for ran in in_one_lab(world, left, limit):
                 kept_up = keep and bool(ran.wrong)
                 yield ran
@@ -114,42 +114,42 @@ def runs(name: str, cases: Iterable[Case], minutes: float, *, keep: bool = False
                     return
         finally:
             if not kept_up:
-                ended(name)
+                remove_lab(name)
 
 
 def in_one_lab(world: World, left: list[Case], limit: float) -> Iterator[Ran]:
     """Until it is spent, another is needed, or nothing is left."""
     bounded = left[0].bounded
     while left and left[0].bounded == bounded and time.monotonic() < limit:
-        ran = run(world, left.pop(0))
+        ran = run_case(world, left.pop(0))
         yield ran
         if ran.spent:
             say("  a new lab for the next")
             return
 
 
-def begun(name: str, case: Case) -> World:
+def prepare_lab(name: str, case: Case) -> World:
     """Three members, a few MiB, the daemon."""
     down(name)
     lab = up(LabSpec(name, 3, "3.6", case.control_plane, ROOM_MIB if case.bounded else None), say)
     if case.bounded:
         for node in lab.nodes:
-            do(lab, node, "sh", "-c", f"mkdir -p {LOCKS}; mount -t tmpfs -o size={LOCKS_MIB}m tmpfs {LOCKS}")
+            run_checked(lab, node, "sh", "-c", f"mkdir -p {LOCKS}; mount -t tmpfs -o size={LOCKS_MIB}m tmpfs {LOCKS}")
     product = Product(lab)
     product.up()
-    return World(lab, product, load(lab))
+    return World(lab, product, load_base_keys(lab))
 
 
-def told(done: list[Ran], record: Path | None) -> None:
-    entries = [entry(ran) for ran in done]
+def print_summary(done: list[Ran], record: Path | None) -> None:
+    entries = [build_entry(ran) for ran in done]
     if record:
-        kept(record, entries)
+        append_entries(record, entries)
         entries = [json.loads(text) for text in record.read_text().splitlines()]
     if entries:
-        say(f"\n{summary(entries)}")
+        say(f"\n{format_summary(entries)}")
 
 
-def interrupted(_signal: int, _frame: object) -> NoReturn:
+def raise_interrupt(_signal: int, _frame: object) -> NoReturn:
     raise KeyboardInterrupt
 
 

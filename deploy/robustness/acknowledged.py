@@ -14,7 +14,7 @@ SHOWN = 3
 OF_API_SERVERS = ("/registry/", "compact_rev_key")  # judged through them
 
 
-def digest(value: bytes) -> str:
+def hash_value(value: bytes) -> str:
     return hashlib.sha256(value).hexdigest()
 
 
@@ -44,19 +44,19 @@ def lost_and_found(seen: Evidence, present: Mapping[str, str], *, restored: bool
         if write.cluster_id in ids and restored and write.revision > seen.snapshot_revision:
             never.add(write.key)
         elif write.cluster_id:
-            must[write.key] = digest(value_of(write.key))
-    unanswered = {write.key: digest(value_of(write.key)) for write in seen.writes if not write.cluster_id}
-    yield from some("missing", {key for key in must if key not in present})
-    yield from some("there, although written after the backup", never & set(present))
+            must[write.key] = hash_value(value_of(write.key))
+    unanswered = {write.key: hash_value(value_of(write.key)) for write in seen.writes if not write.cluster_id}
+    yield from describe_keys("missing", {key for key in must if key not in present})
+    yield from describe_keys("there, although written after the backup", never & set(present))
     known = unanswered | must
     theirs = {key for key in present if seen.objects and key.startswith(OF_API_SERVERS)}
-    yield from some("there, although nobody wrote it", set(present) - set(known) - never - theirs)
-    yield from some(
+    yield from describe_keys("there, although nobody wrote it", set(present) - set(known) - never - theirs)
+    yield from describe_keys(
         "there with another value", {key for key in present if known.get(key, present[key]) != present[key]}
     )
 
 
-def some(what: str, keys: set[str]) -> Iterator[str]:
+def describe_keys(what: str, keys: set[str]) -> Iterator[str]:
     if keys:
         more = f" and {len(keys) - SHOWN} more" if len(keys) > SHOWN else ""
         yield f"{what}: {', '.join(sorted(keys)[:SHOWN])}{more}"

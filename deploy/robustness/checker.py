@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from deploy.robustness.acknowledged import gone_clusters, lost_and_found, went_back
-from deploy.robustness.held import elsewhere, untrue
-from deploy.robustness.objects import objects_astray, unserved
+from deploy.robustness.cluster_checks import list_flaws
+from deploy.robustness.hold_checks import list_false_statements, list_misplaced_data
+from deploy.robustness.objects import list_unready_servers, objects_astray
 from deploy.robustness.readings import LIVE, NOTHING, RESTORED
-from deploy.robustness.whole import flaws
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -28,14 +28,14 @@ class Verdict:
     wrong: tuple[str, ...] = ()
 
 
-def judge(seen: Evidence) -> Verdict:
+def judge_ending(seen: Evidence) -> Verdict:
     """What the operation says is compared with what was found, never the other way round."""
     back = tuple(went_back((*seen.writes, *seen.objects)))
     if seen.told.outcome == "held":
-        return failed_or(HELD, (*untrue(seen), *back))
+        return failed_or(HELD, (*list_false_statements(seen), *back))
     if seen.told.outcome != RESTORED and seen.before.bare:
-        return failed_or(BEFORE, (*touched(seen), *back, *said_twice(seen)))
-    always = (*back, *gone_clusters(seen), *flaws(seen), *unserved(seen), *said_twice(seen))
+        return failed_or(BEFORE, (*list_changes(seen), *back, *said_twice(seen)))
+    always = (*back, *gone_clusters(seen), *list_flaws(seen), *list_unready_servers(seen), *said_twice(seen))
     new, before = tuple(not_new(seen)), tuple(not_before(seen))
     end, wrong = (NEW, new) if len(new) < len(before) else (BEFORE, before)
     if not (always or wrong) and seen.told.outcome not in SAYS[end]:
@@ -60,9 +60,9 @@ def not_new(seen: Evidence) -> Iterator[str]:
     for name, node in seen.after.nodes.items():
         old = seen.before.nodes[name].directories.get(LIVE)
         if old and node.directories.get(kept) != old:
-            yield f"{name}: the previous data is not in {kept}: {lying(seen, name)}"
+            yield f"{name}: the previous data is not in {kept}: {describe_directories(seen, name)}"
         if node.directories.get(LIVE, old) == old:
-            yield f"{name}: no new data in {LIVE}: {lying(seen, name)}"
+            yield f"{name}: no new data in {LIVE}: {describe_directories(seen, name)}"
     for name, member in seen.after.members.items():
         for flaw in lost_and_found(seen, member.keys, restored=True):
             yield f"{name}: {flaw}"
@@ -75,7 +75,7 @@ def objects_wrong(seen: Evidence, *, restored: bool) -> Iterator[str]:
             yield f"the API server on {name}: {flaw}"
 
 
-def lying(seen: Evidence, name: str) -> str:
+def describe_directories(seen: Evidence, name: str) -> str:
     """Every directory by its inode, before and after."""
     return f"{dict(seen.before.nodes[name].directories)}, then {dict(seen.after.nodes[name].directories)}"
 
@@ -91,8 +91,8 @@ def same_ids(seen: Evidence) -> Iterator[str]:
             yield f"{name} has a member id from before, {member.member_id}"
 
 
-def touched(seen: Evidence) -> Iterator[str]:
-    """What is not as it was on nodes that had lost their quorum: nobody serves, so nobody can be asked."""
+def list_changes(seen: Evidence) -> Iterator[str]:
+    """List changes on nodes without a quorum, where no member can be asked."""
     for name, node in seen.after.nodes.items():
         if (was := seen.before.nodes[name]) != node:
             yield f"{name} is not as it was: {was}, then {node}"
@@ -112,11 +112,11 @@ def not_before(seen: Evidence) -> Iterator[str]:
     kept = f"{LIVE}.before-{seen.operation}"
     for name, node in seen.after.nodes.items():
         if node.directories.get(LIVE) != seen.before.nodes[name].directories.get(LIVE):
-            yield f"{name}: another directory than before is in {LIVE}: {lying(seen, name)}"
+            yield f"{name}: another directory than before is in {LIVE}: {describe_directories(seen, name)}"
         if kept in node.directories:
             yield f"{name} still has {kept}"
     yield from objects_wrong(seen, restored=False)
-    yield from elsewhere(seen)
+    yield from list_misplaced_data(seen)
 
 
 def member_ids(reading: Reading) -> Mapping[str, str]:

@@ -41,19 +41,19 @@ class Client:
         return Write(name, self.through, began, time.monotonic(), revision=revision, value=str(number))
 
 
-def client(lab: Lab, node: Node, run: str) -> Client:
+def build_client(lab: Lab, node: Node, run: str) -> Client:
     return Client(Caller(node.api_url, api_identity(lab), ANSWER_S), run, node.name)
 
 
-def prepared(lab: Lab) -> None:
-    """A namespace, and nothing in it that was written by anybody before."""
+def prepare_namespace(lab: Lab) -> None:
+    """Make sure that the namespace exists and is empty."""
     api = Caller(lab.nodes[0].api_url, api_identity(lab))
     api.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}, (200, 201, 409))
     api.call("DELETE", MAPS)
 
 
-def stored(lab: Lab, node: Node) -> dict[str, Stored] | str:
-    """All of them as this API server tells them, or why it does not."""
+def read_config_maps(lab: Lab, node: Node) -> dict[str, Stored] | str:
+    """Return all ConfigMaps of this API server, or why it does not answer."""
     try:
         items = Caller(node.api_url, api_identity(lab), ANSWER_S).call("GET", MAPS)["items"]
     except NoAnswerError as error:

@@ -12,22 +12,22 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from deploy.lab.lab import LabSpec, down, up
-from deploy.lab.process import wait
-from deploy.robustness.checker import judge
-from deploy.robustness.looking import read
+from deploy.lab.process import poll_until
+from deploy.robustness.checker import judge_ending
+from deploy.robustness.lab_reader import read_lab
 from deploy.robustness.moments import POLL_S, Trail
-from deploy.robustness.product import Product, ended, finished, parsed, told
+from deploy.robustness.product import Product, await_output, parse_object, parse_result, remove_lab
 from deploy.robustness.readings import Evidence, Told
 from deploy.robustness.restore import END_S, World
-from deploy.robustness.run import serves, tidied
-from deploy.robustness.writing import forget, load, writing
+from deploy.robustness.run import is_serving, tidy_lab
+from deploy.robustness.writers import delete_earlier_writes, load_base_keys, run_writers
 
 if TYPE_CHECKING:
     import subprocess
     from collections.abc import Iterator
 
     from deploy.robustness.readings import Reading
-    from deploy.robustness.writing import Writers
+    from deploy.robustness.writers import Writers
 
 SHORT = Path(__file__).with_name("short.yaml")
 KILLED = {"daemon": ("daemon",), "temporal": ("temporal",), "both": ("temporal", "daemon")}
@@ -62,28 +62,28 @@ class Drilled:
 
 def main() -> int:
     """0 when the cluster was as before after every drill, and nothing of ours was left."""
-    asked = parser().parse_args()
+    asked = build_parser().parse_args()
     down(asked.lab)
     done: list[Drilled] = []
     try:
-        world = begun(asked.lab, asked.control_plane)
-        for kill in kills(asked.who, asked.when, asked.first):
-            drilled = drill(world, kill, asked.scenario)
+        world = prepare_lab(asked.lab, asked.control_plane)
+        for kill in list_kills(asked.who, asked.when, asked.first):
+            drilled = run_drill(world, kill, asked.scenario)
             if not drilled.struck:
                 break  # it has no more acts
             done.append(drilled)
-            say("\n".join((line(drilled), *(f"  {each}" for each in (*drilled.findings, *drilled.wrong)))))
+            say("\n".join((format_drill(drilled), *(f"  {each}" for each in (*drilled.findings, *drilled.wrong)))))
             if drilled.wrong:
                 return 1
     except KeyboardInterrupt:
         return 130
     finally:
-        say(summary(done))
-        ended(asked.lab)
+        say(format_drill_summary(done))
+        remove_lab(asked.lab)
     return 0
 
 
-def parser() -> argparse.ArgumentParser:
+def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(prog="python -m deploy.robustness.drills", description=__doc__)
     top.add_argument("--who", choices=KILLED, default="daemon")
     top.add_argument("--when", choices=WHEN, default="each", help="an act is")
@@ -94,37 +94,37 @@ def parser() -> argparse.ArgumentParser:
     return top
 
 
-def kills(who: str, when: str, first: int) -> Iterator[Kill]:
+def list_kills(who: str, when: str, first: int) -> Iterator[Kill]:
     return (Kill(who, each, act) for act in itertools.count(first) for each in WHEN[when])
 
 
-def begun(name: str, control_plane: str) -> World:
-    """Drills are allowed since it has a machine that is nobody's; with a backup, for those that want one."""
+def prepare_lab(name: str, control_plane: str) -> World:
+    """Start a lab that allows drills, with a sandbox and a backup."""
     lab = up(LabSpec(name, 3, "3.6", control_plane, sandbox=True), say)
     product = Product(lab)
     product.up()
-    loaded = load(lab)
+    loaded = load_base_keys(lab)
     product.backup()
     return World(lab, product, loaded)
 
 
-def drill(world: World, kill: Kill, scenario: str) -> Drilled:
-    """One, with clients that write through each member from before its beginning until after its end."""
-    forget(world.lab)
-    product, before, began = world.product, read(world.lab), time.monotonic()
+def run_drill(world: World, kill: Kill, scenario: str) -> Drilled:
+    """Run one drill while clients write through every member."""
+    delete_earlier_writes(world.lab)
+    product, before, began = world.product, read_lab(world.lab), time.monotonic()
     trail = Trail(product.state / "operations", frozenset(product.operations("drill")), "drill")
-    with writing(world.lab, f"{kill.act}-{time.time_ns()}") as writers:
-        serves(writers, 0)
+    with run_writers(world.lab, f"{kill.act}-{time.time_ns()}") as writers:
+        is_serving(writers, 0)
         waiting = product.begin_drill(scenario)
-        struck = strike(world, kill, trail, waiting)
-        said = concluded(world, trail, waiting)
+        struck = kill_processes(world, kill, trail, waiting)
+        said = read_outcome(world, trail, waiting)
         over = time.monotonic()
-        serves(writers, over)
-    wrong = found(world, before, trail, writers, said, over)
+        is_serving(writers, over)
+    wrong = list_lasting_flaws(world, before, trail, writers, said, over)
     return Drilled(kill, struck, said.outcome, wrong, said.findings, over - began)
 
 
-def strike(world: World, kill: Kill, trail: Trail, waiting: subprocess.Popen[str]) -> str:
+def kill_processes(world: World, kill: Kill, trail: Trail, waiting: subprocess.Popen[str]) -> str:
     """Both processes run again afterwards."""
     while waiting.poll() is None:
         trail.follow()
@@ -140,45 +140,49 @@ def strike(world: World, kill: Kill, trail: Trail, waiting: subprocess.Popen[str
     return ""
 
 
-def concluded(world: World, trail: Trail, waiting: subprocess.Popen[str]) -> Told:
-    """From what the command has printed, or else from a look at it later."""
-    said = told(parsed(finished(waiting, END_S)))
+def read_outcome(world: World, trail: Trail, waiting: subprocess.Popen[str]) -> Told:
+    """Read the outcome from the command's output, or else ask for it."""
+    said = parse_result(parse_object(await_output(waiting, END_S)))
     trail.follow()
     if trail.operation and not said.outcome:
-        said = told(world.product.json("watch", trail.operation, "--wait-timeout", f"{END_S}s"))
+        said = parse_result(world.product.json("watch", trail.operation, "--wait-timeout", f"{END_S}s"))
     return said
 
 
-def found(world: World, before: Reading, trail: Trail, writers: Writers, said: Told, over: float) -> tuple[str, ...]:
-    """What is wrong, where it stays wrong: everything is as before, and whatever it says of itself is on record."""
+def list_lasting_flaws(
+    world: World, before: Reading, trail: Trail, writers: Writers, said: Told, over: float
+) -> tuple[str, ...]:
+    """List the flaws that remain when the cluster has had time to recover."""
     wrong: tuple[str, ...] = ()
 
     def whole() -> bool:
         nonlocal wrong
-        wrong = flaws(world, before, trail, writers, said, over)
+        wrong = list_drill_flaws(world, before, trail, writers, said, over)
         return not wrong
 
-    wait(whole, LATER_S, 2.0)
-    if not tidied(world.lab):
+    poll_until(whole, LATER_S, 2.0)
+    if not tidy_lab(world.lab):
         wrong += ("the cluster does not come to rest",)
     return wrong
 
 
-def flaws(world: World, before: Reading, trail: Trail, writers: Writers, said: Told, over: float) -> tuple[str, ...]:
+def list_drill_flaws(
+    world: World, before: Reading, trail: Trail, writers: Writers, said: Told, over: float
+) -> tuple[str, ...]:
     recorded = world.product.recorded(trail.operation)
     told_twice = () if said.outcome == recorded else (f"it said {said.outcome}, the record says {recorded}",)
     unknown = () if said.outcome in OVER else (f"it ended as {said.outcome}: {said.error}",)
     undone = Told("undone", recorded="undone")  # to the checker a drill is a restore that was taken back
     writes, objects = tuple(writers.writes), tuple(writers.objects)
-    seen = Evidence(trail.operation, 0, world.loaded, before, read(world.lab), writes, over, undone, objects)
-    return (*told_twice, *unknown, *judge(seen).wrong)
+    seen = Evidence(trail.operation, 0, world.loaded, before, read_lab(world.lab), writes, over, undone, objects)
+    return (*told_twice, *unknown, *judge_ending(seen).wrong)
 
 
-def line(drilled: Drilled) -> str:
+def format_drill(drilled: Drilled) -> str:
     return f"{drilled.kill} (`{drilled.struck}`): {drilled.outcome or 'nothing begun'}, {drilled.seconds:.1f} s"
 
 
-def summary(done: list[Drilled]) -> str:
+def format_drill_summary(done: list[Drilled]) -> str:
     outcomes = Counter(each.outcome or "nothing begun" for each in done)
     ends = ", ".join(f"{number} {outcome}" for outcome, number in sorted(outcomes.items()))
     bad = sum(bool(each.wrong) for each in done)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from docker.errors import APIError
 
 from deploy.lab.lab import node_exec, wreck
-from deploy.lab.wreck import container, do
+from deploy.lab.wreck import get_container, run_checked
 from deploy.robustness.moments import STEPS
 
 if TYPE_CHECKING:
@@ -78,11 +78,11 @@ class Fault:
     way: str = ""  # how a person goes on with an operation that has to be adopted
 
 
-def nothing(_: Place) -> None:
-    """For a fault that is over at once."""
+def heal_nothing(_: Place) -> None:
+    """Heal a fault that is over at once."""
 
 
-def killed(*names: str) -> Callable[[Place], None]:
+def build_kill(*names: str) -> Callable[[Place], None]:
     def inject(place: Place) -> None:
         for name in names:
             place.product.kill(name)
@@ -94,11 +94,11 @@ def up_again(place: Place) -> None:
     place.product.up()
 
 
-def lost(place: Place) -> None:
+def lose_state(place: Place) -> None:
     place.product.lose()
 
 
-def reboot(place: Place) -> None:
+def reboot_node(place: Place) -> None:
     wreck(place.lab, "reboot", place.node.name)
 
 
@@ -110,23 +110,23 @@ def power_on(place: Place) -> None:
     wreck(place.lab, "start-node", place.node.name)
 
 
-def freeze(place: Place) -> None:
-    container(place.lab, place.node).pause()
+def pause_node(place: Place) -> None:
+    get_container(place.lab, place.node).pause()
 
 
-def thaw(place: Place) -> None:
+def unpause_node(place: Place) -> None:
     try:
-        container(place.lab, place.node).unpause()
+        get_container(place.lab, place.node).unpause()
     except APIError as error:
         if "is not paused" not in str(error):
             raise
 
 
-def cut(place: Place) -> None:
+def cut_network(place: Place) -> None:
     wreck(place.lab, "cut", place.node.name)
 
 
-def join(place: Place) -> None:
+def heal_network(place: Place) -> None:
     place.do("nft delete table inet lab_cut")
 
 
@@ -147,28 +147,28 @@ def join_peers(place: Place) -> None:
     place.do("nft delete table inet lab_peers")
 
 
-def unit(script: str) -> Callable[[Place], None]:
+def build_unit_start(script: str) -> Callable[[Place], None]:
     def begin(place: Place) -> None:
-        do(place.lab, place.node, "sh", "-c", script)
+        run_checked(place.lab, place.node, "sh", "-c", script)
 
     return begin
 
 
-def stopped(name: str) -> Callable[[Place], None]:
+def build_unit_stop(name: str) -> Callable[[Place], None]:
     def stop(place: Place) -> None:
         place.do(f"systemctl stop {name}")
 
     return stop
 
 
-def sessions(name: str) -> Callable[[Place], None]:
+def build_session_signal(name: str) -> Callable[[Place], None]:
     def send(place: Place) -> None:
         place.do(SESSIONS.format(name))
 
     return send
 
 
-def store(sent: signal.Signals) -> Callable[[Place], None]:
+def build_store_signal(sent: signal.Signals) -> Callable[[Place], None]:
     def send(place: Place) -> None:
         os.kill(int((place.lab.folder / "s3" / "pid").read_text()), sent)
 
@@ -183,12 +183,12 @@ def with_etcd(place: Place) -> None:
     place.do("mv /usr/local/bin/etcd.away /usr/local/bin/etcd")
 
 
-def fill(place: Place) -> None:
+def fill_disk(place: Place) -> None:
     place.do(FILL)
     place.do(f"mountpoint -q {LOCKS} && cat /dev/zero > {LOCKS}/.robustness-fill")
 
 
-def empty(place: Place) -> None:
+def free_disk(place: Place) -> None:
     place.do(f"rm -f /var/lib/etcd/.robustness-fill {LOCKS}/.robustness-fill")
 
 
@@ -207,7 +207,7 @@ def flip_arrived(place: Place) -> None:
     place.do(FLIP_ARRIVED)
 
 
-def etcd(sent: str) -> Callable[[Place], None]:
+def build_etcd_signal(sent: str) -> Callable[[Place], None]:
     def send(place: Place) -> None:
         place.do(f"kill -{sent} $(pidof etcd)")
 
@@ -225,32 +225,62 @@ ARRIVED = "rename:4"  # after the claim, the plan and the claim of `stage`
 BRIEF, LONG, TO_THE_END = (1.0, 4.0), (1.0, 15.0), (200.0, 200.0)
 STOPPED = ("fence", "swap")
 ALL = (
-    Fault("none", "no fault", nothing, nothing),
-    Fault("kill-daemon", "SIGKILL of the daemon, started again", killed("daemon"), up_again),
-    Fault("kill-temporal", "SIGKILL of the embedded Temporal server", killed("temporal"), up_again),
-    Fault("kill-both", "SIGKILL of both, the daemon started again", killed("temporal", "daemon"), up_again),
+    Fault("none", "no fault", heal_nothing, heal_nothing),
+    Fault("kill-daemon", "SIGKILL of the daemon, started again", build_kill("daemon"), up_again),
+    Fault("kill-temporal", "SIGKILL of the embedded Temporal server", build_kill("temporal"), up_again),
+    Fault("kill-both", "SIGKILL of both, the daemon started again", build_kill("temporal", "daemon"), up_again),
     Fault(
-        "lose-state", "both are killed and their state is gone; adopted, then `retry`", lost, up_again, way="retry"
+        "lose-state",
+        "both are killed and their state is gone; adopted, then `retry`",
+        lose_state,
+        up_again,
+        way="retry",
     ),
-    Fault("lose-state-back", "the same, then `rollback` where it is offered", lost, up_again, way="rollback"),
-    Fault("reboot", "a node is restarted", reboot, nothing),
+    Fault("lose-state-back", "the same, then `rollback` where it is offered", lose_state, up_again, way="rollback"),
+    Fault("reboot", "a node is restarted", reboot_node, heal_nothing),
     Fault("power-cycle", "a node loses power, and has it back later", power_off, power_on, BRIEF),
-    Fault("freeze", "a node stands still, and goes on later", freeze, thaw, LONG),
-    Fault("freeze-ssh", "SIGSTOP of a node's SSH sessions, SIGCONT later", sessions("STOP"), sessions("CONT"), LONG),
-    Fault("cut", "a node is cut off from everybody, and back later", cut, join, LONG),
+    Fault("freeze", "a node stands still, and goes on later", pause_node, unpause_node, LONG),
+    Fault(
+        "freeze-ssh",
+        "SIGSTOP of a node's SSH sessions, SIGCONT later",
+        build_session_signal("STOP"),
+        build_session_signal("CONT"),
+        LONG,
+    ),
+    Fault("cut", "a node is cut off from everybody, and back later", cut_network, heal_network, LONG),
     Fault("cut-ssh", "a node is cut off from the daemon alone, and back later", cut_ssh, join_ssh, LONG),
-    Fault("drop-ssh", "SIGKILL of a node's SSH sessions", sessions("KILL"), nothing),
-    Fault("freeze-store", "the S3 server stands still", store(signal.SIGSTOP), store(signal.SIGCONT), LONG),
-    Fault("freeze-etcd", "SIGSTOP of a node's etcd, which then hangs in its stop", etcd("STOP"), etcd("CONT"), LONG),
+    Fault("drop-ssh", "SIGKILL of a node's SSH sessions", build_session_signal("KILL"), heal_nothing),
+    Fault(
+        "freeze-store",
+        "the S3 server stands still",
+        build_store_signal(signal.SIGSTOP),
+        build_store_signal(signal.SIGCONT),
+        LONG,
+    ),
+    Fault(
+        "freeze-etcd",
+        "SIGSTOP of a node's etcd, which then hangs in its stop",
+        build_etcd_signal("STOP"),
+        build_etcd_signal("CONT"),
+        LONG,
+    ),
     Fault("no-etcd", "a node's etcd cannot be started", without_etcd, with_etcd, TO_THE_END, STOPPED),
-    Fault("fill-disk", "a node's data filesystem is full", fill, empty, LONG, ("claim", "stage"), bounded=True),
+    Fault(
+        "fill-disk", "a node's data filesystem is full", fill_disk, free_disk, LONG, ("claim", "stage"), bounded=True
+    ),
     Fault("cut-peers", "a node is cut off from the other nodes alone, and back later", cut_peers, join_peers, LONG),
-    Fault("slow-sync", "every fsync on a node takes 0.2 s more", unit(SLOW_SYNC), stopped("slow-sync"), LONG),
+    Fault(
+        "slow-sync",
+        "every fsync on a node takes 0.2 s more",
+        build_unit_start(SLOW_SYNC),
+        build_unit_stop("slow-sync"),
+        LONG,
+    ),
     Fault(
         "starting",
         "etcd and API server are told to start, five times a second",
-        unit(STARTING),
-        stopped("starting"),
+        build_unit_start(STARTING),
+        build_unit_stop("starting"),
         LONG,
     ),
     Fault(
@@ -261,6 +291,6 @@ ALL = (
         TO_THE_END,
         ("claim",),
     ),
-    Fault("flip-arrived", "a byte of what has arrived on a node is flipped", flip_arrived, nothing, at=ARRIVED),
+    Fault("flip-arrived", "a byte of what has arrived on a node is flipped", flip_arrived, heal_nothing, at=ARRIVED),
 )
 FAULTS = {fault.name: fault for fault in ALL}

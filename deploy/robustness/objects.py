@@ -6,7 +6,7 @@ from itertools import groupby
 from math import inf
 from typing import TYPE_CHECKING
 
-from deploy.robustness.acknowledged import some
+from deploy.robustness.acknowledged import describe_keys
 from deploy.robustness.readings import Stored
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from deploy.robustness.readings import Evidence, Write
 
 
-def unserved(seen: Evidence) -> Iterator[str]:
+def list_unready_servers(seen: Evidence) -> Iterator[str]:
     """API servers that do not answer, or that nobody could write through."""
     for name, reason in seen.after.unheard.items():
         yield f"the API server on {name} does not answer: {reason}"
@@ -32,14 +32,14 @@ def objects_astray(seen: Evidence, objects: Mapping[str, Stored], *, restored: b
     for name, writes in named.items():
         counted = tuple(each for each in writes if each.revision and not (restored and taken_back(each, seen)))
         possible = {each.value for each in writes if not each.revision}
-        wrong.setdefault(astray(objects.get(name), counted, possible), set()).add(name)
+        wrong.setdefault(check_write_order(objects.get(name), counted, possible), set()).add(name)
     wrong.pop("", None)
     for how, names in wrong.items():
-        yield from some(f"objects {how}", names)
-    yield from some("objects there, although nobody wrote them", set(objects) - set(named))
+        yield from describe_keys(f"objects {how}", names)
+    yield from describe_keys("objects there, although nobody wrote them", set(objects) - set(named))
 
 
-def astray(there: Stored | None, counted: tuple[Write, ...], possible: set[str]) -> str:
+def check_write_order(there: Stored | None, counted: tuple[Write, ...], possible: set[str]) -> str:
     """One client writes a name, so its writes have an order; one that nobody acknowledged may have happened."""
     if there is None:
         return "missing" if counted else ""

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from deploy.lab.errors import LabError
 from deploy.lab.lab import down, load_lab
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from deploy.robustness.readings import Said, Told
 
 if TYPE_CHECKING:
@@ -46,11 +46,11 @@ class Product:
         )
 
     def json(self, *words: str) -> dict[str, Any]:
-        return parsed(self.run(*words, "-o", "json").stdout)
+        return parse_object(self.run(*words, "-o", "json").stdout)
 
     def up(self) -> None:
         """A daemon that was just killed may need a second try."""
-        if not wait(lambda: self.run("up", "--detach").returncode == 0, UP_S, 0.5):
+        if not poll_until(lambda: self.run("up", "--detach").returncode == 0, UP_S, 0.5):
             raise LabError(f"`quorate up --detach` does not succeed; see {self.state / 'daemon.log'}")
 
     def down(self) -> None:
@@ -103,15 +103,15 @@ class Product:
         return {path.name for path in (self.state / "operations").glob(f"{kind}-*")}
 
 
-def ended(name: str) -> None:
-    """The lab of that name, and Quorate on it."""
+def remove_lab(name: str) -> None:
+    """Stop Quorate, and remove the lab of that name."""
     with suppress(LabError):
         Product(load_lab(name)).down()
     down(name)
 
 
-def parsed(text: str) -> dict[str, Any]:
-    """Nothing where it is no object."""
+def parse_object(text: str) -> dict[str, Any]:
+    """Parse a JSON object; empty for anything else."""
     try:
         said = json.loads(text)
     except ValueError:
@@ -119,7 +119,7 @@ def parsed(text: str) -> dict[str, Any]:
     return said if isinstance(said, dict) else {}
 
 
-def told(said: dict[str, Any]) -> Told:
+def parse_result(said: dict[str, Any]) -> Told:
     """What a command printed for scripts, as far as the checker asks."""
     steps = tuple(Said(each["id"], each["host"], each["state"]) for each in said.get("steps") or ())
     error = said.get("error") or {}
@@ -133,17 +133,17 @@ def told(said: dict[str, Any]) -> Told:
     )
 
 
-def heard(waiting: subprocess.Popen[str], seconds: float) -> str | None:
-    """What it printed, or None while it still waits."""
+def poll_output(waiting: subprocess.Popen[str], seconds: float) -> str | None:
+    """Return the command's output, or None while it still runs."""
     try:
         return waiting.communicate(timeout=max(0.0, seconds))[0]
     except subprocess.TimeoutExpired:
         return None
 
 
-def finished(waiting: subprocess.Popen[str], seconds: float) -> str:
-    """What it printed in the end; nothing where it has to be given up."""
-    text = heard(waiting, seconds)
+def await_output(waiting: subprocess.Popen[str], seconds: float) -> str:
+    """Return the command's output; empty if it does not end in time."""
+    text = poll_output(waiting, seconds)
     if text is None:
         waiting.kill()
         waiting.communicate()

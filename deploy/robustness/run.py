@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING
 
 from deploy.lab.errors import LabError
 from deploy.lab.lab import node_exec
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from deploy.lab.ready import await_ready
 from deploy.robustness.checker import BEFORE, HELD
+from deploy.robustness.fault_injection import struck_while
+from deploy.robustness.hold_resolution import resolve_hold
 from deploy.robustness.readings import LIVE, NOTHING, RESTORED
-from deploy.robustness.resolving import resolved
 from deploy.robustness.restore import about_to_be
-from deploy.robustness.striking import struck_while
-from deploy.robustness.writing import forget, writing
+from deploy.robustness.writers import delete_earlier_writes, run_writers
 
 if TYPE_CHECKING:
     from deploy.lab.lab import Lab
-    from deploy.robustness.chance import Case
-    from deploy.robustness.resolving import Ends
+    from deploy.robustness.hold_resolution import Ends
     from deploy.robustness.restore import Restore, World
-    from deploy.robustness.writing import Writers
+    from deploy.robustness.seeded_cases import Case
+    from deploy.robustness.writers import Writers
 
 SERVES_S = 60
 READY_S = 60
@@ -42,28 +42,30 @@ class Ran:
     spent: bool = False  # the lab is of no more use
 
 
-def run(world: World, case: Case) -> Ran:
-    """Everything of it happens on a cluster that serves, and leaves one that does."""
-    forget(world.lab)
+def run_case(world: World, case: Case) -> Ran:
+    """Run one case. The cluster serves before and after it."""
+    delete_earlier_writes(world.lab)
     began = time.monotonic()
-    with writing(world.lab, f"{case.seed}-{time.time_ns()}") as writers:
-        restore, struck = restored(world, case, writers)
+    with run_writers(world.lab, f"{case.seed}-{time.time_ns()}") as writers:
+        restore, struck = run_restore(world, case, writers)
         seconds = restore.ended - began
-        ends, wrong = resolved(restore, case.way) if restore.told.outcome == HELD else ((), ())
+        ends, wrong = resolve_hold(restore, case.way) if restore.told.outcome == HELD else ((), ())
         serves_after(restore)
-    ends, wrong = concluded(restore, ends, wrong)
+    ends, wrong = add_verdict(restore, ends, wrong)
     if ends[-1] == BEFORE and restore.told.outcome == NOTHING:
-        with writing(world.lab, f"{case.seed}-{time.time_ns()}", restore.writers) as writers:
+        with run_writers(world.lab, f"{case.seed}-{time.time_ns()}", restore.writers) as writers:
             restore = restore.again(writers)
             serves_after(restore)
-        ends, wrong = concluded(restore, ends, wrong)
-    spent = bool(wrong) or restore.told.outcome == HELD or (case.lost and ends[-1] == BEFORE) or not tidied(world.lab)
+        ends, wrong = add_verdict(restore, ends, wrong)
+    spent = (
+        bool(wrong) or restore.told.outcome == HELD or (case.lost and ends[-1] == BEFORE) or not tidy_lab(world.lab)
+    )
     return Ran(case, struck, ends, wrong, seconds, restore.trail.operation, restore.told.error, spent)
 
 
-def restored(world: World, case: Case, writers: Writers) -> tuple[Restore, bool]:
-    """With writes before and after its backup."""
-    if not serves(writers, 0):
+def run_restore(world: World, case: Case, writers: Writers) -> tuple[Restore, bool]:
+    """Restore, with writes before and after the backup."""
+    if not is_serving(writers, 0):
         raise LabError(f"{world.lab.name} does not serve before anything was done to it")
     restore = about_to_be(world, writers, lost=case.lost)
     blows, text = struck_while(case, world, restore.trail)
@@ -74,27 +76,27 @@ def restored(world: World, case: Case, writers: Writers) -> tuple[Restore, bool]
     return restore, all(blow.struck is not None for blow in blows)
 
 
-def serves(writers: Writers, moment: float) -> bool:
-    """Through every member, after that moment."""
-    return wait(lambda: len(writers.since(moment)) == len(writers.lab.nodes), SERVES_S)
+def is_serving(writers: Writers, moment: float) -> bool:
+    """Tell whether every member has taken a write after that moment."""
+    return poll_until(lambda: len(writers.since(moment)) == len(writers.lab.nodes), SERVES_S)
 
 
 def serves_after(restore: Restore) -> bool:
     """Nobody is waited for who is held back, or has no quorum as before."""
     nobody = restore.told.outcome == HELD or (restore.lost and restore.told.outcome != RESTORED)
-    return nobody or serves(restore.writers, restore.ended)
+    return nobody or is_serving(restore.writers, restore.ended)
 
 
-def concluded(restore: Restore, ends: Ends, wrong: Ends) -> tuple[Ends, Ends]:
-    """With the verdict on what is over; a hold has had its own."""
+def add_verdict(restore: Restore, ends: Ends, wrong: Ends) -> tuple[Ends, Ends]:
+    """Add the verdict on an ended operation; a hold has had its own."""
     if restore.told.outcome == HELD:
         return ends, wrong
     verdict = restore.verdict()
     return (*ends, verdict.end), (*wrong, *verdict.wrong)
 
 
-def tidied(lab: Lab) -> bool:
-    """Room for the next run; false where the cluster does not come to rest."""
+def tidy_lab(lab: Lab) -> bool:
+    """Make room for the next run; false if the cluster does not settle."""
     for node in lab.nodes:
         node_exec(lab, node, ["sh", "-c", f"rm -rf {LIVE}.before-*"])
     try:

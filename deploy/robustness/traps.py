@@ -9,7 +9,7 @@ from docker.errors import APIError
 
 from deploy.lab.errors import LabError
 from deploy.lab.lab import node_exec
-from deploy.lab.wreck import do
+from deploy.lab.wreck import run_checked
 from deploy.robustness.faults import SESSIONS
 
 if TYPE_CHECKING:
@@ -60,7 +60,9 @@ class Trap:
     number: int
 
     def lay(self) -> None:
-        do(self.lab, self.node, "sh", "-c", LAY, "lay", str(self.number), COUNT + TRAPS[self.kind], self.kind)
+        run_checked(
+            self.lab, self.node, "sh", "-c", LAY, "lay", str(self.number), COUNT + TRAPS[self.kind], self.kind
+        )
 
     def caught(self) -> bool:
         return node_exec(self.lab, self.node, ["test", "-e", f"{FOLDER}/reached"])[0] == 0
@@ -73,4 +75,4 @@ class Trap:
             return False
 
     def take_away(self) -> None:
-        do(self.lab, self.node, "sh", "-c", TAKE_AWAY)
+        run_checked(self.lab, self.node, "sh", "-c", TAKE_AWAY)

@@ -17,7 +17,7 @@ from activities.adapters.directory_store import DirectoryStore
 from activities.adapters.etcd_metrics import EtcdMetrics, parse_disk, parse_latencies
 from activities.backup.throttle import BackupThrottle
 from activities.streams.pipeline import RateLimit
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from quorate.backup.member_choice import choose_backup_member
 from quorate.errors import Denied, QuorateError, Refusal, Unreachable
 from quorate.etcd.disk_latency import DiskStats, compute_usual_fsync_s, is_disk_slow
@@ -243,7 +243,7 @@ def test_backup_stops_on_real_slow_disk_and_next_one_succeeds(tmp_path: Path) ->
         backup_run = replace(backup_run, clock=time, rate_bytes_s=1 << 19)  # type: ignore[arg-type]
         with writing(cluster), ThreadPoolExecutor(1) as pool, ExitStack() as slow:
             running_now = pool.submit(backup_run.streamed)
-            assert wait(lambda: files(tmp_path / "store") != [], 60)
+            assert poll_until(lambda: files(tmp_path / "store") != [], 60)
             slow.enter_context(slow_disk(cluster.first, 50_000))
             with pytest.raises(Unreachable, match="a slower stream did not help: stopped"):
                 running_now.result(120)
@@ -266,11 +266,11 @@ def test_real_defragmentation_is_seen_while_it_waits_for_a_backup(minor: str, tm
         next(stream)
         argv = [str(make_programs(minor) / "etcdctl"), "--endpoints", cluster.first.target.url, "defrag"]
         with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as defragmenting:
-            assert wait(lambda: told(REAL, cluster.first.target), 20)
+            assert poll_until(lambda: told(REAL, cluster.first.target), 20)
             for _ in stream:
                 pass
             defragmenting.wait()
-        assert wait(lambda: not told(REAL, cluster.first.target), 20)
+        assert poll_until(lambda: not told(REAL, cluster.first.target), 20)
 
 
 def told(disks: DiskStatsReader, target: EtcdTarget) -> bool:

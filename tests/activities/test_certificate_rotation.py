@@ -18,8 +18,8 @@ from activities.adapters.local_secrets import LocalSecrets
 from activities.adapters.x509 import X509Reader
 from activities.adapters.x509_renewal import X509Composer
 from activities.rolling.certificate_rotation import CertificateActivities, list_served_pairs
-from deploy.lab.kubeconfig import kubeconfig
-from deploy.lab.pki import Authority, authority
+from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.pki import Authority, create_authority
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.plan import Plan
@@ -89,7 +89,7 @@ def at_node(whole: Plan, step: str) -> NodeStepInput:
 
 @pytest.fixture
 def rotated(tmp_path: Path) -> RotatedNode:
-    signer = authority("etcd-ca")
+    signer = create_authority("etcd-ca")
     signer.pair.write(tmp_path, "ca")
     signer.sign("etcd-1", "a company", hosts=("localhost", "127.0.0.1")).write(tmp_path, "server")
     (tmp_path / "server.key").chmod(0o640)
@@ -219,7 +219,7 @@ class TestOwnCertificates:
     def kubeconfig(self, rotated: RotatedNode) -> bytes:
         rotated.signer.sign("quorate").write(rotated.folder, "client")
         admin = rotated.signer.sign("admin", "system:masters")
-        return kubeconfig("https://a:6443", rotated.signer.pair.cert, admin, "admin")
+        return format_kubeconfig("https://a:6443", rotated.signer.pair.cert, admin, "admin")
 
     def test_own_pair_and_kubeconfig_are_renewed_in_place(self, rotated: RotatedNode) -> None:
         text, path = self.kubeconfig(rotated), rotated.folder / "admin.conf"
@@ -244,7 +244,7 @@ class TestOwnCertificates:
         assert (rotated.folder / "client.crt").read_bytes() == before
 
     def test_own_certificate_of_unknown_authority_stays_and_is_reported(self, rotated: RotatedNode) -> None:
-        authority("another").sign("quorate").write(rotated.folder, "client")
+        create_authority("another").sign("quorate").write(rotated.folder, "client")
         before = (rotated.folder / "client.crt").read_bytes()
         said = run(rotated.activities.renew_own, at_cluster(rotated.plan, "own")).facts["left"]
         assert said.startswith(f"{rotated.folder}/client.crt was not renewed: ")

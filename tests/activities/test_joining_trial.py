@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from quorate.inventory.machines import Member
 from quorate.node.data_directory import DataDir
 from quorate.node.directory_swap import DirectoryOwnership
@@ -68,7 +68,7 @@ def serves(made: MemberJoinTrial) -> bool:
     log = Path(made.directory).with_suffix(".log")
     with log.open("wb") as said, subprocess.Popen(run_of(made, made.serve()), stdout=said, stderr=said) as process:
         try:
-            assert wait(lambda: process.poll() is not None or READY in log.read_text(), 30)
+            assert poll_until(lambda: process.poll() is not None or READY in log.read_text(), 30)
             time.sleep(1)
             return process.poll() is None
         finally:

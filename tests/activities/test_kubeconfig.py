@@ -16,7 +16,7 @@ import yaml
 
 from activities.adapters.kube_api import KubeApis
 from activities.adapters.local_secrets import LocalSecrets
-from deploy.lab.pki import Authority, authority
+from deploy.lab.pki import Authority, create_authority
 from quorate.errors import Denied, Unreachable
 from quorate.kubernetes.kubeconfig import find_server_url, read_token_expiry
 
@@ -33,7 +33,7 @@ class ApiServer:
 
 @contextmanager
 def api_server(root: Path, name: str, host: str = "127.0.0.1") -> Iterator[ApiServer]:
-    there = ApiServer(authority(name))
+    there = ApiServer(create_authority(name))
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -83,7 +83,7 @@ def encoded(data: bytes) -> str:
 
 def kubeconfig(there: ApiServer, user: dict[str, Any], **cluster: object) -> dict[str, Any]:
     """Another cluster and another user come first."""
-    other = authority("test")
+    other = create_authority("test")
     pair = other.sign("tester")
     known = {"server": there.url, "certificate-authority-data": encoded(there.ca.pair.cert), **cluster}
     tester = {"client-certificate-data": encoded(pair.cert), "client-key-data": encoded(pair.key)}

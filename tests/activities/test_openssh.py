@@ -13,7 +13,7 @@ import pytest
 
 from activities.adapters.local_secrets import LocalSecrets
 from activities.adapters.ssh import SshHosts, ignore_tick
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from quorate.errors import HostKeyChanged, NotForwarded, Unreachable
 from quorate.inventory.machines import Jump
 from quorate.node.probe import Probe
@@ -311,7 +311,7 @@ class TestKeys:
         running = subprocess.Popen(["ssh-agent", "-D", "-a", path], stdout=subprocess.DEVNULL, env=environment)
         hosts = SshHosts(LocalSecrets({}), agent=path)
         try:
-            assert wait(Path(path).exists, 5)
+            assert poll_until(Path(path).exists, 5)
             for argv in (["ssh-add", "-q", "-c", slow], ["ssh-add", "-q", accounts.folder / "id"]):
                 subprocess.run(argv, check=True, env={"SSH_AUTH_SOCK": path}, stderr=subprocess.DEVNULL)
             assert said(hosts, accounts.as_user("in-sh", identity="agent"), "echo up") == "up"

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.x509 import X509Reader
-from deploy.lab.kubeconfig import kubeconfig
-from deploy.lab.pki import authority
+from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.pki import create_authority
 from quorate.node.diagnostics import DiagnosticsRequest, NodeDiagnostics, SecretFile
 from quorate.node.probe import DirectoryState, NodeState, Probe, build_probe_script, parse_probe_output
 
@@ -83,7 +83,7 @@ def signs_of(manifest: Path, api: str = "") -> NodeDiagnostics:
 
 @pytest.mark.parametrize("text", FILES)
 def test_probe_reads_etcd_certificates_without_private_keys(tmp_path, text: str) -> None:
-    made = authority("of a test")
+    made = create_authority("of a test")
     pair = made.sign("a", hosts=("a.example", "10.0.0.1"))
     (tmp_path / "server.crt").write_bytes(b"of a\n" + pair.key + pair.cert)
     (tmp_path / "ca.crt").write_bytes(made.pair.cert + made.pair.cert)
@@ -100,7 +100,7 @@ def test_probe_reads_etcd_certificates_without_private_keys(tmp_path, text: str)
 
 def test_probe_ignores_etcd_in_other_network_namespace(tmp_path) -> None:
     """Clusters that run as pods on the node have one each, with files that only their containers have."""
-    authority("of a test").sign("a").write(tmp_path, "mine")
+    create_authority("of a test").sign("a").write(tmp_path, "mine")
     told = {"host": f"--cert-file={tmp_path}/mine.crt", "pod": "--cert-file=/run/tenant/server.crt"}
     running = {
         net: subprocess.Popen(["sh", "-c", "read -r x", "etcd", word], stdin=subprocess.PIPE)
@@ -121,11 +121,13 @@ def test_probe_ignores_etcd_in_other_network_namespace(tmp_path) -> None:
 
 
 def test_probe_reads_all_control_plane_certificates(tmp_path) -> None:
-    made, folder = authority("of a test"), tmp_path / "manifests"
+    made, folder = create_authority("of a test"), tmp_path / "manifests"
     folder.mkdir()
     for name in ("etcd-client", "scheduler", "rotated"):
         made.sign(name).write(tmp_path, name)
-    (tmp_path / "scheduler.conf").write_bytes(kubeconfig("https://a:6443", made.pair.cert, made.sign("s"), "s"))
+    (tmp_path / "scheduler.conf").write_bytes(
+        format_kubeconfig("https://a:6443", made.pair.cert, made.sign("s"), "s")
+    )
     (tmp_path / "controllers.conf").write_text(f"users:\n- user:\n    client-certificate: {tmp_path}/rotated.crt\n")
     (folder / "kube-apiserver.yaml").write_text(f"    - --etcd-certfile={tmp_path}/etcd-client.crt\n")
     (folder / "kube-scheduler.yaml").write_text(f"    - --kubeconfig={tmp_path}/scheduler.conf\n")

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.local_secrets import LocalSecrets
-from deploy.lab.kubeconfig import kubeconfig
-from deploy.lab.pki import authority
+from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.pki import create_authority
 from quorate.errors import Denied
 from quorate.kubernetes.kubeconfig import find_server_url
 
@@ -32,8 +32,8 @@ def test_windows_line_end_is_not_part_of_password(tmp_path: Path) -> None:
 
 
 def test_kubeconfig_written_by_powershell_is_read(tmp_path: Path) -> None:
-    ca = authority("demo")
-    text = kubeconfig("https://10.0.0.1:6443", ca.pair.cert, ca.sign("admin"), "admin").decode()
+    ca = create_authority("demo")
+    text = format_kubeconfig("https://10.0.0.1:6443", ca.pair.cert, ca.sign("admin"), "admin").decode()
     (tmp_path / "config").write_bytes(codecs.BOM_UTF16_LE + text.replace("\n", "\r\n").encode("utf-16-le"))
     assert find_server_url(LocalSecrets({}).resolve(f"file:{tmp_path}/config")) == "https://10.0.0.1:6443"
 

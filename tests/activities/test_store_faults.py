@@ -33,13 +33,13 @@ MIB = 24  # three parts of 5 MiB: half of it is compressed away
 
 @pytest.fixture(scope="module")
 def s3_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[lab_s3.S3]:
-    from deploy.lab.binaries import VERSITYGW, make
+    from deploy.lab.binaries import VERSITYGW, make_recipe
 
-    make(VERSITYGW, print)
+    make_recipe(VERSITYGW, print)
     folder = tmp_path_factory.mktemp("s3")
-    server = lab_s3.start(folder, "weather")
+    server = lab_s3.start_store(folder, "weather")
     yield server
-    lab_s3.stop(folder)
+    lab_s3.stop_store(folder)
 
 
 @dataclass

@@ -12,7 +12,7 @@ from pyrage import x25519
 
 from activities.adapters.age import PyrageCipher
 from activities.adapters.local_secrets import LocalSecrets
-from deploy.lab.binaries import AGE, make
+from deploy.lab.binaries import AGE, make_recipe
 from quorate.errors import BadInput, Corrupt, Denied, Unreachable
 
 TEXT = os.urandom(1 << 16) * 5 + b"the end"
@@ -22,7 +22,7 @@ AGAIN = b"".join
 @pytest.fixture(scope="module")
 def tools() -> Iterator[Path]:
     """In PATH while the tests run, as a plugin has to be."""
-    make(AGE, print)
+    make_recipe(AGE, print)
     before = os.environ["PATH"]
     os.environ["PATH"] = f"{AGE.folder}:{before}"
     yield AGE.folder

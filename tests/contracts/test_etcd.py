@@ -20,8 +20,8 @@ from activities.adapters import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd_client import GrpcEtcd, GrpcEtcds, get_range_end
 from activities.adapters.etcd_connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local_secrets import LocalSecrets
-from deploy.lab.pki import authority
-from deploy.lab.process import wait
+from deploy.lab.pki import create_authority
+from deploy.lab.process import poll_until
 from quorate.database.last_revision import find_last_revision
 from quorate.database.page_check import PageCheck
 from quorate.database.snapshot_check import SnapshotCheck, SnapshotProperties, join_blobs
@@ -329,7 +329,7 @@ def test_database_of_killed_member_lists_cluster_members(minor: str, tmp_path: P
     with run_etcd(minor, tmp_path, ("a", "b", "c")) as cluster, cluster.first.at() as etcd:
         etcd.put("key", b"value")
         said = set(etcd.look().members)
-        assert wait(lambda: recorded() == said, 10)
+        assert poll_until(lambda: recorded() == said, 10)
         cluster.first.kill()
     assert recorded() == said
 
@@ -467,7 +467,7 @@ def test_all_requests_need_password_with_authentication_enabled(minor: str, tmp_
             assert etcd.disarm() == ()
             cluster.first.kill()
             cluster.first.start()
-            assert wait(lambda: serves(login), 20)
+            assert poll_until(lambda: serves(login), 20)
             assert etcd.put("key", b"after a restart, which forgets every token") > first
         for wrong in (plain, replace(login, password=f"file:{tmp_path}/other"), replace(login, user="nobody")):
             with ETCD_CLIENTS.at(wrong) as etcd:
@@ -510,7 +510,7 @@ def fill(etcd: EtcdClient) -> None:
 def test_tls_errors_name_untrusted_side_and_expiry(tmp_path: Path) -> None:
     """Not that nobody answers: that would be taken for a member that is down."""
     yesterday = datetime.now(UTC) - timedelta(days=1)
-    stranger, named = authority("stranger"), re.escape(str(tmp_path / "old.crt"))
+    stranger, named = create_authority("stranger"), re.escape(str(tmp_path / "old.crt"))
     stranger.sign("client", until=yesterday).write(tmp_path, "old")
     stranger.sign("client").write(tmp_path, "other")
     (tmp_path / "other-ca.crt").write_bytes(stranger.pair.cert)

@@ -8,7 +8,7 @@ import pytest
 
 from activities.adapters.s3_store import S3Store, S3Stores
 from deploy.lab import s3 as lab_s3
-from deploy.lab.binaries import VERSITYGW, make
+from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Unreachable
 from quorate.inventory.stores import S3
 from tests.support.s3_dialects import (
@@ -29,10 +29,10 @@ SIZES = pytest.mark.parametrize("size_bytes", [10, 2 * PART + 10], ids=["whole",
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[lab_s3.S3]:
-    make(VERSITYGW, print)
+    make_recipe(VERSITYGW, print)
     folder = tmp_path_factory.mktemp("s3")
-    yield lab_s3.start(folder, "dialects")
-    lab_s3.stop(folder)
+    yield lab_s3.start_store(folder, "dialects")
+    lab_s3.stop_store(folder)
 
 
 class Keys:
@@ -90,7 +90,7 @@ def test_store_that_ignores_create_only_is_detected_before_upload(
 
     def ignoring(asked: S3Request) -> None:
         if "if-none-match" in asked.headers:
-            client, where = lab_s3.client(server), asked.path.removeprefix(f"/{server.bucket}/")
+            client, where = lab_s3.connect_store(server), asked.path.removeprefix(f"/{server.bucket}/")
             for each in client.list_object_versions(Bucket=server.bucket, Prefix=where).get("Versions", []):
                 client.delete_object(Bucket=server.bucket, Key=each["Key"], VersionId=each["VersionId"])
 
@@ -167,7 +167,7 @@ def test_unfinished_uploads_are_found_when_prefix_must_be_whole_key(
 ) -> None:
     """MinIO: minio/minio#20989, "working as intended"."""
     there, around = store
-    client, bucket, prefix = lab_s3.client(server), server.bucket, there.settings.prefix
+    client, bucket, prefix = lab_s3.connect_store(server), server.bucket, there.settings.prefix
     for key in (f"{prefix}/prod/x/snapshot", f"{prefix}/other/x/snapshot", "somebody/else"):
         client.create_multipart_upload(Bucket=bucket, Key=key)
     empty = "<ListMultipartUploadsResult></ListMultipartUploadsResult>"

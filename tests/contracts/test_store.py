@@ -14,7 +14,7 @@ from botocore.awsrequest import AWSRequest
 from activities.adapters.directory_store import ERROR_KINDS, DirectoryStore, map_disk_errors
 from activities.adapters.s3_store import S3Store, get_error_kind
 from deploy.lab import s3 as lab_s3
-from deploy.lab.binaries import VERSITYGW, make
+from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.errors import AlreadyThere, BadInput, Corrupt, Denied, Missing, QuorateError, Unreachable
 from quorate.ports import ObjectStore
 from tests.fakes.store import MemoryStore
@@ -26,11 +26,11 @@ SIZES = (0, 1, PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, 2 * PART_BYTES, 3 * P
 
 @pytest.fixture(scope="session")
 def s3_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[lab_s3.S3]:
-    make(VERSITYGW, print)
+    make_recipe(VERSITYGW, print)
     folder = tmp_path_factory.mktemp("s3")
-    server = lab_s3.start(folder, "contract")
+    server = lab_s3.start_store(folder, "contract")
     yield server
-    lab_s3.stop(folder)
+    lab_s3.stop_store(folder)
 
 
 @pytest.fixture

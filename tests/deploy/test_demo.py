@@ -2,14 +2,14 @@
 
 import pytest
 
-from deploy.bench.__main__ import ALL, parser, shapes
-from deploy.bench.measuring import Figures, Shape
+from deploy.bench.__main__ import ALL, build_parser, list_shapes
+from deploy.bench.backup_and_restore import Figures, Shape
 from deploy.bench.prober import Probes
-from deploy.bench.rows import HEAD, Row, compared, rows, table
-from deploy.bench.spent import act_spans, moments
-from deploy.bench.usual import stages
-from deploy.bench.waiting import Waits, typical_waits, waited
-from deploy.demo.telling import StoryError, Teller
+from deploy.bench.rows import HEAD, Row, compare_times, format_table, list_rows
+from deploy.bench.step_times import act_spans, describe_moments
+from deploy.bench.usual import describe_stages
+from deploy.bench.write_latency import Waits, summarize_times, typical_waits
+from deploy.demo.narration import StoryError, Teller
 
 
 def test_failed_demo_check_shows_expected_and_actual_value():
@@ -37,7 +37,7 @@ def test_bench_counts_writes_that_waited_during_interval(tmp_path):
     (tmp_path / "probes").write_text("etcd 1.0 0.5\napi 2.0 0.1\netcd 2.0 0.1\netcd 9.0 6.5\netcd 9.1 0.1\n")
     waits_ms = Probes(tmp_path).waits_ms(1.5, 3.0)
     assert waits_ms == pytest.approx([100, 6500])
-    assert waited(waits_ms).worst == pytest.approx(6500)
+    assert summarize_times(waits_ms).worst == pytest.approx(6500)
 
 
 def test_bench_weighs_a_stall_of_all_members_by_its_length(tmp_path):
@@ -63,17 +63,17 @@ def test_bench_reports_median_of_rounds():
 
 
 def test_bench_converts_script_timestamps_to_durations():
-    assert stages("1.0 fetch\n3.5 copy\n4.0 done\n") == "fetch 2.5, copy 0.5"
+    assert describe_stages("1.0 fetch\n3.5 copy\n4.0 done\n") == "fetch 2.5, copy 0.5"
 
 
 def test_bench_reads_backup_steps_from_audit_trail():
     told = (("begin", "", 0), ("intent", "stream", 1), ("outcome", "", 6), ("intent", "stream", 6), ("seal", "", 9))
     records = [{"event": what, "step": step, "time": f"2026-11-29T16:20:0{at}.000+00:00"} for what, step, at in told]
-    assert stages(moments(records)) == "stream 8.0"
+    assert describe_stages(describe_moments(records)) == "stream 8.0"
 
 
 def test_bench_p99_of_few_writes_is_not_above_worst():
-    assert waited([5.0, 6.0, 900.0]).p99 <= 900
+    assert summarize_times([5.0, 6.0, 900.0]).p99 <= 900
 
 
 def test_bench_finds_when_each_member_was_defragmented():
@@ -87,20 +87,20 @@ def test_bench_finds_when_each_member_was_defragmented():
 
 
 def test_bench_marks_missed_target():
-    assert compared("whole", 1.0, 3.0, 2.0).cells[-1] == "NO"
-    assert compared("whole", None, 3.0, 2.0).cells[-1] == "-"
+    assert compare_times("whole", 1.0, 3.0, 2.0).cells[-1] == "NO"
+    assert compare_times("whole", None, 3.0, 2.0).cells[-1] == "-"
     assert Row("ssh", 5, " ms", 5.0).cells[-1] == "yes"
 
 
 @pytest.mark.parametrize(("mib", "reached"), [(700, "NO"), (100, "-")])
 def test_bench_compares_backup_time_with_script(mib, reached):
     figures = Figures(Shape(mib), backup_s=8.1, usual_backup_s=10.0, written_mib=0.5)
-    backup, *_, written = rows(figures)
+    backup, *_, written = list_rows(figures)
     assert (backup.cells[-2:], written.cells[-1]) == (("0.81 x", reached), "yes")
 
 
 def test_bench_table_is_aligned_markdown():
-    lines = table([HEAD, Row("ssh", 5, " ms", 1.0).cells]).splitlines()
+    lines = format_table([HEAD, Row("ssh", 5, " ms", 1.0).cells]).splitlines()
     assert len({len(line) for line in lines}) == 1
     assert lines[1].startswith("|--")
 
@@ -117,7 +117,7 @@ def test_bench_table_is_aligned_markdown():
     ],
 )
 def test_bench_arguments_select_shapes(words, wanted):
-    assert shapes(parser().parse_args(words)) == wanted
+    assert list_shapes(build_parser().parse_args(words)) == wanted
 
 
 def test_bench_labs_of_different_shapes_have_different_names():

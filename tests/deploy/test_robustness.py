@@ -8,13 +8,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from deploy.robustness.acknowledged import digest, value_of
-from deploy.robustness.chance import Strike, case, cases
-from deploy.robustness.checker import BEFORE, FAILED, HELD, NEW, Verdict, judge
+from deploy.robustness.acknowledged import hash_value, value_of
+from deploy.robustness.checker import BEFORE, FAILED, HELD, NEW, Verdict, judge_ending
+from deploy.robustness.fault_injection import Blow
 from deploy.robustness.faults import ARRIVED, FAULTS, Fault
-from deploy.robustness.looking import node_reading, unbroken
+from deploy.robustness.lab_reader import node_reading, verify_output
 from deploy.robustness.moments import NOTING, OF_SHAPE, STEPS, Moment, Trail
-from deploy.robustness.product import told
+from deploy.robustness.product import parse_result
 from deploy.robustness.readings import (
     LIVE,
     NOTHING,
@@ -29,13 +29,13 @@ from deploy.robustness.readings import (
     Write,
 )
 from deploy.robustness.run import Ran
-from deploy.robustness.striking import Blow
-from deploy.robustness.telling import HEAD, entry, line, summary, trouble
+from deploy.robustness.run_report import HEAD, build_entry, format_run, format_summary, list_errors
+from deploy.robustness.seeded_cases import Strike, draw_case, list_cases
 
 OP = "restore-01M"
 KEPT = f"{LIVE}.before-{OP}"
 NAMES = ("a", "b", "c")
-LOADED = {"/quorate-load/0": digest(b"0"), "/quorate-load/1": digest(b"1")}
+LOADED = {"/quorate-load/0": hash_value(b"0"), "/quorate-load/1": hash_value(b"1")}
 EARLY = Write("/w/early", "a", 1, 2, "old", 90)
 LATE = Write("/w/late", "b", 3, 4, "old", 110)
 LOST = Write("/w/lost", "c", 5, 6)
@@ -50,7 +50,7 @@ def members(cluster: str, keys: dict[str, str]) -> dict[str, MemberReading]:
 
 
 def holding(*writes: Write) -> dict[str, str]:
-    return LOADED | {write.key: digest(value_of(write.key)) for write in writes}
+    return LOADED | {write.key: hash_value(value_of(write.key)) for write in writes}
 
 
 def nodes(directories: dict[str, int], **more: object) -> dict[str, NodeReading]:
@@ -99,14 +99,14 @@ def with_node(seen: Evidence, name: str, **changes: object) -> Evidence:
 
 
 def wrong(seen: Evidence) -> str:
-    verdict = judge(seen)
+    verdict = judge_ending(seen)
     assert verdict.end == FAILED
     return "; ".join(verdict.wrong)
 
 
 @pytest.mark.parametrize(("seen", "end"), [(RESTORED, NEW), (UNDONE, BEFORE), (HELD_AT_START, HELD)])
 def test_robustness_check_distinguishes_three_endings(seen, end):
-    assert judge(seen) == Verdict(end)
+    assert judge_ending(seen) == Verdict(end)
 
 
 @pytest.mark.parametrize(
@@ -187,7 +187,7 @@ def test_robustness_check_finds_revision_that_goes_back():
 
 def test_robustness_check_accepts_overlapping_writes_in_any_order():
     overlapping = (replace(SINCE[0], ended=40, revision=1005), *SINCE[1:])
-    assert judge(replace(RESTORED, writes=(EARLY, LATE, LOST, *overlapping))).end == NEW
+    assert judge_ending(replace(RESTORED, writes=(EARLY, LATE, LOST, *overlapping))).end == NEW
 
 
 def test_robustness_check_finds_cluster_lost_after_admission():
@@ -199,10 +199,10 @@ WIPED = replace(STOOD, nodes=STOOD.nodes | {"b": replace(STOOD.nodes["b"], direc
 
 
 def test_robustness_check_accepts_wiped_node_as_restored_or_unchanged():
-    assert judge(with_node(replace(RESTORED, before=WIPED), "b", directories={LIVE: 20, KEPT: 3})).end == NEW
+    assert judge_ending(with_node(replace(RESTORED, before=WIPED), "b", directories={LIVE: 20, KEPT: 3})).end == NEW
     assert f"b: no new data in {LIVE}" in wrong(with_node(replace(RESTORED, before=WIPED), "b", directories={}))
     undone = replace(UNDONE, before=WIPED, after=replace(WIPED, members={}), writes=(EARLY, LATE, LOST))
-    assert judge(undone) == Verdict(BEFORE)
+    assert judge_ending(undone) == Verdict(BEFORE)
     assert "b is not as it was" in wrong(with_node(undone, "b", directories={LIVE: 20}))
     assert "a is not as it was" in wrong(with_node(undone, "a", claim="x 1 1"))
 
@@ -247,7 +247,7 @@ def test_robustness_check_accepts_hold_that_names_both_data_locations():
     sentence = f"the previous data is in {KEPT} if that exists, else in {LIVE}"
     steps = tuple(step for step in STEPS_DONE if step.step != "swap")
     unsure = replace(HELD_AT_START, told=Told("held", steps, (f"a, b, c: {sentence}",)))
-    assert judge(with_node(unsure, "b", directories={LIVE: 10, f"{LIVE}.quorate-x": 20})).end == HELD
+    assert judge_ending(with_node(unsure, "b", directories={LIVE: 10, f"{LIVE}.quorate-x": 20})).end == HELD
 
 
 def test_robustness_check_finds_clients_admitted_too_early():
@@ -258,7 +258,7 @@ def test_robustness_check_finds_clients_admitted_too_early():
     assert "a: start is said to be done, but clients are let in" in wrong(seen)
     for name in NAMES:
         seen = with_node(seen, name, tables=("inet quorate",))
-    assert judge(seen).end == HELD
+    assert judge_ending(seen).end == HELD
 
 
 STAGED = f"{LIVE}.quorate-{OP}-g1"
@@ -274,7 +274,7 @@ ROLLED_BACK = replace(
 
 
 def test_robustness_check_accepts_restored_data_kept_by_rollback():
-    assert judge(ROLLED_BACK).end == BEFORE
+    assert judge_ending(ROLLED_BACK).end == BEFORE
     assert f"b: no restored data in {STAGED}" in wrong(with_node(ROLLED_BACK, "b", directories={LIVE: 10}))
     assert f"b still has {STAGED}" in wrong(replace(ROLLED_BACK, told=UNDONE.told))
 
@@ -282,19 +282,19 @@ def test_robustness_check_accepts_restored_data_kept_by_rollback():
 def test_robustness_check_accepts_claims_of_operation_that_only_claimed():
     unknown = replace(UNDONE, told=Told(NOTHING))
     claimed = with_node(unknown, "b", claim=f"{OP} 2 1 claim nodes.claim")
-    assert judge(unknown) == judge(claimed) == Verdict(BEFORE)
+    assert judge_ending(unknown) == judge_ending(claimed) == Verdict(BEFORE)
     assert "b is still claimed: restore-02 2 1" in wrong(with_node(unknown, "b", claim="restore-02 2 1"))
     assert "b still has fence/etcd" in wrong(with_node(claimed, "b", bars=("fence/etcd",)))
 
 
 def test_robustness_check_accepts_finished_operation_without_claims():
-    assert judge(replace(RESTORED, told=Told(NOTHING))).end == NEW
+    assert judge_ending(replace(RESTORED, told=Told(NOTHING))).end == NEW
 
 
 def test_robustness_check_reads_hold_choices_from_next_commands():
     following = f"quorate --config /x/quorate.yaml retry {OP}  # or: quorate --config /x/quorate.yaml rollback {OP}"
-    assert told({"outcome": "held", "error": {"next": following}}).offered == ("retry", "rollback")
-    assert told({"error": {"next": f"quorate abort {OP}"}}).offered == ("abort",)
+    assert parse_result({"outcome": "held", "error": {"next": following}}).offered == ("retry", "rollback")
+    assert parse_result({"error": {"next": f"quorate abort {OP}"}}).offered == ("abort",)
 
 
 def test_robustness_check_reads_node_state_from_tool_output():
@@ -304,26 +304,31 @@ def test_robustness_check_reads_node_state_from_tool_output():
 
 def test_robustness_check_refuses_truncated_node_output():
     text = "path 12 /var/lib/etcd/default\nunit active"
-    assert unbroken(f"{digest(text.encode())}\n{text}") == text
-    assert unbroken(f"{digest(text.encode())}\nunit active") == unbroken("unit active") == unbroken("") == ""
+    assert verify_output(f"{hash_value(text.encode())}\n{text}") == text
+    assert (
+        verify_output(f"{hash_value(text.encode())}\nunit active")
+        == verify_output("unit active")
+        == verify_output("")
+        == ""
+    )
 
 
 def test_robustness_case_is_determined_by_seed():
     for seed in range(40):
-        drawn = case(seed)
+        drawn = draw_case(seed)
         (only,) = drawn.strikes
-        assert drawn == case(seed, drawn.name)
+        assert drawn == draw_case(seed, drawn.name)
         assert drawn.name != "none"
         assert not only.moment.step or only.moment.step in only.fault.steps
-    assert {case(seed).name for seed in range(200)} == set(FAULTS) - {"none"}
+    assert {draw_case(seed).name for seed in range(200)} == set(FAULTS) - {"none"}
 
 
 def test_robustness_case_with_two_faults_is_repeatable():
     for seed in range(100):
-        drawn = case(seed, faults=2)
+        drawn = draw_case(seed, faults=2)
         first, second = drawn.strikes
-        assert drawn == case(seed, first.fault.name, faults=2)
-        assert case(seed, first.fault.name).strikes == (first,)
+        assert drawn == draw_case(seed, first.fault.name, faults=2)
+        assert draw_case(seed, first.fault.name).strikes == (first,)
         assert first.fault != second.fault
         assert first.node != second.node
         assert not (first.fault.way and second.fault.way)
@@ -332,22 +337,22 @@ def test_robustness_case_with_two_faults_is_repeatable():
 
 
 def test_robustness_fault_moment_can_be_selected_by_name():
-    asked = list(cases(7, 2, "kill-daemon", "each"))
+    asked = list(list_cases(7, 2, "kill-daemon", "each"))
     every = (*STEPS, *NOTING)
     assert len(asked) == 2 * 2 * len(every)
     moments = [each.strikes[0].moment for each in asked]
     assert {(each.when, each.step) for each in moments} == set(product(("in", "after"), every))
     assert asked[0].command == "python -m deploy.robustness --seed 7 --runs 1 --only kill-daemon --at in:claim"
-    assert next(cases(7, 1, "kill-daemon", "in:claim")) == asked[0]
-    assert list(cases(7, 2, "cut")) == [case(7, "cut"), case(8, "cut")]
+    assert next(list_cases(7, 1, "kill-daemon", "in:claim")) == asked[0]
+    assert list(list_cases(7, 2, "cut")) == [draw_case(7, "cut"), draw_case(8, "cut")]
 
 
 def test_robustness_fault_can_be_set_at_numbered_command_or_rename():
-    asked = list(cases(7, 1, "drop-ssh", "called:3-5"))
+    asked = list(list_cases(7, 1, "drop-ssh", "called:3-5"))
     assert [str(each.strikes[0].moment) for each in asked] == ["called 3", "called 4", "called 5"]
     assert asked[2].command == "python -m deploy.robustness --seed 7 --runs 1 --only drop-ssh --at called:5"
-    assert [str(each.strikes[0].moment) for each in cases(7, 1, "reboot", "rename:12")] == ["rename 12"]
-    assert str(case(9, "flip-arrived").strikes[0].moment) == ARRIVED.replace(":", " ")
+    assert [str(each.strikes[0].moment) for each in list_cases(7, 1, "reboot", "rename:12")] == ["rename 12"]
+    assert str(draw_case(9, "flip-arrived").strikes[0].moment) == ARRIVED.replace(":", " ")
 
 
 def test_robustness_fault_at_command_strikes_while_command_waits():
@@ -442,10 +447,10 @@ def without(name: str) -> dict[str, Stored]:
 
 
 def test_robustness_check_judges_objects_by_acknowledged_version():
-    assert judge(WITH_API).end == NEW
+    assert judge_ending(WITH_API).end == NEW
     undone = replace(UNDONE, objects=OBJECTS)
     everything = HELD_OBJECTS | {"lost": Stored(111, "0"), "often": Stored(112, "1")}
-    assert judge(with_objects(undone, everything)).end == BEFORE
+    assert judge_ending(with_objects(undone, everything)).end == BEFORE
     assert "the API server on b: objects missing: lost" in wrong(with_objects(undone, without("lost")))
 
 
@@ -465,7 +470,7 @@ def test_robustness_check_finds_lost_resurrected_and_older_objects(objects, mess
 
 
 def test_robustness_check_accepts_unacknowledged_object_either_way():
-    assert judge(with_objects(WITH_API, HELD_OBJECTS | {"unsure": Stored(1, "0")})).end == NEW
+    assert judge_ending(with_objects(WITH_API, HELD_OBJECTS | {"unsure": Stored(1, "0")})).end == NEW
 
 
 def test_robustness_check_finds_api_version_going_back_and_silent_server():
@@ -482,22 +487,22 @@ def test_robustness_check_ignores_keys_of_api_servers():
     seen = WITH_API
     for name in NAMES:
         seen = with_member(seen, name, keys=theirs)
-    assert judge(seen).end == NEW
+    assert judge_ending(seen).end == NEW
     assert "there, although nobody wrote it" in wrong(
         replace(seen, objects=(), after=replace(seen.after, objects={}))
     )
 
 
 def test_robustness_fault_can_be_set_at_control_plane_steps():
-    drawn = next(cases(7, 1, "kill-daemon", "in:fence-api", control_plane="systemd"))
+    drawn = next(list_cases(7, 1, "kill-daemon", "in:fence-api", control_plane="systemd"))
     assert drawn.strikes[0].moment == Moment("in", "fence-api", 0.0)
     assert drawn.command.endswith("--only kill-daemon --at in:fence-api --control-plane systemd")
     assert set(OF_SHAPE["systemd"]) - set(STEPS) == {"fence-api", "start-api", "verify-api"}
 
 
 def test_robustness_failure_names_seed_and_repeating_command():
-    failed = Ran(case(17, "kill-daemon"), True, (FAILED,), ("b: missing: /w/early",), 9.0, OP, "")
-    text = "\n".join([line(failed), *trouble(failed)])
+    failed = Ran(draw_case(17, "kill-daemon"), True, (FAILED,), ("b: missing: /w/early",), 9.0, OP, "")
+    text = "\n".join([format_run(failed), *list_errors(failed)])
     assert all(part in text for part in ("seed 17", "kill-daemon", "b: missing: /w/early", OP))
     assert "again: python -m deploy.robustness --seed 17 --runs 1 --only kill-daemon" in text
 
@@ -506,10 +511,10 @@ def test_robustness_table_counts_runs_by_fault_and_ending():
     ends = [(NEW,), (BEFORE,), (HELD, NEW), (HELD, BEFORE), (HELD, HELD, "aborted"), (BEFORE, NEW), (FAILED,)]
     wrongs = [(), (), (), (), (), (), ("x",)]
     entries = [
-        entry(Ran(case(seed, "cut"), True, each, wrong, 1.0))
+        build_entry(Ran(draw_case(seed, "cut"), True, each, wrong, 1.0))
         for seed, (each, wrong) in enumerate(zip(ends, wrongs, strict=True))
     ]
-    cells = [cell.strip() for cell in summary(entries).splitlines()[-1].strip("|").split("|")]
+    cells = [cell.strip() for cell in format_summary(entries).splitlines()[-1].strip("|").split("|")]
     assert cells == [
         "cut",
         "7",
@@ -526,5 +531,5 @@ def test_robustness_table_counts_runs_by_fault_and_ending():
 
 
 def test_robustness_faults_cover_every_restore_step():
-    drawn = {case(seed).strikes[0].moment.step for seed in random.Random(1).sample(range(5000), 1000)}
+    drawn = {draw_case(seed).strikes[0].moment.step for seed in random.Random(1).sample(range(5000), 1000)}
     assert set(STEPS) <= drawn

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from deploy.lab.age import ESCROW, OURS
-from deploy.lab.binaries import AGE, make
+from deploy.lab.binaries import AGE, make_recipe
 from deploy.lab.lab import Lab, node_exec
 from deploy.lab.load import load
 from tests.support.e2e.backup_policy import find_stored_objects, run_doctor_check, temporary_backup_policy
@@ -30,7 +30,7 @@ OTHER = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOmX4mmf6I+vSqJkxg1QRyTwU49gx4g4kif
 @pytest.fixture(scope="module")
 def sealed(alone_lab: Lab) -> Iterator[QuorateCli]:
     """For two recipients, of which one lies where the daemon runs and one in a safe."""
-    make(AGE, print)
+    make_recipe(AGE, print)
     yield from run_daemon(alone_lab)
 
 

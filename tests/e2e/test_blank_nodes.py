@@ -14,7 +14,7 @@ import zstandard
 from activities.adapters.local_secrets import LocalSecrets
 from activities.adapters.ssh import SshHosts, ignore_tick
 from deploy.lab.age import OURS
-from deploy.lab.binaries import AGE, make
+from deploy.lab.binaries import AGE, make_recipe
 from deploy.lab.digest import digest
 from deploy.lab.lab import Lab
 from deploy.lab.load import load
@@ -40,7 +40,7 @@ userdel etcd
 
 @pytest.fixture(scope="module")
 def whole() -> Iterator[QuorateCli]:
-    make(AGE, print)
+    make_recipe(AGE, print)
     for made in run_lab("n", members=3, etcd="3.6", control_plane="systemd"):
         change_backup_policy(
             made, bundle={"ca_keys": True}

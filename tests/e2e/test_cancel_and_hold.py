@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from deploy.lab.lab import Node, digest, load, node_exec
-from deploy.lab.wreck import do, wreck
+from deploy.lab.wreck import run_checked, wreck
 from tests.support.e2e.etcd_keys import etcdctl_argv, find_highest_revision, put_key
 from tests.support.e2e.node_programs import TOOL_PATH, slow_restore_tool, without_etcd_program
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
@@ -36,7 +36,7 @@ def test_restore_cancelled_while_staging_changes_nothing(quorate: QuorateCli) ->
                 lambda: any("snapshot restore" in " ".join(each.get("argv", ())) for each in quorate.trail(operation))
             )
             cancelled = quorate.json("cancel", operation, "--as", "kim")
-        do(quorate.lab, node, "mv", f"{TOOL_PATH}.real", TOOL_PATH)
+        run_checked(quorate.lab, node, "mv", f"{TOOL_PATH}.real", TOOL_PATH)
         code, result = wait_for_result(waiting)
     assert "as soon as this step has ended: Restore the snapshot beside" in cancelled["done"]
     assert (code, result["outcome"], result["error"]["kind"]) == (9, "undone", "cancelled")
@@ -170,7 +170,7 @@ def test_rollback_serves_same_data_as_before_restore(quorate: QuorateCli) -> Non
     assert quorate.run("audit", "verify", operation).returncode == 0
     assert quorate.json("watch", operation, exit_code=9) == result
     for each in quorate.lab.nodes:
-        do(quorate.lab, each, "rm", "-r", kept)
+        run_checked(quorate.lab, each, "rm", "-r", kept)
 
 
 @pytest.mark.long
@@ -186,7 +186,7 @@ def test_aborted_restore_leaves_bars_and_claims_and_names_data(quorate: QuorateC
             f"{kept}, the restored data in {live}"
         ]
         for each in quorate.lab.nodes:
-            do(quorate.lab, each, "test", "-d", live, "-a", "-d", kept)
+            run_checked(quorate.lab, each, "test", "-d", live, "-a", "-d", kept)
             assert any(path.endswith("/claim") for path in list_leftovers(quorate, each))
             assert any("00-quorate" in path for path in list_leftovers(quorate, each))
         assert quorate.json("watch", operation, exit_code=10) == aborted
@@ -212,7 +212,7 @@ def by_hand(product: QuorateCli, operation: str) -> None:
         f"mv -T {home}/claim {home}/{operation}/released",
     )
     for node in product.lab.nodes:
-        do(product.lab, node, "sh", "-c", "; ".join(rest))
+        run_checked(product.lab, node, "sh", "-c", "; ".join(rest))
     wait_until(lambda: product.run("backup", product.cluster).returncode == 0, poll_s=0.5)
 
 

@@ -26,7 +26,7 @@ MIB, RATE_MIB_S = 12, 2  # so a backup takes some seconds
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TemporalServer]:
-    with temporal_server.running(tmp_path_factory.mktemp("temporal"), NAMESPACE, print) as server:
+    with temporal_server.run_temporal(tmp_path_factory.mktemp("temporal"), NAMESPACE, print) as server:
         yield server
 
 

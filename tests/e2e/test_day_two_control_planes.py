@@ -8,9 +8,9 @@ import pytest
 import yaml
 
 from deploy.lab import engine, pod_images
-from deploy.lab.binaries import ETCD, make
+from deploy.lab.binaries import ETCD, make_recipe
 from deploy.lab.https import Caller
-from deploy.lab.machine import NodeFile, packed
+from deploy.lab.machine import NodeFile, pack_files
 from deploy.lab.ready import api_identity
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli
@@ -118,13 +118,15 @@ def stacked() -> Iterator[QuorateCli]:
 
 def import_etcd_image(quorate: QuorateCli, minor: str) -> None:
     """Give every member the image of another version: a lab has no registry."""
-    spec, client = replace(quorate.lab.spec, etcd=minor), engine.connect(print)
-    make(ETCD[minor], print)
-    (image,) = (each for each in pod_images.wanted(spec) if each.name == "etcd")
-    if not (archive := pod_images.archive(spec, image)).is_file():
-        pod_images.make(client, "", image, archive)
+    spec, client = replace(quorate.lab.spec, etcd=minor), engine.connect_engine(print)
+    make_recipe(ETCD[minor], print)
+    (image,) = (each for each in pod_images.list_images(spec) if each.name == "etcd")
+    if not (archive := pod_images.get_archive(spec, image)).is_file():
+        pod_images.make_archive(client, "", image, archive)
     for node in list_members(quorate):
-        client.containers.get(node.container).put_archive("/", packed([NodeFile("/etcd.tar", archive.read_bytes())]))
+        client.containers.get(node.container).put_archive(
+            "/", pack_files([NodeFile("/etcd.tar", archive.read_bytes())])
+        )
         on_node(quorate, node, "ctr --namespace k8s.io images import /etcd.tar")
 
 

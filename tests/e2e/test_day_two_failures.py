@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from deploy.lab.binaries import make
+from deploy.lab.binaries import make_recipe
 from deploy.lab.etcd_release import OF_KUBEADM
 from deploy.lab.https import Caller
 from deploy.lab.lab import Node
@@ -191,7 +191,7 @@ def test_second_member_that_fails_brings_all_back_to_the_old_version(three: Quor
 
 def test_scheduled_backup_runs_during_a_soak_and_a_cancel_goes_back(three: QuorateCli) -> None:
     patch, before = OF_KUBEADM["3.6"], work.read_versions(three)
-    make(patch, print)
+    make_recipe(patch, print)
     with temporary_inventory(three):
         with work.edit_cluster(three) as cluster:
             cluster["backup"]["schedule"] = {"cron": "0 0 1 1 *"}

@@ -3,7 +3,7 @@
 import pytest
 
 from deploy.lab.lab import wreck
-from deploy.lab.supervised import supervised
+from deploy.lab.supervised import get_supervisor
 from tests.support.e2e.drills import assert_drill_passes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.replaced_member import assert_member_replaced, replace_member, write_meanwhile
@@ -21,7 +21,7 @@ def test_static_pod_member_is_replaced_with_program_of_its_image(kubeadm: Quorat
     with write_meanwhile(made, node) as writer:
         wreck(made, "wipe", node.name)
         result = replace_member(kubeadm, node.name)
-    assert_member_replaced(kubeadm, result, node, supervised(made.spec).data_dir)
+    assert_member_replaced(kubeadm, result, node, get_supervisor(made.spec).data_dir)
     assert writer.lost(node) == []
     assert run_on_node(made, f"sha256sum {MANIFEST}", number) == manifest
     assert kubeadm.json("inspect", made.name)["findings"] == []

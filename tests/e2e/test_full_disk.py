@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from tests.support.e2e.backups import (
     find_partial_files,
     has_begun_act,
@@ -75,7 +75,7 @@ def temporal_address(temporal_binary: Path) -> Iterator[str]:
     argv = [str(temporal_binary), "server", "start-dev", "--headless", "--port", str(port), "--log-level", "error"]
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as server:
         try:
-            assert wait(lambda: is_port_open(port), 20)
+            assert poll_until(lambda: is_port_open(port), 20)
             yield f"127.0.0.1:{port}"
         finally:
             server.terminate()

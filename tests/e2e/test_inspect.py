@@ -24,7 +24,7 @@ DROP_IN = "/run/systemd/system/etcd.service.d/published.conf"
 @contextmanager
 def hanging(made: Lab, *numbers: int) -> Iterator[None]:
     """Its kernel takes connections, and nothing of the node ever says a word: the longest that silence can take."""
-    containers = [engine.connect(print).containers.get(made.nodes[number].container) for number in numbers]
+    containers = [engine.connect_engine(print).containers.get(made.nodes[number].container) for number in numbers]
     for each in containers:
         each.pause()
     try:

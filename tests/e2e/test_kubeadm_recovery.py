@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from deploy.lab.lab import Lab, digest, load, wreck
-from deploy.lab.pki import authority
+from deploy.lab.pki import create_authority
 from deploy.lab.ready import await_ready
 from quorate.diagnosis.context import format_log_command
 from quorate.remote.command import format_root_shell
@@ -105,7 +105,7 @@ def test_stopped_kubelet_refuses_restore(kubeadm: QuorateCli) -> None:
 def expired(made: Lab, number: int) -> Iterator[None]:
     """The classic of kubeadm; whoever has a connection keeps it."""
     yesterday = datetime.now(UTC) - timedelta(days=1)
-    old = b64encode(authority("etcd-ca").sign("kube-apiserver-etcd-client", until=yesterday).cert).decode()
+    old = b64encode(create_authority("etcd-ca").sign("kube-apiserver-etcd-client", until=yesterday).cert).decode()
     run_on_node(made, f"cp -p {CLIENT} {CLIENT}.kept; echo {old} | base64 -d >{CLIENT}", number)
     try:
         yield

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from deploy.lab.etcd_release import release
+from deploy.lab.etcd_release import get_release
 from deploy.lab.lab import Lab, digest, load, wreck
-from deploy.lab.machine import NodeFile, packed
-from deploy.lab.wreck import container
+from deploy.lab.machine import NodeFile, pack_files
+from deploy.lab.wreck import get_container
 from tests.support.e2e.drafted_inventory import draft_inventory, host_key_fingerprints
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
@@ -121,8 +121,8 @@ def test_restore_uses_stored_tool_that_node_had_at_backup(packaged_lab: Lab, tmp
         wait_until(lambda: list_failed_checks(quorate) == {"restore-tool"})
         wait_until(lambda: "no-tool" in list_refusals(quorate))
 
-        tool = NodeFile(RESTORE_TOOL, release(packaged_lab.spec).path("etcdutl").read_bytes(), 0o755)
-        container(packaged_lab, packaged_lab.nodes[0]).put_archive("/", packed([tool]))
+        tool = NodeFile(RESTORE_TOOL, get_release(packaged_lab.spec).path("etcdutl").read_bytes(), 0o755)
+        get_container(packaged_lab, packaged_lab.nodes[0]).put_archive("/", pack_files([tool]))
         quorate.backup()
         run_on_node(packaged_lab, f"rm {RESTORE_TOOL}")
         wait_until(lambda: list_failed_checks(quorate) == set())

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from deploy.lab.lab import Digest, digest, load, wreck
-from deploy.lab.ready import missing
-from deploy.lab.wreck import do
+from deploy.lab.ready import find_unready
+from deploy.lab.wreck import run_checked
 from tests.support.e2e.drafted_inventory import draft_inventory, host_key_fingerprints
 from tests.support.e2e.labs import rebuild_lab
 from tests.support.e2e.next_commands import (
@@ -176,7 +176,7 @@ def test_next_lines_leave_expired_certificate_to_a_person(whole_stake: Stake) ->
     trail = followed_to_its_end(whole_stake.product)
     assert get_open_question(trail[-1].command), format_session(trail)
     wreck(lab, "renew")
-    wait_until(lambda: missing(lab) == "")
+    wait_until(lambda: find_unready(lab) == "")
     trail = followed_to_its_end(whole_stake.product)
     assert (trail[-1].command, trail[-1].exit_code) == ("quorate", 0), format_session(trail)
     assert digest(lab) == whole_stake.live
@@ -197,7 +197,7 @@ def test_next_lines_complete_interrupted_restore(bare_stake: Stake, stopped: str
                 waiting.communicate()
             else:
                 product.json("cancel", operation)
-        do(product.lab, product.lab.nodes[1], "mv", f"{TOOL_PATH}.real", TOOL_PATH)
+        run_checked(product.lab, product.lab.nodes[1], "mv", f"{TOOL_PATH}.real", TOOL_PATH)
         waiting.communicate()
     trail = followed_to_its_end(product)
     assert (trail[-1].command, trail[-1].exit_code) == ("quorate", 0), format_session(trail)

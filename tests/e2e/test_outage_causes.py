@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from deploy.lab.lab import Lab, node_exec
-from deploy.lab.pki import authority
+from deploy.lab.pki import create_authority
 from tests.support.e2e.labs import run_daemon
 from tests.support.e2e.next_commands import type_command
 from tests.support.e2e.quorate_cli import QuorateCli
@@ -38,7 +38,7 @@ def on_node(made: Lab, script: str, number: int = 0) -> str:
 
 def expired() -> str:
     """A certificate that ended yesterday, in the place of the one that etcd shows to clients."""
-    pair = authority("of yesterday").sign("etcd", until=datetime.now(UTC) - timedelta(days=1))
+    pair = create_authority("of yesterday").sign("etcd", until=datetime.now(UTC) - timedelta(days=1))
     files = {"crt": pair.cert, "key": pair.key}
     laid = [f"echo {base64.b64encode(text).decode()} | base64 -d >{PKI}/server.{end}" for end, text in files.items()]
     return "; ".join([f"cp -a {PKI} {PKI}.before", *laid, RESTART])

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from deploy.lab.lab import Lab
-from deploy.lab.wreck import container, do
+from deploy.lab.wreck import get_container, run_checked
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
 from tests.support.released import HOMES, KEY, TLS, VERSIONS, kept_data, rewrite_tar, unpack_home, unpack_nodes
 
@@ -67,21 +67,21 @@ def lay(product: QuorateCli, version: str, when: str, changes: dict[str, str]) -
     """What the released version had on each node; the data that it had kept is a copy of today's."""
     kept = kept_data(version, when)
     for node, (name, files) in zip(product.lab.nodes, unpack_nodes(version, when).items(), strict=True):
-        container(product.lab, node).put_archive("/", rewrite_tar(files, changes))
+        get_container(product.lab, node).put_archive("/", rewrite_tar(files, changes))
         for path in kept[name]:
-            do(product.lab, node, "cp", "-a", LIVE, path)
+            run_checked(product.lab, node, "cp", "-a", LIVE, path)
 
 
 def read(product: QuorateCli, key: str) -> str:
     tls = [f"--{flag}=/etc/etcd/pki/{file}" for flag, file in TLS.items()]
     argv = ["etcdctl", "--endpoints=https://127.0.0.1:2379", *tls, "get", key, "--print-value-only"]
-    return do(product.lab, product.lab.nodes[0], *argv).strip()
+    return run_checked(product.lab, product.lab.nodes[0], *argv).strip()
 
 
 def test_a_cluster_that_was_frozen_is_thawed(prod: QuorateCli, version: str, changes: dict[str, str]) -> None:
     lay(prod, version, "held", changes)
     for node in prod.lab.nodes:
-        do(prod.lab, node, "sh", "-ec", FREEZE)
+        run_checked(prod.lab, node, "sh", "-ec", FREEZE)
     assert prod.json("thaw", "prod", "--confirm", "prod")["outcome"] == "thawed"
     assert [list_leftovers(prod, node) for node in prod.lab.nodes] == [[], [], []]
     assert read(prod, KEY) == ""
@@ -91,7 +91,7 @@ def test_a_claimed_restore_is_adopted_and_what_was_kept_is_restored_and_tidied(
     prod: QuorateCli, version: str, changes: dict[str, str]
 ) -> None:
     for node in prod.lab.nodes:
-        do(prod.lab, node, "sh", "-c", f"rm -rf /var/lib/quorate/prod {LIVE}.*")
+        run_checked(prod.lab, node, "sh", "-c", f"rm -rf /var/lib/quorate/prod {LIVE}.*")
     lay(prod, version, "staging", changes)
     held = prod.json("adopt", "prod", exit_code=10)
     operation = held["operation"]

@@ -12,8 +12,8 @@ from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 from temporalio.api.workflowservice.v1 import DescribeNamespaceRequest
 from temporalio.client import Client
 
-from deploy.lab.pki import authority
-from deploy.lab.process import wait
+from deploy.lab.pki import create_authority
+from deploy.lab.process import poll_until
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import run_etcd
 from tests.support.temporal_cloud import run_temporal_cloud
@@ -66,15 +66,15 @@ TLS = {"ca": "ca.crt", "cert": "client.crt", "key": "client.key"}
 @pytest.fixture(scope="module")
 def remote(temporal_binary: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Remote]:
     pki, port = tmp_path_factory.mktemp("pki"), find_free_port()
-    ca = authority("temporal-ca")
+    ca = create_authority("temporal-ca")
     ca.pair.write(pki, "ca")
     ca.sign("server", hosts=("127.0.0.1",)).write(pki, "server")
     ca.sign("client").write(pki, "client")
-    authority("other-ca").pair.write(pki, "other")
+    create_authority("other-ca").pair.write(pki, "other")
     argv = [str(temporal_binary), "server", "start-dev", "--headless", "--port", str(port), "--namespace", NAMESPACE]
     with subprocess.Popen([*argv, "--log-level", "error"], stdout=subprocess.DEVNULL) as server:
         try:
-            assert wait(lambda: is_port_open(port), 20)
+            assert poll_until(lambda: is_port_open(port), 20)
             with run_tls_proxy(port, pki) as front:
                 yield Remote(temporal_binary, port, front, pki)
         finally:

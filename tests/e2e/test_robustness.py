@@ -7,16 +7,16 @@ import pytest
 
 from deploy.lab.https import Caller
 from deploy.lab.lab import node_exec, wreck
-from deploy.lab.load import text
-from deploy.lab.process import wait
+from deploy.lab.load import encode_base64
+from deploy.lab.process import poll_until
 from deploy.lab.ready import etcd_identity
-from deploy.robustness.__main__ import begun, ended
-from deploy.robustness.chance import case, cases
+from deploy.robustness.__main__ import prepare_lab, remove_lab
 from deploy.robustness.checker import BEFORE, FAILED, NEW
 from deploy.robustness.restore import Restore, World
-from deploy.robustness.run import restored, run
-from deploy.robustness.telling import line, trouble
-from deploy.robustness.writing import forget, writing
+from deploy.robustness.run import run_case, run_restore
+from deploy.robustness.run_report import format_run, list_errors
+from deploy.robustness.seeded_cases import draw_case, list_cases
+from deploy.robustness.writers import delete_earlier_writes, run_writers
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -25,9 +25,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 def world() -> Iterator[World]:
     name = f"r{os.getpid()}"
     try:
-        yield begun(name, case(1, "none"))
+        yield prepare_lab(name, draw_case(1, "none"))
     finally:
-        ended(name)
+        remove_lab(name)
 
 
 @pytest.mark.parametrize(
@@ -41,8 +41,8 @@ def world() -> Iterator[World]:
     ],
 )
 def test_restore_with_one_fault_ends_restored_or_unchanged(world: World, seed: int, fault: str) -> None:
-    ran = run(world, case(seed, fault))
-    assert ran.wrong == (), "\n".join([line(ran), *trouble(ran)])
+    ran = run_case(world, draw_case(seed, fault))
+    assert ran.wrong == (), "\n".join([format_run(ran), *list_errors(ran)])
     assert ran.ends[-1] in (NEW, BEFORE)
     assert not ran.spent
 
@@ -52,18 +52,18 @@ def test_restore_with_one_fault_ends_restored_or_unchanged(world: World, seed: i
 )
 def test_restore_survives_fault_at_rename_or_command(world: World, fault: str, at: str) -> None:
     """The eleventh rename is that of `swap` which gives the restored data the name of the live."""
-    ran = run(world, next(cases(4, 1, fault, at)))
-    assert ran.wrong == (), "\n".join([line(ran), *trouble(ran)])
+    ran = run_case(world, next(list_cases(4, 1, fault, at)))
+    assert ran.wrong == (), "\n".join([format_run(ran), *list_errors(ran)])
     assert (ran.struck, ran.ends, ran.spent) == (True, (NEW,), False)
 
 
 @pytest.fixture(scope="module")
 def done(world: World) -> Restore:
     """A restore without a fault, and everything that is known of it."""
-    forget(world.lab)
-    with writing(world.lab, "checked") as writers:
-        restore, _ = restored(world, case(1, "none"), writers)
-        assert wait(lambda: len(writers.since(restore.ended)) == len(world.lab.nodes), 60)
+    delete_earlier_writes(world.lab)
+    with run_writers(world.lab, "checked") as writers:
+        restore, _ = run_restore(world, draw_case(1, "none"), writers)
+        assert poll_until(lambda: len(writers.since(restore.ended)) == len(world.lab.nodes), 60)
     assert restore.verdict().end == NEW
     return restore
 
@@ -107,11 +107,11 @@ def test_robustness_checker_finds_leftovers_on_real_node(
 def test_robustness_checker_finds_lost_key_and_foreign_member_on_real_nodes(done: Restore) -> None:
     lab, key = done.world.lab, next(iter(done.world.loaded))
     etcd = Caller(lab.etcd.endpoints[0], etcd_identity(lab))
-    etcd.call("POST", "/v3/kv/deleterange", {"key": text(key.encode())})
+    etcd.call("POST", "/v3/kv/deleterange", {"key": encode_base64(key.encode())})
     assert [wrong for wrong in done.verdict().wrong if f"missing: {key}" in wrong]
     wreck(lab, "wipe", lab.nodes[2].name)
     wreck(lab, "start", lab.nodes[2].name)
-    assert wait(lambda: alone(done), 30)
+    assert poll_until(lambda: alone(done), 30)
     verdict = done.verdict()
     assert verdict.end == FAILED
     assert [wrong for wrong in verdict.wrong if lab.nodes[2].name in wrong and "missing" not in wrong]

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from deploy.lab.leaf_certificates import sign_again
-from deploy.lab.wreck import expire
+from deploy.lab.wreck import expire_certificates
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
 
@@ -56,7 +56,7 @@ def test_rotation_without_authority_key_is_refused_and_with_it_restarts_nothing(
 def test_expired_certificates_of_all_members_are_renewed_and_cluster_serves_again(bare: QuorateCli) -> None:
     give_authority_key(bare)
     for node in bare.lab.nodes:
-        expire(bare.lab, node)
+        expire_certificates(bare.lab, node)
     assert not bare.json("inspect", bare.cluster, exit_code=3)["quorum"]["holds"]
     assert rotate(bare)["outcome"] == "rotated"
     wait_until(lambda: bare.run("inspect", bare.cluster).returncode == 0)

@@ -81,7 +81,7 @@ def test_damaged_copy_is_quarantined_only_in_its_store(s3_cluster: ClusterWithBu
 
 def test_unreachable_copy_store_does_not_fail_backup(s3_cluster: ClusterWithBucket) -> None:
     s3_cluster.policy(store="here", copies=["offsite"])
-    lab_s3.stop(s3_cluster.product.config.parent.parent / "s3")
+    lab_s3.stop_store(s3_cluster.product.config.parent.parent / "s3")
     done = s3_cluster.json("backup", "demo", exit_code=3)
     assert done["outcome"] == "degraded"
     assert "it was not copied to offsite" in done["findings"][-1]

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import yaml
 
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import prepare_etcd
 from tests.support.fast_command import QUORATE
@@ -30,7 +30,7 @@ def temporal_server(temporal_binary: Path) -> Iterator[dict[str, Any]]:
     argv = [str(temporal_binary), "server", "start-dev", "--headless", "--port", str(port), "--log-level", "error"]
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as server:
         try:
-            assert wait(lambda: is_port_open(port), 20)
+            assert poll_until(lambda: is_port_open(port), 20)
             yield {"address": f"127.0.0.1:{port}"}
         finally:
             server.terminate()

@@ -16,7 +16,7 @@ from docker.models.containers import Container
 from deploy.lab import engine, image
 from deploy.lab.binaries import TEMPORAL
 from deploy.lab.lab import down
-from deploy.lab.machine import NodeFile, packed
+from deploy.lab.machine import NodeFile, pack_files
 from deploy.lab.spec import LABEL
 from tests.support.repository import ROOT
 from tests.support.waiting import wait_until
@@ -81,7 +81,7 @@ class Machine:
 
 @pytest.fixture(scope="module")
 def machine(temporal_binary: Path) -> Iterator[Machine]:
-    name, client = f"s{os.getpid()}", engine.connect(print)
+    name, client = f"s{os.getpid()}", engine.connect_engine(print)
     mounts = {
         sys.base_prefix: "/opt/python",
         str(ROOT): "/opt/src",
@@ -100,7 +100,7 @@ def machine(temporal_binary: Path) -> Iterator[Machine]:
             tmpfs={"/run": "", "/tmp": "exec"},
             volumes={place: {"bind": bind, "mode": "ro"} for place, bind in mounts.items()},
         )
-        container.put_archive("/", packed(FILES))
+        container.put_archive("/", pack_files(FILES))
         container.start()
         made = Machine(container)
         wait_until(

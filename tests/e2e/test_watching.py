@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from deploy.lab.lab import Lab
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from tests.support.daemon_metrics import list_series, scrape
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.grafana_dashboards import DASHBOARDS, list_queried_series
@@ -45,7 +45,7 @@ def watched(bare_lab: Lab) -> Iterator[QuorateCli]:
         try:
             product.up()
             # Not while the schedule takes its own.
-            assert wait(lambda: product.run("backup", product.cluster).returncode == 0, SEEN_S, 1.0)
+            assert poll_until(lambda: product.run("backup", product.cluster).returncode == 0, SEEN_S, 1.0)
             yield product
         finally:
             product.down()
@@ -76,11 +76,11 @@ def test_daemon_exports_every_series_of_alerts_and_dashboards(watched: QuorateCl
     wanted = list_queried_series(DASHBOARDS["recoverability"]) | {
         name for rule in QUORATE_ALERTS.values() for name in SERIES_NAME.findall(rule["expr"])
     }
-    wait(lambda: wanted <= of_the_daemon(watched), SEEN_S)
+    poll_until(lambda: wanted <= of_the_daemon(watched), SEEN_S)
     assert wanted - of_the_daemon(watched) == set()
 
 
 def test_etcd_exports_every_series_of_alerts_and_dashboards(watched: QuorateCli) -> None:
     wanted = list_queried_series(DASHBOARDS["etcd"]) | asked(ETCD_ALERTS)
-    wait(lambda: wanted <= of_the_members(watched.lab), SEEN_S)
+    poll_until(lambda: wanted <= of_the_members(watched.lab), SEEN_S)
     assert wanted - of_the_members(watched.lab) == set()

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from deploy.lab.lab import digest, load, node_exec
-from deploy.lab.pki import authority
+from deploy.lab.pki import create_authority
 from tests.support.e2e.etcd_keys import get_key, put_key
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.fast_command import QUORATE
@@ -112,7 +112,7 @@ def test_expired_client_certificate_is_not_reported_as_lost_quorum(bare: Quorate
         for each in ("cert", "key")
     )
     good = cert.read_bytes(), key.read_bytes()
-    old = authority("etcd-ca").sign("quorate", until=datetime.now(UTC) - timedelta(days=1))
+    old = create_authority("etcd-ca").sign("quorate", until=datetime.now(UTC) - timedelta(days=1))
     try:
         cert.write_bytes(old.cert)
         key.write_bytes(old.key)

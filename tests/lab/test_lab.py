@@ -16,8 +16,8 @@ from botocore.exceptions import ClientError
 
 from deploy.lab import age, s3
 from deploy.lab.lab import Lab, LabError, LabSpec, digest, down, load, node_exec, up, wreck
-from deploy.lab.process import runs
-from deploy.lab.ready import await_ready, etcd_healthy, missing
+from deploy.lab.process import is_running
+from deploy.lab.ready import await_ready, etcd_healthy, find_unready
 
 pytestmark = pytest.mark.lab
 
@@ -72,7 +72,7 @@ def test_lab_etcd_runs_as_own_user_and_requires_certificate(lab: Lab) -> None:
 
 
 def test_lab_store_locks_versions_and_is_create_only(lab: Lab) -> None:
-    client, bucket = s3.client(lab.s3), lab.s3.bucket
+    client, bucket = s3.connect_store(lab.s3), lab.s3.bucket
     assert client.get_bucket_versioning(Bucket=bucket)["Status"] == "Enabled"
     assert (
         client.get_object_lock_configuration(Bucket=bucket)["ObjectLockConfiguration"]["ObjectLockEnabled"]
@@ -140,7 +140,7 @@ def test_rebooted_lab_node_keeps_address_and_host_key(lab: Lab) -> None:
 
 
 def missing_sshd(lab: Lab) -> bool:
-    return "sshd" in missing(lab)
+    return "sshd" in find_unready(lab)
 
 
 def test_wiped_lab_member_starts_empty(lab: Lab) -> None:
@@ -171,6 +171,6 @@ def test_two_labs_run_side_by_side_and_down_removes_all(lab: Lab) -> None:
     only, client = {"label": f"quorate-lab={name}"}, docker.from_env()
     assert not client.containers.list(all=True, filters=only)
     assert not client.networks.list(filters=only)
-    assert not runs(pid, "versitygw")
+    assert not is_running(pid, "versitygw")
     assert not Path(other.config).parent.exists()
-    assert not missing(lab)
+    assert not find_unready(lab)

@@ -46,5 +46,5 @@ def test_go_builds_with_its_own_standard_library(tmp_path: Path, monkeypatch: py
     program.write_text('#!/bin/sh\n[ -z "$GOROOT" ] && echo go version go1.30.1 linux/amd64\n')
     program.chmod(0o755)
     monkeypatch.setenv("GOROOT", "/usr/lib/go-1.19")
-    assert toolchain.version(str(program)) == (1, 30)
+    assert toolchain.read_go_version(str(program)) == (1, 30)
     assert subprocess.run([program], env=os.environ, check=False).returncode == 1

@@ -19,15 +19,15 @@ from cryptography import x509
 from pyrage import x25519
 
 from deploy.lab import age, binaries, image, spec
-from deploy.lab.addresses import POOL, address, routes, subnet
-from deploy.lab.digest import fold
+from deploy.lab.addresses import POOL, choose_subnet, get_node_address, parse_routes
+from deploy.lab.digest import sum_hashes
 from deploy.lab.errors import LabError
-from deploy.lab.kubeconfig import kubeconfig
-from deploy.lab.load import key, value
-from deploy.lab.machine import NodeFile, packed, tmpfs
+from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.load import build_key, build_value
+from deploy.lab.machine import NodeFile, list_tmpfs_mounts, pack_files
 from deploy.lab.node_files import Trust, node_files
-from deploy.lab.pki import authority, signing_pair
-from deploy.lab.pod_images import wanted
+from deploy.lab.pki import create_authority, signing_pair
+from deploy.lab.pod_images import list_images
 from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.ready import STATIC_PODS
 from deploy.lab.spec import S3, Etcd, Lab, LabSpec, Node, load_lab
@@ -46,50 +46,50 @@ STORE = S3("http://127.0.0.1:9000", "quorate-demo", "access", "5ec3e7")
 
 class TestLoad:
     def test_load_value_is_determined_by_seed_and_index(self) -> None:
-        assert value(1, 7) == value(1, 7)
-        assert len({value(1, 7), value(1, 8), value(2, 7)}) == 3
+        assert build_value(1, 7) == build_value(1, 7)
+        assert len({build_value(1, 7), build_value(1, 8), build_value(2, 7)}) == 3
 
     def test_load_value_compresses_like_kubernetes_objects(self) -> None:
-        text = value(1, 0)
+        text = build_value(1, 0)
         assert 3 <= len(text) / len(zlib.compress(text)) <= 4
 
     def test_load_value_has_requested_size(self) -> None:
-        assert {len(value(1, 0, size)) for size in (1, 1000, 131072)} == {1, 1000, 131072}
+        assert {len(build_value(1, 0, size)) for size in (1, 1000, 131072)} == {1, 1000, 131072}
 
     def test_load_keys_and_values_never_change(self) -> None:
         """Digests that people wrote down compare against it."""
-        assert key(3) == b"/quorate-load/00000003"
-        assert f"{zlib.crc32(value(1, 3)):08x}" == "ea7df183"
+        assert build_key(3) == b"/quorate-load/00000003"
+        assert f"{zlib.crc32(build_value(1, 3)):08x}" == "ea7df183"
 
 
 class TestDigest:
     def test_content_digest_ignores_order(self) -> None:
-        pairs = [(key(at), value(1, at, 100)) for at in range(20)]
+        pairs = [(build_key(at), build_value(1, at, 100)) for at in range(20)]
         shuffled = random.Random(1).sample(pairs, len(pairs))
-        assert fold(iter(pairs)) == fold(iter(shuffled))
+        assert sum_hashes(iter(pairs)) == sum_hashes(iter(shuffled))
 
     def test_content_digest_counts_equal_pairs(self) -> None:
-        assert fold(iter([(b"a", b"b"), (b"a", b"b")]))[1] != fold(iter([]))[1]
+        assert sum_hashes(iter([(b"a", b"b"), (b"a", b"b")]))[1] != sum_hashes(iter([]))[1]
 
     def test_content_digest_separates_key_and_value(self) -> None:
-        assert fold(iter([(b"ab", b"c")])) != fold(iter([(b"a", b"bc")]))
+        assert sum_hashes(iter([(b"ab", b"c")])) != sum_hashes(iter([(b"a", b"bc")]))
 
 
 class TestAddresses:
     def test_lab_subnet_is_stable(self) -> None:
-        assert subnet("demo", []) == subnet("demo", [])
-        assert subnet("demo", []).subnet_of(POOL)
+        assert choose_subnet("demo", []) == choose_subnet("demo", [])
+        assert choose_subnet("demo", []).subnet_of(POOL)
 
     def test_taken_lab_subnet_is_skipped(self) -> None:
-        first = subnet("demo", [])
-        assert not subnet("demo", [first]).overlaps(first)
+        first = choose_subnet("demo", [])
+        assert not choose_subnet("demo", [first]).overlaps(first)
 
     def test_exhausted_lab_subnets_are_reported_with_next_step(self) -> None:
         with pytest.raises(LabError, match=r"deploy\.lab ls"):
-            subnet("demo", [POOL])
+            choose_subnet("demo", [POOL])
 
     def test_lab_node_addresses_start_at_eleven(self) -> None:
-        assert address(IPv4Network("172.30.7.0/24"), 1) == "172.30.7.11"
+        assert get_node_address(IPv4Network("172.30.7.0/24"), 1) == "172.30.7.11"
 
     def test_host_routes_are_decoded_from_little_endian(self) -> None:
         table = (
@@ -97,7 +97,7 @@ class TestAddresses:
             "eth0 00000000 0100000A 0003 0 0 0 00000000 0 0 0\n"
             "br0 00071EAC 00000000 0001 0 0 0 00FFFFFF 0 0 0\n"
         )
-        assert routes(table) == [IPv4Network("172.30.7.0/24")]
+        assert parse_routes(table) == [IPv4Network("172.30.7.0/24")]
 
 
 class TestSpec:
@@ -202,7 +202,7 @@ class TestConfig:
 
 class TestAge:
     def test_lab_age_keys_are_private_and_decrypt(self, tmp_path: Path) -> None:
-        made = age.recipients(tmp_path)
+        made = age.make_recipients(tmp_path)
         assert len(set(made)) == 2
         for name, recipient in zip(("age.key", "escrow.key"), made, strict=True):
             assert (tmp_path / name).stat().st_mode & 0o077 == 0
@@ -211,7 +211,7 @@ class TestAge:
             assert pyrage.decrypt(sealed, [identity]) == b"kept"
 
     def test_existing_lab_age_key_is_kept(self, tmp_path: Path) -> None:
-        assert age.recipients(tmp_path) == age.recipients(tmp_path)
+        assert age.make_recipients(tmp_path) == age.make_recipients(tmp_path)
 
 
 class TestUnits:
@@ -232,7 +232,7 @@ class TestUnits:
 
 
 def files(shape: LabSpec, number: int) -> dict[str, NodeFile]:
-    trust = Trust(authority("e"), authority("k"), authority("f"), signing_pair(), ssh_key())
+    trust = Trust(create_authority("e"), create_authority("k"), create_authority("f"), signing_pair(), ssh_key())
     return {file.path: file for file in node_files(shape, number, NODES, trust, ssh_key())}
 
 
@@ -257,14 +257,14 @@ class TestNodeFiles:
 
     def test_lab_archive_keeps_owners_and_links(self) -> None:
         files = [NodeFile("/a", b"x", 0o600, "etcd"), NodeFile("/b", target="/a")]
-        with tarfile.open(fileobj=io.BytesIO(packed(files))) as archive:
+        with tarfile.open(fileobj=io.BytesIO(pack_files(files))) as archive:
             first, second = archive.getmembers()
         assert (first.name, first.uid, first.mode) == ("a", 800, 0o600)
         assert (second.issym(), second.linkname) == (True, "/a")
 
     def test_lab_data_is_tmpfs_only_with_size_limit(self) -> None:
-        assert "/var/lib/etcd" not in tmpfs(SHAPE)
-        assert tmpfs(replace(SHAPE, data_tmpfs_mib=64))["/var/lib/etcd"].startswith("size=64m,")
+        assert "/var/lib/etcd" not in list_tmpfs_mounts(SHAPE)
+        assert list_tmpfs_mounts(replace(SHAPE, data_tmpfs_mib=64))["/var/lib/etcd"].startswith("size=64m,")
 
 
 class TestStaticPods:
@@ -281,7 +281,7 @@ class TestStaticPods:
 
     def test_lab_images_have_tags_expected_by_kubeadm(self) -> None:
         document = self.documents(1)["ClusterConfiguration"]
-        tags = {each.name: each.reference for each in wanted(POD_SHAPE)}
+        tags = {each.name: each.reference for each in list_images(POD_SHAPE)}
         assert tags["etcd"] == f"{document['imageRepository']}/etcd:{document['etcd']['local']['imageTag']}"
         assert (
             tags["kube-apiserver"] == f"{document['imageRepository']}/kube-apiserver:{document['kubernetesVersion']}"
@@ -324,7 +324,7 @@ class TestShapes:
 
     def test_kubeadm_lab_image_has_no_etcdutl(self) -> None:
         shapes = (replace(POD_SHAPE, shape="kubeadm"), POD_SHAPE, replace(POD_SHAPE, etcd="3.5"))
-        found = [next(each for each in wanted(shape) if each.name == "etcd") for shape in shapes]
+        found = [next(each for each in list_images(shape) if each.name == "etcd") for shape in shapes]
         assert [each.tag for each in found] == ["3.6.4-0", "3.6.14-0", "3.5.33-0"]
         assert [[program.name for program in each.programs] for each in found] == [
             ["etcd", "etcdctl"], ["etcd", "etcdctl", "etcdutl"], ["etcd", "etcdctl"],
@@ -347,15 +347,15 @@ class TestSamples:
 
 class TestTrust:
     def test_lab_certificate_is_valid_only_for_its_authority(self) -> None:
-        ours, theirs = authority("ours"), authority("theirs")
+        ours, theirs = create_authority("ours"), create_authority("theirs")
         cert = x509.load_pem_x509_certificate(ours.sign("client").cert)
         cert.verify_directly_issued_by(x509.load_pem_x509_certificate(ours.pair.cert))
         with pytest.raises(ValueError, match="does not match"):
             cert.verify_directly_issued_by(x509.load_pem_x509_certificate(theirs.pair.cert))
 
     def test_lab_kubeconfig_embeds_all_credentials(self) -> None:
-        ca = authority("k")
-        said = yaml.safe_load(kubeconfig("https://172.30.7.11:6443", ca.pair.cert, ca.sign("admin"), "admin"))
+        ca = create_authority("k")
+        said = yaml.safe_load(format_kubeconfig("https://172.30.7.11:6443", ca.pair.cert, ca.sign("admin"), "admin"))
         assert said["current-context"] == said["contexts"][0]["name"]
         assert "client-key-data" in said["users"][0]["user"]
 

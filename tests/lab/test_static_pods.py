@@ -12,7 +12,7 @@ import pytest
 
 from deploy.lab.https import Caller
 from deploy.lab.lab import Lab, LabSpec, digest, down, load, node_exec, up, wreck
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from deploy.lab.ready import STATIC_PODS, api_identity, await_ready, etcd_healthy
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
@@ -67,7 +67,7 @@ def test_kubelet_restarts_killed_etcd_with_its_data(lab: Lab) -> None:
     before, pid = digest(lab), etcd_pid(lab)
     assert (before.keys, before.objects) == (32, 300)
     wreck(lab, "kill")
-    assert wait(lambda: etcd_pid(lab) not in {"", pid} and etcd_healthy(lab, lab.etcd.endpoints[0]), 30)
+    assert poll_until(lambda: etcd_pid(lab) not in {"", pid} and etcd_healthy(lab, lab.etcd.endpoints[0]), 30)
     await_ready(lab, 60)
     assert digest(lab) == before
 
@@ -85,7 +85,7 @@ def test_wiped_static_pod_member_stays_stopped_through_reboot(lab: Lab) -> None:
     assert etcd_pid(lab) == ""
     assert node_exec(lab, "1", ["ls", "-A", "/var/lib/etcd"]) == (0, "")
     wreck(lab, "reboot")
-    assert wait(lambda: ready_sandboxes(lab) == 3, 60)
+    assert poll_until(lambda: ready_sandboxes(lab) == 3, 60)
     assert etcd_pid(lab) == ""
     wreck(lab, "start")
     await_ready(lab, 400)  # a kubelet waits up to 5 min between two starts

@@ -7,7 +7,7 @@ import pytest
 
 from activities.adapters.x509 import X509Reader
 from activities.adapters.x509_renewal import X509Composer
-from deploy.lab.pki import authority
+from deploy.lab.pki import create_authority
 from quorate.backup.bundle import QUORATE_FILES
 from quorate.engine.plan import Plan
 from quorate.node.authority_files import add_authority, drop_authority, format_staged_key
@@ -81,7 +81,7 @@ def test_rotation_of_the_authority_is_refused_by_one_gate(gate, changes) -> None
 
 
 def test_new_authority_has_its_own_name_and_signs_certificates_like_the_old_ones() -> None:
-    old, composer, reader, now = authority("etcd-ca"), X509Composer(), X509Reader(), time.time()
+    old, composer, reader, now = create_authority("etcd-ca"), X509Composer(), X509Reader(), time.time()
     former, leaf = old.pair.cert.decode(), old.sign("a", hosts=("10.0.0.1",)).cert.decode()
     key, pem = composer.make_authority(composer.make_authority(former, now - 99)[1], now)
     unsigned = composer.compose(leaf, composer.make_key(leaf)[1], former, (), now, pem)
@@ -92,7 +92,7 @@ def test_new_authority_has_its_own_name_and_signs_certificates_like_the_old_ones
 
 
 def test_other_authorities_in_a_file_stay() -> None:
-    old, other, new = (authority(name).pair.cert.decode() for name in ("old", "other", "new"))
+    old, other, new = (create_authority(name).pair.cert.decode() for name in ("old", "other", "new"))
     both = add_authority(add_authority(old + other.rstrip(), new), new)
     assert both == old + other + new
     assert drop_authority(both, old.__eq__) == other + new

@@ -16,7 +16,7 @@ from temporalio.worker import Worker
 
 from activities.backup.bundle_upload import BundleActivities
 from activities.engine.error_mapping import ErrorInterceptor
-from deploy.lab.pki import authority
+from deploy.lab.pki import create_authority
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BundleRequest
 from quorate.converge import ActRun
@@ -29,7 +29,7 @@ from tests.support.journal import MemoryJournal
 from tests.support.queues import STREAMS_QUEUE
 from workflows.backup import Backup
 
-ETCD_CA, OTHER_CA = authority("etcd-ca"), authority("another")
+ETCD_CA, OTHER_CA = create_authority("etcd-ca"), create_authority("another")
 
 
 SERVER_PAIR = ETCD_CA.sign("a", hosts=("127.0.0.1",))

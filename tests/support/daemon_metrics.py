@@ -11,8 +11,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from pyrage import x25519
 
 from activities.adapters.directory_store import DirectoryStore
-from deploy.lab.pki import authority
-from deploy.lab.process import wait
+from deploy.lab.pki import create_authority
+from deploy.lab.process import poll_until
 from quorate.audit import GENESIS_HASH, canonical_json, chain_record
 from quorate.backup.catalogue import SNAPSHOT_FILE, Manifest, format_snapshot_directory, get_snapshot_id, join_key
 from quorate.errors import Unreachable
@@ -58,7 +58,7 @@ class MonitoredCluster:
         (root / "state").mkdir()
         (root / "store").mkdir()
         (root / "far").mkdir()
-        ca = authority("ca")
+        ca = create_authority("ca")
         ca.pair.write(root, "ca")
         ca.sign("client").write(root, "client")
         tls = f"tls: {{ca: file:{root}/ca.crt, cert: file:{root}/client.crt, key: file:{root}/client.key}}"
@@ -183,5 +183,5 @@ def find_missing_series(wanted: set[str], urls: list[str]) -> set[str]:
     def left() -> set[str]:
         return wanted - set[str]().union(*(list_series(scrape(url)) for url in urls))
 
-    wait(lambda: not left(), 30)
+    poll_until(lambda: not left(), 30)
     return left()

@@ -10,10 +10,10 @@ import pytest
 
 from activities.adapters.etcd_client import GrpcEtcds
 from deploy.lab import engine, image
-from deploy.lab.binaries import ETCD, make
+from deploy.lab.binaries import ETCD, make_recipe
 from deploy.lab.parts import debian_etcd_folder, make_debian_etcd
-from deploy.lab.pki import authority
-from deploy.lab.process import wait
+from deploy.lab.pki import create_authority
+from deploy.lab.process import poll_until
 from quorate.errors import QuorateError
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import EtcdClient
@@ -38,10 +38,10 @@ ETCD_CLIENTS = GrpcEtcds(FileSecrets())
 
 def make_programs(minor: str) -> Path:
     if minor in ETCD:
-        make(ETCD[minor], print)
+        make_recipe(ETCD[minor], print)
         return ETCD[minor].folder
     if not (debian_etcd_folder() / "etcdctl").is_file():
-        client = engine.connect(print)
+        client = engine.connect_engine(print)
         make_debian_etcd(client, image.node_image(client, print), print)
     return debian_etcd_folder()
 
@@ -88,7 +88,7 @@ class EtcdCluster:
         for member in self.members:
             member.start()
         for member in self.members:
-            assert wait(member.serves, START_S), member.log.read_text()[-2000:]
+            assert poll_until(member.serves, START_S), member.log.read_text()[-2000:]
 
     def kill(self) -> None:
         for member in self.members:
@@ -127,7 +127,7 @@ def prepare_etcd(minor: str, folder: Path, names: tuple[str, ...], *, tls: bool,
 
 
 def write_certificates(folder: Path) -> list[str]:
-    ca = authority("etcd-ca")
+    ca = create_authority("etcd-ca")
     (folder / "ca.crt").write_bytes(ca.pair.cert)
     ca.sign("server", hosts=("127.0.0.1",)).write(folder, "server")
     ca.sign("client").write(folder, "client")

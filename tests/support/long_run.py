@@ -13,7 +13,7 @@ from typing import Any, Self
 
 import pytest
 
-from deploy.lab.cache import cache
+from deploy.lab.cache import get_cache
 
 ROOT = Path(__file__).parents[2]
 KEPT_STATES = 20
@@ -93,7 +93,7 @@ class LongRun:
 
     def __init__(self, config: pytest.Config, state: str, *, records: bool) -> None:
         self.config, self.state, self.records = config, state, records
-        self.passed = Passed(cache() / "passed" / state)
+        self.passed = Passed(get_cache() / "passed" / state)
         self.before = self.passed.read()
         self.failed: set[str] = set()
 

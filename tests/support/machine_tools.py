@@ -5,4 +5,4 @@ from deploy.lab import apt
 PACKAGES = {"cc": "build-essential", "strace": "strace", "ssh-keygen": "openssh-client", "ss": "iproute2"}
 
 if __name__ == "__main__" and (missing := apt.missing_packages(PACKAGES)):
-    apt.install(missing, print)
+    apt.install_packages(missing, print)

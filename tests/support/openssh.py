@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from deploy.lab import apt
-from deploy.lab.cache import cache, held
-from deploy.lab.process import wait
+from deploy.lab.cache import get_cache, lock_cache
+from deploy.lab.process import poll_until
 from quorate.inventory.machines import Ssh
 from quorate.remote.command import Node
 from worker.runtime.temporal_server import find_free_port
@@ -57,12 +57,12 @@ class OpenSsh:
 
 def packages() -> Path:
     """Where they are unpacked, with the libraries that this machine lacks."""
-    unpacked = cache() / "openssh"
-    with held("build-openssh"):
+    unpacked = get_cache() / "openssh"
+    with lock_cache("build-openssh"):
         if not all((unpacked / "usr" / name).is_file() for name in ("sbin/sshd", "bin/fish")):
-            apt.update()
-            work = cache() / "work" / "openssh"
-            apt.unpack(tuple(dict.fromkeys((*PACKAGES, *apt.not_installed(PACKAGES)))), work)
+            apt.update_index()
+            work = get_cache() / "work" / "openssh"
+            apt.unpack_packages(tuple(dict.fromkeys((*PACKAGES, *apt.not_installed(PACKAGES)))), work)
             shutil.copytree(work / "bin", work / "usr/bin", dirs_exist_ok=True)
             shutil.rmtree(unpacked, ignore_errors=True)
             work.rename(unpacked)
@@ -110,7 +110,7 @@ def openssh(
     unshared = ["unshare", "--mount", "--propagation", "private", "sh", "-ec", START, "sshd", packages(), etc]
     running = subprocess.Popen(unshared, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
-        assert wait(lambda: b"Server listening" in (folder / "sshd.log").read_bytes(), 20), said(folder)
+        assert poll_until(lambda: b"Server listening" in (folder / "sshd.log").read_bytes(), 20), said(folder)
         ssh = Ssh(
             user=next(iter(users)), identity=f"file:{folder}/id", known_hosts=f"{folder}/known_hosts", port=port
         )

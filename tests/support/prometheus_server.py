@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from deploy.lab.prometheus import make_prometheus
 from worker.runtime.temporal_server import find_free_port
 
@@ -58,7 +58,7 @@ def run_prometheus(folder: Path, jobs: dict[str, list[str]], rules: list[Path]) 
         process = subprocess.Popen(argv, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
     try:
         prometheus = Prometheus(f"http://{address}")
-        assert wait(prometheus.ready, READY_S), (folder / "prometheus.log").read_text()[-2000:]
+        assert poll_until(prometheus.ready, READY_S), (folder / "prometheus.log").read_text()[-2000:]
         yield prometheus
     finally:
         process.kill()

@@ -32,7 +32,7 @@ from activities.adapters.directory_store import DirectoryStore
 from deploy.lab import age
 from deploy.lab.binaries import TEMPORAL
 from deploy.lab.lab import Lab, LabSpec, down, up
-from deploy.lab.wreck import do
+from deploy.lab.wreck import run_checked
 from tests.support.backup_with_bundle import BundleBackup
 from tests.support.demo_cluster import INVENTORY
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
@@ -144,7 +144,7 @@ class LabRecorder(Recorder):
         more = ("--override-gate", "member-healthy", "--reason", "a new disk")
         self.ask("replace-member", "prod", "prod-2", *self.confirm, *more)
         self.newest = self.ask("backup", "prod")["snapshot"]
-        do(
+        run_checked(
             self.lab,
             self.lab.nodes[2],
             "sh",
@@ -159,11 +159,11 @@ class LabRecorder(Recorder):
     def without_etcd(self) -> Iterator[None]:
         """On the second node its program is gone, so that the next start fails."""
         node, program = self.lab.nodes[1], "/usr/local/bin/etcd"
-        do(self.lab, node, "mv", program, f"{program}.away")
+        run_checked(self.lab, node, "mv", program, f"{program}.away")
         try:
             yield
         finally:
-            do(self.lab, node, "mv", f"{program}.away", program)
+            run_checked(self.lab, node, "mv", f"{program}.away", program)
 
     def hold(self, out: Path) -> None:
         """A restore that is held, with its claims, bars and kept data, when all of ours is killed."""
@@ -180,7 +180,7 @@ class LabRecorder(Recorder):
         """All of ours is gone for good while the nodes stage a snapshot."""
         node, tool = self.lab.nodes[1], "/usr/local/bin/etcdutl"
         script = f'#!/bin/sh\ncase "$2" in restore) sleep 3600;; esac\nexec {tool}.real "$@"\n'
-        do(self.lab, node, "sh", "-c", f"mv {tool} {tool}.real; echo '{script}' >{tool}; chmod 755 {tool}")
+        run_checked(self.lab, node, "sh", "-c", f"mv {tool} {tool}.real; echo '{script}' >{tool}; chmod 755 {tool}")
         begin = ("restore", "prod", "--snapshot", self.newest, *self.confirm, *OVERRIDE)
         self.ask(*begin, "--wait-timeout", "20s")
         for name in ("daemon", "temporal"):
@@ -193,8 +193,8 @@ class LabRecorder(Recorder):
         with tarfile.open(fileobj=whole, mode="w") as tar:
             for node in self.lab.nodes:
                 script = f"cd /; tar -cz $(ls -d {OURS} 2>/dev/null) | base64 -w 0"
-                files = base64.b64decode(do(self.lab, node, "sh", "-c", script))
-                names = do(self.lab, node, "sh", "-c", "ls -d /var/lib/etcd/*").encode()
+                files = base64.b64decode(run_checked(self.lab, node, "sh", "-c", script))
+                names = run_checked(self.lab, node, "sh", "-c", "ls -d /var/lib/etcd/*").encode()
                 for name, data in ((f"{node.name}.tar.gz", files), (f"{node.name}.names", names)):
                     info = tarfile.TarInfo(name)
                     info.size = len(data)
@@ -244,7 +244,7 @@ def record_alone(out: Path) -> None:
         "members": [{"name": "a", "host": "127.0.0.1", "peer_urls": ["http://127.0.0.1:1"], "client_urls": [url]}],
         "backup": {
             "store": "offsite",
-            "recipients": list(age.recipients(home)),
+            "recipients": list(age.make_recipients(home)),
             "identities": [f"file:{home}/{age.OURS}"],
             "bundle": "off",  # nobody reaches its node
         },
@@ -278,7 +278,7 @@ def prepare_member(etcd: EtcdCluster, url: str) -> None:
 
 def record_demo(out: Path) -> None:
     home = empty(Path(HOMES["demo"]))
-    recipients, identity = list(age.recipients(home)), f"file:{home}/{age.OURS}"
+    recipients, identity = list(age.make_recipients(home)), f"file:{home}/{age.OURS}"
     inventory = yaml.safe_load(INVENTORY.format(state=home / "state", store=home / "store"))
     inventory["clusters"]["demo"]["backup"] |= {"recipients": recipients, "identities": [identity]}
     (home / "quorate.yaml").write_text(yaml.safe_dump(inventory, sort_keys=False))
@@ -297,7 +297,7 @@ def record_prod(out: Path) -> None:
         text = Path(lab.config).read_text().replace(str(lab.folder), str(home))
         write_inventory(home, "prod", yaml.safe_load(text)["clusters"]["prod"])
         tls = [f"--{flag}=/etc/etcd/pki/{file}" for flag, file in TLS.items()]
-        do(lab, lab.nodes[0], "etcdctl", "--endpoints=https://127.0.0.1:2379", *tls, "put", KEY, "there")
+        run_checked(lab, lab.nodes[0], "etcdctl", "--endpoints=https://127.0.0.1:2379", *tls, "put", KEY, "there")
         recorder = LabRecorder("prod", lab=lab)
         parts = (
             lambda: recorder.ask("up", "--detach"),

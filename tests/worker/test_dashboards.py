@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from activities.adapters.directory_store import DirectoryStore
-from deploy.lab.process import wait
+from deploy.lab.process import poll_until
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from tests.support.daemon_metrics import (
     DRILL_OUTCOME,
@@ -120,11 +120,11 @@ def test_real_prometheus_answers_dashboard_queries_without_alerts(
             def silent() -> list[str]:
                 return [each for each in asked if not prometheus.ask(re.sub(r"\$(\w+)", ".*", each))]
 
-            wait(lambda: not silent(), SEEN_S)
+            poll_until(lambda: not silent(), SEEN_S)
             assert silent() == []
 
             def ours() -> set[str]:
                 return {name for name in prometheus.alerts() if name.startswith("Quorate")}
 
-            wait(lambda: not ours(), SEEN_S)  # rules that were judged before the first scrape are judged again
+            poll_until(lambda: not ours(), SEEN_S)  # rules that were judged before the first scrape are judged again
             assert ours() == set()

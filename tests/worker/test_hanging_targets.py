@@ -13,8 +13,8 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from deploy.lab.kubeconfig import kubeconfig
-from deploy.lab.pki import authority
+from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.pki import create_authority
 from quorate.backup.catalogue import MANIFEST_FILE
 from tests.fakes.sshd import sshd
 from tests.support.demo_cluster import INVENTORY, SNAPSHOT_BYTES
@@ -116,8 +116,8 @@ def hanging_etcd(place: Place) -> Iterator[str]:
 def hanging_api_server(place: Place) -> Iterator[str]:
     with silent_port() as port:
         url = f"https://127.0.0.1:{port}"
-        ca = authority("demo")
-        (place.root / "kubeconfig").write_bytes(kubeconfig(url, ca.pair.cert, ca.sign("admin"), "admin"))
+        ca = create_authority("demo")
+        (place.root / "kubeconfig").write_bytes(format_kubeconfig(url, ca.pair.cert, ca.sign("admin"), "admin"))
         kubernetes = f"{{kubeconfig: 'file:{place.root}/kubeconfig', api_urls: ['{url}']}}"
         place.config.write_text(f"{place.config.read_text()}    kubernetes: {kubernetes}\n")
         yield f"no answer in time from {url}"

@@ -21,9 +21,9 @@ from activities.adapters.directory_store import DirectoryStore
 from activities.adapters.local_secrets import LocalSecrets
 from activities.adapters.x509 import X509Reader
 from activities.engine.record_writer import RecordWriter
-from deploy.lab.kubeconfig import kubeconfig
-from deploy.lab.pki import authority
-from deploy.lab.process import wait
+from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.pki import create_authority
+from deploy.lab.process import poll_until
 from quorate.backup.catalogue import MANIFEST_FILE, join_key
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.engine.operation_records import RecordFile
@@ -381,9 +381,11 @@ class TestRestart:
         assert exporter.figure("quorate_backup_can_be_opened", cluster="demo") == 0
 
     def test_expiry_of_ssh_and_kubernetes_credentials_is_exported(self, tmp_path: Path) -> None:
-        ca = authority("kubernetes")
+        ca = create_authority("kubernetes")
         pair = ca.sign("admin")
-        (tmp_path / "kubeconfig").write_bytes(kubeconfig("https://127.0.0.1:6443", ca.pair.cert, pair, "admin"))
+        (tmp_path / "kubeconfig").write_bytes(
+            format_kubeconfig("https://127.0.0.1:6443", ca.pair.cert, pair, "admin")
+        )
         for argv in (
             ("-t", "ed25519", "-N", "", "-f", "ca"),
             ("-t", "ed25519", "-N", "", "-f", "id"),
@@ -476,9 +478,9 @@ def daemon(config: Path, state: Path, revision: int) -> dict[object, float]:
             [sys.executable, "-m", "worker", "--config", str(config), "up"], stdout=log, stderr=log, env=os.environ
         )
     try:
-        assert wait(lambda: "metrics" in read_status_file(state / "daemon.json"), 60), (state / "log").read_text()[
-            -3000:
-        ]
+        assert poll_until(lambda: "metrics" in read_status_file(state / "daemon.json"), 60), (
+            state / "log"
+        ).read_text()[-3000:]
         address = f"http://{read_status_file(state / 'daemon.json')['metrics']}"
         assert [scrape(f"{address}/{path}") for path in ("healthz", "readyz")] == ["ok\n", "ok\n"]
         url = f"{address}/metrics"
@@ -504,7 +506,7 @@ def daemon(config: Path, state: Path, revision: int) -> dict[object, float]:
                 and looks <= {name for name, _ in found}
             )
 
-        assert wait(whole, 60), scrape(url) + (state / "log").read_text()[-3000:]
+        assert poll_until(whole, 60), scrape(url) + (state / "log").read_text()[-3000:]
         found = select_quorate_metrics(parse_metrics(scrape(url)))
         return {key: value for key, value in found.items() if key[0] not in LOOKED}
     finally:

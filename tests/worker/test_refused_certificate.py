@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from deploy.lab.pki import authority
+from deploy.lab.pki import create_authority
 from tests.support.fast_command import QUORATE
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.tls_proxy import run_tls_proxy
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 def test_expired_client_certificate_prints_no_library_log(tmp_path: Path, capsys: Capture) -> None:
     cli, pki = InProcessCli(tmp_path, capsys), tmp_path / "pki"
-    ca, yesterday = authority("etcd"), datetime.now(UTC) - timedelta(days=1)
+    ca, yesterday = create_authority("etcd"), datetime.now(UTC) - timedelta(days=1)
     ca.pair.write(pki, "ca")
     ca.sign("etcd", hosts=("127.0.0.1",)).write(pki, "server")
     ca.sign("client", until=yesterday).write(pki, "client")

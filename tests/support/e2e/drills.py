@@ -8,7 +8,7 @@ from typing import Any
 import yaml
 
 from deploy.lab.lab import Lab, node_exec
-from deploy.robustness.acknowledged import digest
+from deploy.robustness.acknowledged import hash_value
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
@@ -60,7 +60,7 @@ def read_traces(made: Lab, name: str) -> str:
         code, output = node_exec(made, name, ["sh", "-ec", script])
         assert code == 0, output
         head, _, lines = output.partition("\n")
-        if head == digest(lines.encode()):
+        if head == hash_value(lines.encode()):
             return lines
     raise AssertionError(f"{name} cannot be read: {output}")
 

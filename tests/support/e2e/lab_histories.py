@@ -10,7 +10,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
-from deploy.lab.cache import cache
+from deploy.lab.cache import get_cache
 from quorate.engine.operation import RestoreRequest
 from tests.support.e2e.quorate_cli import QuorateCli
 from worker.inventory_file import load_settings
@@ -26,7 +26,7 @@ def record_history(quorate: QuorateCli, runbook: str, outcome: str) -> None:
 
     with ThreadPoolExecutor() as pool:
         history = pool.submit(asyncio.run, fetch_newest(quorate, runbook)).result()
-    places = {str(quorate.lab.folder): "/lab", str(cache()): "/cache"}
+    places = {str(quorate.lab.folder): "/lab", str(get_cache()): "/cache"}
     history = cleaned(history, places)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(gzip.compress(cleaned(history, map_digest(history)).encode(), mtime=0))

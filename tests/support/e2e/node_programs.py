@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from deploy.lab.lab import Node
-from deploy.lab.wreck import do
+from deploy.lab.wreck import run_checked
 from tests.support.e2e.quorate_cli import QuorateCli
 
 ETCD_PATH, TOOL_PATH = "/usr/local/bin/etcd", "/usr/local/bin/etcdutl"
@@ -19,7 +19,7 @@ exec {TOOL_PATH}.real "$@"
 @contextmanager
 def slow_restore_tool(product: QuorateCli, node: Node) -> Iterator[None]:
     """The node's restore tool does not begin before the block is left."""
-    do(
+    run_checked(
         product.lab,
         node,
         "sh",
@@ -29,14 +29,14 @@ def slow_restore_tool(product: QuorateCli, node: Node) -> Iterator[None]:
     try:
         yield
     finally:
-        do(product.lab, node, "rm", "/run/slow")
+        run_checked(product.lab, node, "rm", "/run/slow")
 
 
 @contextmanager
 def without_etcd_program(product: QuorateCli, node: Node) -> Iterator[None]:
     """The program is gone from the node; the member that runs does not notice, the next start does."""
-    do(product.lab, node, "mv", ETCD_PATH, f"{ETCD_PATH}.away")
+    run_checked(product.lab, node, "mv", ETCD_PATH, f"{ETCD_PATH}.away")
     try:
         yield
     finally:
-        do(product.lab, node, "mv", f"{ETCD_PATH}.away", ETCD_PATH)
+        run_checked(product.lab, node, "mv", f"{ETCD_PATH}.away", ETCD_PATH)

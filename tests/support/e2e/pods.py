@@ -2,7 +2,7 @@
 
 from deploy.lab.https import Caller
 from deploy.lab.lab import Lab, node_exec
-from deploy.lab.pod_images import wanted
+from deploy.lab.pod_images import list_images
 from deploy.lab.ready import api_identity
 
 MANIFEST_DIR = "/etc/kubernetes/manifests"
@@ -15,7 +15,7 @@ def run_on_all_nodes(made: Lab, *argv: str) -> dict[str, str]:
 
 def start_pod(made: Lab, name: str) -> None:
     """Straight onto the first node, of an image that is there, tolerating whatever a control plane's node repels."""
-    pause = next(image for image in wanted(made.spec) if image.name == "pause").reference
+    pause = next(image for image in list_images(made.spec) if image.name == "pause").reference
     spec = {
         "nodeName": made.nodes[0].name,
         "containers": [{"name": name, "image": pause, "imagePullPolicy": "Never"}],

@@ -20,9 +20,9 @@ import yaml
 
 from activities.adapters.etcd_client import GrpcEtcds
 from activities.adapters.local_secrets import LocalSecrets
-from deploy.lab.binaries import ETCD, make
+from deploy.lab.binaries import ETCD, make_recipe
 from deploy.lab.lab import Node, node_exec
-from deploy.lab.quorate_yaml import member
+from deploy.lab.quorate_yaml import build_member_entry
 from quorate.errors import QuorateError
 from tests.support.e2e.lab_histories import record_history
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
@@ -90,7 +90,7 @@ def enlist(quorate: QuorateCli, count: int) -> list[Node]:
             f"sed -i 's|--etcd-servers=[^ ]*|--etcd-servers={servers}|' {unit}; systemctl daemon-reload",
         )
     with edit_cluster(quorate) as cluster:
-        cluster["members"] += map(member, new)
+        cluster["members"] += map(build_member_entry, new)
         if "control_plane" in cluster:
             cluster["kubernetes"]["api_urls"] += [each.api_url for each in new]
     return new
@@ -115,7 +115,7 @@ def name_authority(quorate: QuorateCli) -> None:
 
 def name_release(minor: str) -> tuple[str, ...]:
     """Return the arguments of an upgrade to the lab's release of a minor version."""
-    make(ETCD[minor], print)
+    make_recipe(ETCD[minor], print)
     return ETCD[minor].version, "--release", str(ETCD[minor].folder)
 
 

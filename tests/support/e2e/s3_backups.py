@@ -12,7 +12,7 @@ import yaml
 from pyrage import x25519
 
 from deploy.lab import s3 as lab_s3
-from deploy.lab.binaries import VERSITYGW, make
+from deploy.lab.binaries import VERSITYGW, make_recipe
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
 from tests.support.waiting import wait_until
@@ -55,8 +55,8 @@ class ClusterWithBucket:
 
 @pytest.fixture
 def s3_cluster(tmp_path: Path, temporal_binary: Path) -> Iterator[ClusterWithBucket]:
-    make(VERSITYGW, print)
-    server = lab_s3.start(tmp_path / "s3", f"keeping-{os.getpid()}")
+    make_recipe(VERSITYGW, print)
+    server = lab_s3.start_store(tmp_path / "s3", f"keeping-{os.getpid()}")
     etcd = prepare_etcd("3.6", tmp_path / "etcd", ("a",), tls=False, data=None)
     etcd.start()
     product = install_for_one_member(tmp_path / "demo", etcd.first.target.url, {"binary": str(temporal_binary)})
@@ -90,7 +90,7 @@ def s3_cluster(tmp_path: Path, temporal_binary: Path) -> Iterator[ClusterWithBuc
     finally:
         product.down()
         etcd.kill()
-        lab_s3.stop(tmp_path / "s3")
+        lab_s3.stop_store(tmp_path / "s3")
 
 
 def back_up_in_next_second(s3_cluster: ClusterWithBucket) -> dict[str, Any]:

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 Ends = tuple[str, ...]
 
 
-def resolved(restore: Restore, way: str) -> tuple[Ends, Ends]:
-    """As somebody tired would: the way that is wanted if it is offered, else another try, and then give up."""
+def resolve_hold(restore: Restore, way: str) -> tuple[Ends, Ends]:
+    """Resolve as a tired person would: the wanted choice if it is offered, else a retry, then an abort."""
     ends: list[str] = []
     wrong: list[str] = []
     for verb in (way if way in restore.told.offered else "retry", "abort"):

@@ -6,15 +6,15 @@ import json
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from deploy.bench.rows import table
+from deploy.bench.rows import format_table
 from deploy.robustness.checker import BEFORE, FAILED, HELD, NEW
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from pathlib import Path
 
-    from deploy.robustness.chance import Strike
     from deploy.robustness.run import Ran
+    from deploy.robustness.seeded_cases import Strike
 
 HEAD = (
     "fault",
@@ -30,26 +30,26 @@ HEAD = (
 )
 
 
-def line(ran: Ran) -> str:
-    struck = " and ".join(told(strike) for strike in ran.case.strikes)
+def format_run(ran: Ran) -> str:
+    struck = " and ".join(describe_strike(strike) for strike in ran.case.strikes)
     late = "" if ran.struck else " (over before it struck)"
     return f"seed {ran.case.seed}  {struck}{late}  {', then '.join(ran.ends)}  {ran.seconds:.1f} s"
 
 
-def told(strike: Strike) -> str:
+def describe_strike(strike: Strike) -> str:
     lasts = f", for {strike.lasts_s} s" if strike.lasts_s else ""
     return f"{strike.fault.name}  {strike.moment}{lasts}, node {strike.node + 1}"
 
 
-def trouble(ran: Ran) -> Iterator[str]:
-    """Only what failed has any."""
+def list_errors(ran: Ran) -> Iterator[str]:
+    """List what went wrong in a failed run."""
     if ran.wrong:
         yield from (f"  {each}" for each in ran.wrong)
         yield f"  it was {ran.operation or 'never begun'}: {ran.said or 'no error was told'}"
         yield f"  again: {ran.case.command}"
 
 
-def entry(ran: Ran) -> dict[str, Any]:
+def build_entry(ran: Ran) -> dict[str, Any]:
     return {
         "seed": ran.case.seed,
         "fault": ran.case.name,
@@ -62,19 +62,21 @@ def entry(ran: Ran) -> dict[str, Any]:
     }
 
 
-def kept(path: Path, entries: Iterable[dict[str, Any]]) -> None:
+def append_entries(path: Path, entries: Iterable[dict[str, Any]]) -> None:
     with path.open("a") as file:
         file.writelines(json.dumps(each) + "\n" for each in entries)
 
 
-def summary(entries: list[dict[str, Any]]) -> str:
+def format_summary(entries: list[dict[str, Any]]) -> str:
     """A row a fault, with the command that repeats one of its runs: one that failed, if any did."""
-    return table([HEAD, *(row(name, entries) for name in dict.fromkeys(sorted(each["fault"] for each in entries)))])
+    return format_table(
+        [HEAD, *(build_row(name, entries) for name in dict.fromkeys(sorted(each["fault"] for each in entries)))]
+    )
 
 
-def row(name: str, entries: list[dict[str, Any]]) -> tuple[str, ...]:
+def build_row(name: str, entries: list[dict[str, Any]]) -> tuple[str, ...]:
     of = [each for each in entries if each["fault"] == name]
-    last = Counter(kind(each) for each in of)
+    last = Counter(classify_entry(each) for each in of)
     struck = sum(each["struck"] for each in of)
     counts = (last[column] for column in HEAD[3:-1])
     return (
@@ -86,8 +88,8 @@ def row(name: str, entries: list[dict[str, Any]]) -> tuple[str, ...]:
     )
 
 
-def kind(each: dict[str, Any]) -> str:
-    """The column that it is counted in."""
+def classify_entry(each: dict[str, Any]) -> str:
+    """Return the column in which a run is counted."""
     if each["failed"]:
         return FAILED
     last = str(each["ends"][-1])

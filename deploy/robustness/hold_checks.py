@@ -19,23 +19,23 @@ SENTENCE = re.compile(
 CLIENTS = "inet quorate"
 
 
-def untrue(seen: Evidence) -> Iterator[str]:
+def list_false_statements(seen: Evidence) -> Iterator[str]:
     """Every statement about a node that the node does not bear out, and every node that none is made about."""
     said: list[str] = []
     for sentence in seen.told.where:
         said += parts["names"].split(", ") if (parts := SENTENCE.fullmatch(sentence)) else ()
-    yield from elsewhere(seen)
+    yield from list_misplaced_data(seen)
     if sorted(said) != sorted(seen.after.nodes):
         yield f"where the data lies is said of {', '.join(said) or 'no node'}, not of each node once"
     for name, node in seen.after.nodes.items():
-        yield from unlike(name, node, seen)
+        yield from check_step_effects(name, node, seen)
 
 
-def elsewhere(seen: Evidence) -> Iterator[str]:
+def list_misplaced_data(seen: Evidence) -> Iterator[str]:
     """Data that does not lie where it is said to, after a rollback too."""
     for sentence in seen.told.where:
         if parts := SENTENCE.fullmatch(sentence):
-            yield from misplaced(seen, parts)
+            yield from check_inodes(seen, parts)
         else:
             yield f"nobody can tell what is meant by: {sentence}"
 
@@ -46,7 +46,7 @@ def restored_at(name: str, told: Told) -> set[str]:
     return {parts["restored"] for parts in said if parts["restored"] and name in parts["names"].split(", ")}
 
 
-def misplaced(seen: Evidence, parts: re.Match[str]) -> Iterator[str]:
+def check_inodes(seen: Evidence, parts: re.Match[str]) -> Iterator[str]:
     """An inode tells whose data it is."""
     for name in parts["names"].split(", "):
         there, old = seen.after.nodes[name].directories, seen.before.nodes[name].directories.get(LIVE)
@@ -57,7 +57,7 @@ def misplaced(seen: Evidence, parts: re.Match[str]) -> Iterator[str]:
             yield f"{name}: no restored data in {parts['restored']}"
 
 
-def unlike(name: str, node: NodeReading, seen: Evidence) -> Iterator[str]:
+def check_step_effects(name: str, node: NodeReading, seen: Evidence) -> Iterator[str]:
     """What steps that are done, and not undone or overtaken since, have left on the node."""
     states = {step.step: step.state for step in seen.told.steps if step.host == name}
     for step, until, what, holds in LASTING:
@@ -66,13 +66,13 @@ def unlike(name: str, node: NodeReading, seen: Evidence) -> Iterator[str]:
             yield f"{name}: {step} is said to be done, but {what}"
 
 
-def barred(node: NodeReading, _operation: str) -> bool:
+def is_barred(node: NodeReading, _operation: str) -> bool:
     return bool(node.bars)
 
 
 LASTING: tuple[tuple[str, tuple[str, ...], str, Callable[[NodeReading, str], bool]], ...] = (
     ("claim", ("release",), "its claim is not there", lambda node, operation: node.claim.startswith(f"{operation} ")),
-    ("bar", ("unbar",), "nothing bars etcd", barred),
+    ("bar", ("unbar",), "nothing bars etcd", is_barred),
     ("fence", ("start",), "etcd runs", lambda node, _: node.processes == 0),
     ("start", (), "etcd does not run", lambda node, _: (node.unit, node.processes) == ("active", 1)),
     ("start", ("admit",), "clients are let in", lambda node, _: CLIENTS in node.tables),

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from deploy.bench.prober import probing
-from deploy.bench.usual import usual
+from deploy.bench.prober import run_prober
+from deploy.bench.usual import run_script
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -36,28 +36,28 @@ class Waits:
         return f"p50 {self.p50:.1f} ms, p99 {self.p99:.1f} ms, worst {self.worst:.0f} ms"
 
 
-def waits(lab: Lab, quorate: Quorate, work: Path) -> dict[str, Waits]:
-    """Each by when it was; the script's backup is the fastest that etcd can send."""
-    with probing(lab, work / "waits") as probes:
+def measure_waits(lab: Lab, quorate: Quorate, work: Path) -> dict[str, Waits]:
+    """Measure each period; the script's backup is the fastest that etcd can send."""
+    with run_prober(lab, work / "waits") as probes:
         spans = {
-            "before a backup": span(lambda: time.sleep(QUIET_S)),
-            "during one": span(lambda: quorate.read("backup", lab.name)),
-            "during the script's": span(lambda: usual(lab, "backup", work)),
+            "before a backup": time_call(lambda: time.sleep(QUIET_S)),
+            "during one": time_call(lambda: quorate.read("backup", lab.name)),
+            "during the script's": time_call(lambda: run_script(lab, "backup", work)),
         }
-        with limited(lab, RATE_MIB_S):
-            spans[f"during one at {RATE_MIB_S} MiB/s"] = span(lambda: quorate.read("backup", lab.name))
-    return {when: waited(probes.waits_ms(*each)) for when, each in spans.items()}
+        with limit_backup_rate(lab, RATE_MIB_S):
+            spans[f"during one at {RATE_MIB_S} MiB/s"] = time_call(lambda: quorate.read("backup", lab.name))
+    return {when: summarize_times(probes.waits_ms(*each)) for when, each in spans.items()}
 
 
-def span(does: Callable[[], object]) -> tuple[float, float]:
+def time_call(does: Callable[[], object]) -> tuple[float, float]:
     began = time.time()
     does()
     return began, time.time()
 
 
 @contextmanager
-def limited(lab: Lab, rate_mib_s: int) -> Iterator[None]:
-    """No member sends faster meanwhile."""
+def limit_backup_rate(lab: Lab, rate_mib_s: int) -> Iterator[None]:
+    """Limit the rate of backups until the block ends."""
     config = Path(lab.config)
     before = config.read_text()
     inventory = yaml.safe_load(before)
@@ -69,7 +69,7 @@ def limited(lab: Lab, rate_mib_s: int) -> Iterator[None]:
         config.write_text(before)
 
 
-def waited(took_ms: list[float]) -> Waits:
+def summarize_times(took_ms: list[float]) -> Waits:
     p99 = statistics.quantiles(took_ms, n=100, method="inclusive")[98]  # never above the worst, however few there are
     return Waits(statistics.median(took_ms), p99, max(took_ms))
 
@@ -77,10 +77,12 @@ def waited(took_ms: list[float]) -> Waits:
 def typical_waits(rounds: list[dict[str, Waits]]) -> dict[str, Waits]:
     """The median of each figure."""
     return {
-        when: Waits(*(statistics.median(each) for each in zip(*(parts(one[when]) for one in rounds), strict=True)))
+        when: Waits(
+            *(statistics.median(each) for each in zip(*(list_quantiles(one[when]) for one in rounds), strict=True))
+        )
         for when in rounds[0]
     }
 
 
-def parts(waits: Waits) -> tuple[float, float, float]:
+def list_quantiles(waits: Waits) -> tuple[float, float, float]:
     return waits.p50, waits.p99, waits.worst

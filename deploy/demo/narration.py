@@ -25,7 +25,7 @@ class Teller:
     def chapter(self, title: str, why: str) -> None:
         self.chapters += 1
         heading = f"{self.chapters}. {title}"
-        print(f"\n{bold(heading)}  [{time.monotonic() - self.began:.0f} s]\n{wrapped(why)}", flush=True)
+        print(f"\n{format_bold(heading)}  [{time.monotonic() - self.began:.0f} s]\n{wrap_text(why)}", flush=True)
 
     def fact(self, text: str) -> None:
         print("\n".join(f"  {line}" for line in text.splitlines()), flush=True)
@@ -44,16 +44,16 @@ class Teller:
 
     def holds(self, what: str, found: object) -> None:
         self.checks += 1
-        print(f"  {green('ok')}  {what}: {found}", flush=True)
+        print(f"  {format_green('ok')}  {what}: {found}", flush=True)
 
 
-def wrapped(text: str) -> str:
+def wrap_text(text: str) -> str:
     return textwrap.fill(text, WIDTH, initial_indent="  ", subsequent_indent="  ")
 
 
-def bold(text: str) -> str:
+def format_bold(text: str) -> str:
     return f"\x1b[1m{text}\x1b[0m" if sys.stdout.isatty() else text
 
 
-def green(text: str) -> str:
+def format_green(text: str) -> str:
     return f"\x1b[32m{text}\x1b[0m" if sys.stdout.isatty() else text

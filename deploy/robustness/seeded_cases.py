@@ -63,8 +63,8 @@ class Case:
         return f"python -m deploy.robustness --seed {self.seed} --runs 1 --only {only}{at}{faults}{shape}{lost}"
 
 
-def steps(fault: Fault, control_plane: str) -> tuple[str, ...]:
-    """That a fault is about, in such a lab."""
+def list_fault_steps(fault: Fault, control_plane: str) -> tuple[str, ...]:
+    """List the steps at which a fault matters in such a lab."""
     return OF_SHAPE[control_plane] if fault.steps == STEPS else fault.steps
 
 
@@ -77,34 +77,36 @@ def at_each(fault: Fault, asked: str = "", control_plane: str = "none") -> tuple
         first = int(numbered["first"])
         last = int(numbered["last"] or first)
         return tuple(f"{numbered['when']}:{number}" for number in range(first, last + 1))
-    all_of_them = (*steps(fault, control_plane), *(NOTING if fault.steps == STEPS else ()))
+    all_of_them = (*list_fault_steps(fault, control_plane), *(NOTING if fault.steps == STEPS else ()))
     every = tuple(f"{when}:{step}" for step in all_of_them for when in ("in", "after"))
     return every if asked in {"", "each"} else (asked,)
 
 
-def case(seed: int, only: str = "", faults: int = 1, control_plane: str = "none", nodes: int = 3) -> Case:
+def draw_case(seed: int, only: str = "", faults: int = 1, control_plane: str = "none", nodes: int = 3) -> Case:
     """A second fault is another one, and on another node."""
     usual = [name for name, fault in FAULTS.items() if name != "none" and not (faults > 1 and fault.bounded)]
-    first = strike(f"{seed}", only or chosen(f"{seed}", usual), control_plane, nodes)
+    first = draw_strike(f"{seed}", only or draw_fault(f"{seed}", usual), control_plane, nodes)
     if faults == 1:
         return Case(seed, (first,), control_plane=control_plane)
-    second = strike(f"{seed}/2", chosen(f"{seed}/2", beside(first.fault)), control_plane, nodes - 1)
+    second = draw_strike(
+        f"{seed}/2", draw_fault(f"{seed}/2", list_second_faults(first.fault)), control_plane, nodes - 1
+    )
     elsewhere = replace(second, node=(first.node + 1 + second.node) % nodes)
     return Case(seed, (first, elsewhere), control_plane=control_plane)
 
 
-def chosen(seed: str, names: list[str]) -> str:
+def draw_fault(seed: str, names: list[str]) -> str:
     return random.Random(f"{seed}/fault").choice(names)
 
 
-def strike(seed: str, name: str, control_plane: str, nodes: int) -> Strike:
+def draw_strike(seed: str, name: str, control_plane: str, nodes: int) -> Strike:
     """Fault and instant are drawn apart, so that --only changes no instant."""
     fault, rest = FAULTS[name], random.Random(f"{seed}/rest")
     node, lasts_s = rest.randrange(nodes), rest.uniform(*fault.lasts_s)
-    return Strike(fault, moment(rest, fault, control_plane), node, round(lasts_s, 2))
+    return Strike(fault, parse_moment(rest, fault, control_plane), node, round(lasts_s, 2))
 
 
-def beside(first: Fault) -> list[str]:
+def list_second_faults(first: Fault) -> list[str]:
     """State is lost once; a filesystem that can be filled does not outlive a reboot, so it is filled alone."""
     return [
         name
@@ -113,12 +115,12 @@ def beside(first: Fault) -> list[str]:
     ]
 
 
-def cases(
+def list_cases(
     first: int, runs: int, only: str, at: str = "", faults: int = 1, control_plane: str = "none"
 ) -> Iterator[Case]:
-    """One a seed; with `each` a seed strikes at every moment in turn, each as often as there are runs."""
+    """Yield a case for each seed; with `each`, for every moment in turn."""
     for seed in range(first, first + runs):
-        drawn = case(seed, only, faults, control_plane)
+        drawn = draw_case(seed, only, faults, control_plane)
         if not at:
             yield drawn
             continue
@@ -132,12 +134,12 @@ def at_that(asked: str) -> Moment:
     return Moment(when, "", 0.0, int(what)) if when in COUNTED else Moment(when, what, 0.0)
 
 
-def moment(rest: random.Random, fault: Fault, control_plane: str) -> Moment:
-    """Right before a step is after the one before it."""
+def parse_moment(rest: random.Random, fault: Fault, control_plane: str) -> Moment:
+    """Parse a moment. Right before a step means after the step before it."""
     if fault.at:
         return at_that(fault.at)
     anywhere = rest.random() < WHENEVER
-    when, step = rest.choice(("in", "after")), rest.choice(steps(fault, control_plane))
+    when, step = rest.choice(("in", "after")), rest.choice(list_fault_steps(fault, control_plane))
     later_s = rest.uniform(0, JITTER_S)
     if anywhere and fault.steps == STEPS:
         return Moment("", "", round(rest.uniform(0, USUAL_S[control_plane]), 2))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from deploy.robustness.held import restored_at
+from deploy.robustness.hold_checks import restored_at
 from deploy.robustness.readings import LIVE, NOTHING
 
 if TYPE_CHECKING:
@@ -13,20 +13,20 @@ if TYPE_CHECKING:
     from deploy.robustness.readings import Evidence, MemberReading, NodeReading, Reading
 
 
-def flaws(seen: Evidence) -> Iterator[str]:
-    """What is wrong with it, both after a restore and after one that was undone."""
+def list_flaws(seen: Evidence) -> Iterator[str]:
+    """List what is wrong with the cluster, after a restore or after its undo."""
     for name, reason in seen.after.silent.items():
         yield f"{name} serves no client: {reason}"
-    yield from quarrels(seen.after)
-    yield from strangers(seen)
+    yield from list_disagreements(seen.after)
+    yield from list_membership_errors(seen)
     for name, node in seen.after.nodes.items():
-        yield from leftovers(name, node, seen)
+        yield from list_leftovers(name, node, seen)
     for name in seen.after.nodes:
         if not any(write.through == name and write.cluster_id and write.began > seen.ended for write in seen.writes):
             yield f"no write through {name} was acknowledged after the end"
 
 
-def quarrels(after: Reading) -> Iterator[str]:
+def list_disagreements(after: Reading) -> Iterator[str]:
     """Members that do not agree: mixed tokens, mixed snapshots."""
     for what, of in (
         ("cluster id", lambda member: member.cluster_id),
@@ -36,37 +36,37 @@ def quarrels(after: Reading) -> Iterator[str]:
     ):
         values = {name: of(member) for name, member in after.members.items()}
         if any(value != next(iter(values.values())) for value in values.values()):
-            yield f"the members differ in {what}: {shown(what, after)}"
+            yield f"the members differ in {what}: {describe_members(what, after)}"
 
 
-def shown(what: str, after: Reading) -> str:
-    """Short enough for a line."""
+def describe_members(what: str, after: Reading) -> str:
+    """Describe one field of every member in a line."""
     if what == "keys":
         return ", ".join(f"{name} {len(member.keys)}" for name, member in after.members.items())
     short = {"cluster id": "cluster_id", "HashKV": "hash_kv", "member list": "members"}[what]
     return ", ".join(f"{name} {str(getattr(member, short))[:60]}" for name, member in after.members.items())
 
 
-def strangers(seen: Evidence) -> Iterator[str]:
+def list_membership_errors(seen: Evidence) -> Iterator[str]:
     """Wrong names or addresses, a member that is somebody else, alarms."""
     wanted = {listed.place for member in seen.before.members.values() for listed in member.members}
     for name, member in seen.after.members.items():
         if (places := {listed.place for listed in member.members}) != wanted:
             yield f"{name} lists other members than before: {sorted(places ^ wanted)}"
-        if own(member) != name:
-            yield f"the member on {name} calls itself {own(member)}"
+        if get_own_name(member) != name:
+            yield f"the member on {name} calls itself {get_own_name(member)}"
         if member.alarms:
             yield f"{name} has alarms: {', '.join(member.alarms)}"
 
 
-def own(member: MemberReading) -> str:
-    """By the id that it answers with."""
+def get_own_name(member: MemberReading) -> str:
+    """Return the name that belongs to the id in the member's answers."""
     return next((listed.name for listed in member.members if listed.member_id == member.member_id), "nobody's name")
 
 
-def leftovers(name: str, node: NodeReading, seen: Evidence) -> Iterator[str]:
-    """Of the operation itself; the data that it keeps is judged elsewhere."""
-    if node.claim and not nobodys(node.claim, seen):
+def list_leftovers(name: str, node: NodeReading, seen: Evidence) -> Iterator[str]:
+    """List what the operation has left, except the data that it keeps."""
+    if node.claim and not is_orphaned(node.claim, seen):
         yield f"{name} is still claimed: {node.claim}"
     for bar in node.bars:
         yield f"{name} still has {bar}"
@@ -81,6 +81,6 @@ def leftovers(name: str, node: NodeReading, seen: Evidence) -> Iterator[str]:
         yield f"{name}: etcd.service is {node.unit}, {node.processes} processes of etcd"
 
 
-def nobodys(claim: str, seen: Evidence) -> bool:
-    """Of the operation that left too little to be adopted; whoever restores next takes the node over."""
+def is_orphaned(claim: str, seen: Evidence) -> bool:
+    """Tell whether the claim's operation left too little to be adopted; the next restore takes the node over."""
     return seen.told.outcome == NOTHING and claim.startswith(f"{seen.operation} ")

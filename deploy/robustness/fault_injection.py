@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from deploy.robustness.faults import Place
 from deploy.robustness.moments import POLL_S
-from deploy.robustness.product import finished
+from deploy.robustness.product import await_output
 from deploy.robustness.restore import END_S
 from deploy.robustness.traps import Trap
 
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     import subprocess
     from collections.abc import Sequence
 
-    from deploy.robustness.chance import Case, Strike
     from deploy.robustness.moments import Trail
     from deploy.robustness.restore import World
+    from deploy.robustness.seeded_cases import Case, Strike
 
 
 @dataclass(slots=True)
@@ -72,13 +72,13 @@ def struck_while(case: Case, world: World, trail: Trail) -> tuple[tuple[Blow, ..
         trap.lay()
     waiting = world.product.begin_restore()
     try:
-        struck(blows, trail, waiting)
+        inject_faults(blows, trail, waiting)
     finally:
         for blow in blows:
             blow.heal()
         for trap in traps:
             trap.take_away()
-    return blows, finished(waiting, 0.0 if any(blow.orphaned for blow in blows) else END_S)
+    return blows, await_output(waiting, 0.0 if any(blow.orphaned for blow in blows) else END_S)
 
 
 def blow_of(strike: Strike, world: World) -> Blow:
@@ -87,8 +87,8 @@ def blow_of(strike: Strike, world: World) -> Blow:
     return Blow(strike, Place(world.lab, world.product, node), trap)
 
 
-def struck(blows: Sequence[Blow], trail: Trail, waiting: subprocess.Popen[str]) -> None:
-    """Until all is healed, the command has ended, or there is nothing left that it could wait for."""
+def inject_faults(blows: Sequence[Blow], trail: Trail, waiting: subprocess.Popen[str]) -> None:
+    """Inject and heal until all is healed, the command has ended, or no moment can come any more."""
     limit = time.monotonic() + END_S
     while waiting.poll() is None and time.monotonic() < limit and not all(blow.healed for blow in blows):
         for blow in blows:

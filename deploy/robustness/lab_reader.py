@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, NoAnswerError
 from deploy.lab.lab import node_exec
-from deploy.lab.load import text
+from deploy.lab.load import encode_base64
 from deploy.lab.ready import etcd_identity
-from deploy.robustness.acknowledged import digest
-from deploy.robustness.configmaps import stored
+from deploy.robustness.acknowledged import hash_value
+from deploy.robustness.configmaps import read_config_maps
 from deploy.robustness.readings import Listed, MemberReading, NodeReading, Reading
 
 if TYPE_CHECKING:
@@ -41,11 +41,13 @@ printf '%s\\n%s' "$(printf %s "$whole" | sha256sum | cut -c 1-64)" "$whole"
 """
 
 
-def read(lab: Lab) -> Reading:
+def read_lab(lab: Lab) -> Reading:
     """Nodes and members at one time; keys and hashes at one revision."""
     with ThreadPoolExecutor(len(lab.nodes)) as pool:
         nodes = dict(
-            zip((node.name for node in lab.nodes), pool.map(lambda node: at(lab, node), lab.nodes), strict=True)
+            zip(
+                (node.name for node in lab.nodes), pool.map(lambda node: read_node(lab, node), lab.nodes), strict=True
+            )
         )
     heard = {node.name: heard_from(lab, node) for node in lab.nodes}
     highest = max(
@@ -55,10 +57,10 @@ def read(lab: Lab) -> Reading:
     for node in lab.nodes:
         if node.name not in silent:
             try:
-                members[node.name] = member(lab, node, highest)
+                members[node.name] = read_member(lab, node, highest)
             except NoAnswerError as error:
                 silent[node.name] = str(error)
-    held = {node.name: stored(lab, node) for node in lab.nodes} if lab.kubeconfig else {}
+    held = {node.name: read_config_maps(lab, node) for node in lab.nodes} if lab.kubeconfig else {}
     return Reading(
         nodes,
         members,
@@ -68,19 +70,19 @@ def read(lab: Lab) -> Reading:
     )
 
 
-def at(lab: Lab, node: Node) -> NodeReading:
-    """Docker may lose the first lines that a node prints (seen under load), so only a whole answer is one."""
+def read_node(lab: Lab, node: Node) -> NodeReading:
+    """Read a node. Docker may lose the first lines of output under load, so only a complete answer counts."""
     for _ in range(TRIES):
         code, said = node_exec(lab, node, ["sh", "-c", LOOK])
-        if not code and (lines := unbroken(said)):
+        if not code and (lines := verify_output(said)):
             return node_reading(lines)
     raise LabError(f"{node.name} cannot be read: {code}, {said[-200:]}")
 
 
-def unbroken(said: str) -> str:
+def verify_output(said: str) -> str:
     """What was printed after its own sha256, or nothing where they do not fit."""
     head, _, lines = said.partition("\n")
-    return lines if digest(lines.encode()) == head else ""
+    return lines if hash_value(lines.encode()) == head else ""
 
 
 def node_reading(said: str) -> NodeReading:
@@ -101,21 +103,21 @@ def node_reading(said: str) -> NodeReading:
     )
 
 
-def caller(lab: Lab, node: Node) -> Caller:
+def connect_member(lab: Lab, node: Node) -> Caller:
     return Caller(node.client_url, etcd_identity(lab), ANSWER_S)
 
 
 def heard_from(lab: Lab, node: Node) -> dict[str, Any] | str:
     """Its status, or why there is none."""
     try:
-        status: dict[str, Any] = caller(lab, node).call("POST", "/v3/maintenance/status", {})
+        status: dict[str, Any] = connect_member(lab, node).call("POST", "/v3/maintenance/status", {})
     except NoAnswerError as error:
         return str(error)
     return status
 
 
-def member(lab: Lab, node: Node, revision: int) -> MemberReading:
-    etcd = caller(lab, node)
+def read_member(lab: Lab, node: Node, revision: int) -> MemberReading:
+    etcd = connect_member(lab, node)
     caught_up(etcd, revision)
     header = etcd.call("POST", "/v3/maintenance/status", {})["header"]
     listed = etcd.call("POST", "/v3/cluster/member/list", {})["members"]
@@ -124,10 +126,10 @@ def member(lab: Lab, node: Node, revision: int) -> MemberReading:
     return MemberReading(
         cluster_id=str(header["cluster_id"]),
         member_id=str(header["member_id"]),
-        members=tuple(sorted((line(each) for each in listed), key=lambda each: each.name)),
+        members=tuple(sorted((parse_listed_member(each) for each in listed), key=lambda each: each.name)),
         revision=revision,
         hash_kv=int(hashed["hash"]),
-        keys=dict(pairs(etcd, revision)),
+        keys=dict(read_pairs(etcd, revision)),
         alarms=tuple(f"{each['alarm']} of {each['memberID']}" for each in alarms),
     )
 
@@ -141,17 +143,17 @@ def caught_up(etcd: Caller, revision: int) -> None:
         time.sleep(0.05)
 
 
-def line(each: dict[str, Any]) -> Listed:
+def parse_listed_member(each: dict[str, Any]) -> Listed:
     return Listed(each.get("name", ""), str(each["ID"]), tuple(each["peerURLs"]), tuple(each.get("clientURLs", ())))
 
 
-def pairs(etcd: Caller, revision: int) -> Iterator[tuple[str, str]]:
-    """From the member itself, not from its leader."""
+def read_pairs(etcd: Caller, revision: int) -> Iterator[tuple[str, str]]:
+    """Read keys and values from the member itself, not from its leader."""
     start = b"\0"
     while True:
         asked = {
-            "key": text(start),
-            "range_end": text(b"\0"),
+            "key": encode_base64(start),
+            "range_end": encode_base64(b"\0"),
             "limit": PAGE,
             "revision": revision,
             "serializable": True,
@@ -160,6 +162,6 @@ def pairs(etcd: Caller, revision: int) -> Iterator[tuple[str, str]]:
         for pair in answer.get("kvs", ()):
             key = b64decode(pair["key"])
             start = key + b"\0"
-            yield key.decode(), digest(b64decode(pair.get("value", "")))
+            yield key.decode(), hash_value(b64decode(pair.get("value", "")))
         if not answer.get("more"):
             return

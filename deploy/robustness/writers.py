@@ -12,10 +12,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from deploy.lab.https import Caller, NoAnswerError
-from deploy.lab.load import text
+from deploy.lab.load import encode_base64
 from deploy.lab.ready import etcd_identity
-from deploy.robustness.acknowledged import digest, value_of
-from deploy.robustness.configmaps import client, prepared
+from deploy.robustness.acknowledged import hash_value, value_of
+from deploy.robustness.configmaps import build_client, prepare_namespace
 from deploy.robustness.readings import Write
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class Writers:
             etcd = Caller(node.client_url, etcd_identity(self.lab), ANSWER_S)
             yield partial(self.put, etcd, node.name), self.writes
             if self.lab.kubeconfig:
-                yield client(self.lab, node, self.run).write, self.objects
+                yield build_client(self.lab, node, self.run).write, self.objects
 
     def hammer(self, write: Callable[[int], Write], written: list[Write]) -> None:
         for number in itertools.count():
@@ -56,7 +56,9 @@ class Writers:
         """A key is never written twice, so that an answer that was lost leaves no doubt about another."""
         key, began = f"{PREFIX}{self.run}/{through}/{number:06d}", time.monotonic()
         try:
-            answer = etcd.call("POST", "/v3/kv/put", {"key": text(key.encode()), "value": text(value_of(key))})
+            answer = etcd.call(
+                "POST", "/v3/kv/put", {"key": encode_base64(key.encode()), "value": encode_base64(value_of(key))}
+            )
             header = answer["header"]
         except (NoAnswerError, ValueError, KeyError, TypeError):
             return Write(key, through, began, time.monotonic())
@@ -71,8 +73,8 @@ class Writers:
 
 
 @contextmanager
-def writing(lab: Lab, run: str, earlier: Writers | None = None) -> Iterator[Writers]:
-    """Until the block ends; only what nobody writes to any more can be read and judged."""
+def run_writers(lab: Lab, run: str, earlier: Writers | None = None) -> Iterator[Writers]:
+    """Write until the block ends; the result can be judged only afterwards."""
     writers = Writers(lab, run, list(earlier.writes), list(earlier.objects)) if earlier else Writers(lab, run)
     threads = [threading.Thread(target=writers.hammer, args=each, daemon=True) for each in writers.clients()]
     for thread in threads:
@@ -85,26 +87,29 @@ def writing(lab: Lab, run: str, earlier: Writers | None = None) -> Iterator[Writ
             thread.join()
 
 
-def load(lab: Lab) -> dict[str, str]:
+def load_base_keys(lab: Lab) -> dict[str, str]:
     """A few MiB that every backup holds; the keys and the sha256 of each value."""
     etcd = Caller(lab.etcd.endpoints[0], etcd_identity(lab))
     values = {f"{LOAD}{number:06d}": f"{number:06d} ".encode() * (VALUE_BYTES // 7) for number in range(KEYS)}
-    for names in batches(list(values)):
-        puts = [{"requestPut": {"key": text(name.encode()), "value": text(values[name])}} for name in names]
+    for names in split_batches(list(values)):
+        puts = [
+            {"requestPut": {"key": encode_base64(name.encode()), "value": encode_base64(values[name])}}
+            for name in names
+        ]
         etcd.call("POST", "/v3/kv/txn", {"success": puts})
-    return {name: digest(value) for name, value in values.items()}
+    return {name: hash_value(value) for name, value in values.items()}
 
 
-def batches(names: list[str]) -> Iterator[list[str]]:
+def split_batches(names: list[str]) -> Iterator[list[str]]:
     for at in range(0, len(names), KEYS_A_REQUEST):
         yield names[at : at + KEYS_A_REQUEST]
 
 
-def forget(lab: Lab) -> None:
-    """What the writers of earlier runs wrote."""
+def delete_earlier_writes(lab: Lab) -> None:
+    """Delete what the writers of earlier runs wrote."""
     if lab.kubeconfig:
-        prepared(lab)
+        prepare_namespace(lab)
     start, end = PREFIX.encode(), PREFIX[:-1].encode() + b"0"
     Caller(lab.etcd.endpoints[0], etcd_identity(lab)).call(
-        "POST", "/v3/kv/deleterange", {"key": text(start), "range_end": text(end)}
+        "POST", "/v3/kv/deleterange", {"key": encode_base64(start), "range_end": encode_base64(end)}
     )

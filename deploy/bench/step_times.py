@@ -6,7 +6,7 @@ import json
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from deploy.bench.usual import stages
+from deploy.bench.usual import describe_stages
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -15,16 +15,18 @@ if TYPE_CHECKING:
     from deploy.lab.lab import Lab
 
 
-def spent(lab: Lab, operation: str) -> str:
-    """As `stages` tells it of the script; what comes before the first record is not in it."""
-    return stages(moments(record for path in trail(lab, operation) for record in records(path)))
+def describe_step_times(lab: Lab, operation: str) -> str:
+    """Say when each step began; the time before the first record is left out."""
+    return describe_stages(
+        describe_moments(record for path in list_chains(lab, operation) for record in read_records(path))
+    )
 
 
-def trail(lab: Lab, operation: str) -> list[Path]:
+def list_chains(lab: Lab, operation: str) -> list[Path]:
     return sorted((lab.folder / "state" / "operations" / operation / "audit").glob("*.jsonl"))
 
 
-def records(path: Path) -> Iterator[dict[str, Any]]:
+def read_records(path: Path) -> Iterator[dict[str, Any]]:
     return map(json.loads, path.read_text().splitlines())
 
 
@@ -39,8 +41,8 @@ def act_spans(chain: Iterable[dict[str, Any]], *argv: str) -> Iterator[tuple[flo
             yield begun[record["of"]], at
 
 
-def moments(chain: Iterable[dict[str, Any]]) -> str:
-    """When each step is first heard of, and when the trail was sealed."""
+def describe_moments(chain: Iterable[dict[str, Any]]) -> str:
+    """Say when each step has its first record, and when the trail was sealed."""
     lines: dict[str, float] = {}
     for record in chain:
         what = "done" if record["event"] == "seal" else record.get("step")
