@@ -152,7 +152,7 @@ def main(name: str, folder: str, *more: str) -> None:
     if lab.kubeconfig:
         work += [
             (f"api:{node.name}", partial(write_config_map, Caller(node.api_url, api_identity(lab), ANSWER_S)))
-            for node in lab.nodes
+            for node in (*lab.nodes, *lab.spares)
         ]
     threads = [threading.Thread(target=repeat_writes, args=(*each, sink)) for each in work]
     for thread in threads:

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from contextlib import contextmanager
+from dataclasses import replace
+from ipaddress import ip_address
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import yaml
 
 from deploy.bench.own_lab import own_lab
 from deploy.bench.prober import API_ONLY, run_prober
 from deploy.bench.rows import Row
 from deploy.lab.binaries import ETCD, make_recipe
-from deploy.lab.lab import LabSpec, load
+from deploy.lab.lab import Lab, LabSpec, load
+from deploy.lab.quorate_yaml import build_member_entry
+from deploy.lab.wreck import run_checked
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,23 +24,49 @@ if TYPE_CHECKING:
     from deploy.lab.process import Say
 
 TWO_ELECTIONS_S = 2.0
+RELEASE = ETCD["3.7"]
 
 
 def measure_gaps(say: Say) -> Iterator[Row]:
-    release = ETCD["3.7"]
-    make_recipe(release, say)
-    with own_lab(LabSpec("bench-gaps"), say) as (lab, quorate, folder):
+    make_recipe(RELEASE, say)
+    with own_lab(LabSpec("bench-gaps", spares=1), say) as (lab, quorate, folder):
         load(lab, 4)
         quorate.read("up", "--detach")
-        pki, unrehearsed = lab.folder / "pki", ("--override-gate", "no-rehearsal", "--reason", "a measurement")
-        commands = {
-            "upgrade": (release.version, "--release", str(release.folder), *unrehearsed),
-            "rotate-authority": ("--authority-cert", f"file:{pki}/ca.crt", "--authority-key", f"file:{pki}/ca.key"),
-        }
-        for runbook, words in commands.items():
+        for runbook, *words in prepare_commands(lab):
             with run_prober(lab, folder / runbook, API_ONLY) as probes:
                 result = quorate.read(runbook, lab.name, *words, "--confirm", lab.name)
             took = f"{result['duration_s']:.0f} s in all"
             yield Row(f"{runbook}: longest wait, any API server", TWO_ELECTIONS_S, " s", probes.outage_s("api"), took)
-            single_s = max(probes.outage_s(f"api:{node.name}") for node in lab.nodes)
+            single_s = max(probes.outage_s(f"api:{node.name}") for node in lab.nodes[1:])  # the first one leaves
+            say(f"bench: {runbook}: {probes.outage_s('api'):.2f} s, through a single API server {single_s:.2f} s")
             yield Row(f"{runbook}: longest wait, a single one", None, " s", single_s)
+
+
+def prepare_commands(lab: Lab) -> Iterator[tuple[str, ...]]:
+    """Yield each command when the inventory is ready for it. A migration has all steps of `scale`."""
+    pki, new, moved = lab.folder / "pki", lab.spares[0], lab.nodes[-1]
+    with edit_cluster(lab) as cluster:
+        cluster["etcd"]["authority"] = {"cert": f"file:{pki}/ca.crt", "key": f"file:{pki}/ca.key"}
+        cluster["members"].append(build_member_entry(new))
+        cluster["kubernetes"]["api_urls"].append(new.api_url)
+    yield ("migrate", "--remove", lab.nodes[0].name, *override_gate("disk-slow"))
+    moved = replace(moved, address=str(ip_address(moved.address) + 40))
+    run_checked(lab, moved, "ip", "addr", "add", f"{moved.address}/24", "dev", "eth0")
+    with edit_cluster(lab) as cluster:
+        (entry,) = (each for each in cluster["members"] if each["name"] == moved.name)
+        entry.update(peer_urls=[moved.peer_url], client_urls=[moved.client_url])
+    yield ("update-member", moved.name)
+    yield ("rotate-certificates",)
+    yield ("upgrade", RELEASE.version, "--release", str(RELEASE.folder), *override_gate("no-rehearsal"))
+    yield ("rotate-authority",)
+
+
+def override_gate(gate: str) -> tuple[str, ...]:
+    return ("--override-gate", gate, "--reason", "a measurement")
+
+
+@contextmanager
+def edit_cluster(lab: Lab) -> Iterator[dict[str, Any]]:
+    inventory = yaml.safe_load(Path(lab.config).read_text())
+    yield inventory["clusters"][lab.name]
+    Path(lab.config).write_text(yaml.safe_dump(inventory, sort_keys=False))
