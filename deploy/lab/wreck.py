@@ -10,6 +10,8 @@ from docker.errors import APIError, NotFound
 from deploy.lab import engine
 from deploy.lab.errors import LabError
 from deploy.lab.leaf_certificates import leaf_certificates, sign_again
+from deploy.lab.process import poll_until
+from deploy.lab.ready import etcd_healthy
 from deploy.lab.supervised import get_supervisor
 
 if TYPE_CHECKING:
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
     from deploy.lab.spec import Lab, Node
 
 REBOOT_S = 20
+START_S = 60  # a kubelet takes its time
 FILL = "/var/lib/etcd/.lab-fill"
 CUT = """
 table inet lab_cut {
@@ -237,6 +240,7 @@ def start_impostor(lab: Lab, node: Node) -> str:
         wipe_data(lab, other)
     for other in others:
         start_etcd(lab, other)
+    poll_until(lambda: all(etcd_healthy(lab, other.client_url) for other in others), START_S)
     return f"{', '.join(other.name for other in others)}: an empty cluster with the same ids; {node.name} is stopped"
 
 

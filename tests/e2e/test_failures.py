@@ -245,6 +245,7 @@ def test_empty_cluster_of_wiped_members_is_reported_as_impostor(quorate: Quorate
     wreck(quorate.lab, "impostor")
     refused = quorate.restore(*OVERRIDE, exit_code=4)
     assert "impostor" in refused["error"]["message"]
+    assert f" inspect {quorate.cluster}  # " in refused["error"]["next"]
     inspected = quorate.json("inspect", quorate.cluster, exit_code=3)
     assert "impostor" in str(inspected["findings"])
     result = quorate.restore(*OVERRIDE, "--override-gate", "impostor")

@@ -33,6 +33,7 @@ from worker.cli.planned_command import (
     ConfirmOption,
     IncidentOption,
     check_break_glass,
+    format_inspect_command,
     run_planned_command,
 )
 
@@ -89,12 +90,14 @@ def restore(
         wait_timeout=wait_timeout,
         output=output,
         request=build_request,
-        after_refusal=format_plan_command,
+        after_refusal=advise_after_refused_restore,
         store=store,
     )
 
 
-def format_plan_command(plan: "Plan", here: CliContext) -> str:
-    """Return the command that shows the refusals again."""
+def advise_after_refused_restore(plan: "Plan", here: CliContext) -> str:
+    """Return the command that shows the refusals again, or the diagnosis if another cluster has begun to serve."""
+    if any(gate.id == "impostor" for gate in plan.refusals):
+        return f"{format_inspect_command(plan, here)}  # the serving members are not the original cluster"
     options = (*SOURCE_PARAMETERS, *START_PARAMETERS)
     return here.command(here.typed(*list_source_options(plan), verb="plan restore", without=options))
