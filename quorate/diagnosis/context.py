@@ -25,6 +25,7 @@ class DiagnosisContext:
     settings: Cluster
     seen: ClusterState
     now: datetime
+    waited: bool = False  # starting processes have had their time, so waiting is no longer advised
 
     @property
     def newest(self) -> Manifest | None:

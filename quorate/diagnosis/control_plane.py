@@ -14,6 +14,7 @@ from quorate.diagnosis.context import DiagnosisContext, format_log_command, form
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.lost_files import format_lay_command
 from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.diagnosis.startup import format_wait_command, list_restarting_pods
 from quorate.node.leaf_files import list_leaf_places
 from quorate.node.probe import UnitState
 from quorate.node.processes import KUBELET_UNIT
@@ -37,7 +38,8 @@ def diagnose_stopped_components(case: DiagnosisContext) -> Iterator[Finding]:
             unit = node.units.get(component.process, UnitState(component.process))
             if unit.state != "active" and component.process not in aside.get(name, ()):
                 lays = format_lay_command(case.name, case.settings, case.seen, name)
-                aid = ahead.get(name) or lays or f"{case.at(name)} {format_log_command(component.process)}"
+                waits = format_wait_command(case) if component.role in list_restarting_pods(case, name) else ""
+                aid = ahead.get(name) or lays or waits or f"{case.at(name)} {format_log_command(component.process)}"
                 message = f"{component.role} on {name} is {unit.state}"
                 yield Finding("control-plane", "WARN", message, f"{component.process}: {unit.load}, {unit.sub}", aid)
 

@@ -25,7 +25,7 @@ from quorate.diagnosis.context import (
 )
 from quorate.diagnosis.lost_files import format_lay_command
 from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem
-from quorate.diagnosis.startup import is_member_starting
+from quorate.diagnosis.startup import START_WAIT_S, format_wait_command, is_member_starting, list_restarting_members
 from quorate.engine.plan import NO_LOSS, RecoveryOption
 from quorate.errors import BadInput, NoAnswer
 from quorate.restore.outage import format_age
@@ -90,6 +90,8 @@ def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
             yield offer_replacement(case, name, f"whose data is damaged ({said})")
         elif case.stopped(name):
             yield offer_start(case, (name,))
+        elif name in list_restarting_members(case):
+            yield offer_waiting(case, (name,))
         else:
             log = f"{case.at(name)} {format_log_command(case.settings.etcd.process)}"
             yield RecoveryOption("look", f"read in the log why {name} does not start", NO_LOSS, log, name)
@@ -107,6 +109,8 @@ def offer_lossless(case: DiagnosisContext) -> Iterator[RecoveryOption]:
         yield RecoveryOption("remove-cause", f"remove the cause: {cause}", NO_LOSS, cause.remedy, cause.member)
     if names := find_startable_members(case):
         yield offer_start(case, names)
+    elif names := list_restarting_members(case):
+        yield offer_waiting(case, names)
     elif names := find_hanging_members(case):
         what = f"restart {', '.join(names)}, whose etcd runs but does not answer"
         command = f"{case.at(names[0])} {format_restart_command(case.unit(case.seen.reachable[names[0]]))}"
@@ -160,6 +164,11 @@ def offer_start(case: DiagnosisContext, names: tuple[str, ...]) -> RecoveryOptio
     if len(case.seen.answering) + 1 < case.seen.quorum:
         start = start.replace("systemctl start", "systemctl start --no-block", 1)
     return RecoveryOption("start", what, NO_LOSS, f"{case.at(names[0])} {start}", names[0])
+
+
+def offer_waiting(case: DiagnosisContext, names: tuple[str, ...]) -> RecoveryOption:
+    what = f"wait up to {START_WAIT_S / 60:.0f} minutes: etcd is being started on {', '.join(names)}, with its data"
+    return RecoveryOption("wait", what, NO_LOSS, format_wait_command(case), names[0])
 
 
 def offer_replacement(case: DiagnosisContext, name: str, why: str) -> RecoveryOption:

@@ -1,12 +1,17 @@
-"""Recognize members that are just starting: they have their data and will soon form a quorum."""
+"""Recognize processes that are just starting. Nothing has to be mended then, and a freeze would do harm."""
 
+from quorate.cluster.control_plane import find_stopped_kubelets
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
+from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_data import find_damage_message
 from quorate.errors import NoAnswer, Unreachable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
+from quorate.node.log_errors import reports_failure
 from quorate.node.probe import NodeState, UnitState
+
+START_WAIT_S = 120.0  # a kubelet pauses 10, 20, 40, then 80 s before it starts a container again
 
 
 def may_soon_serve(settings: Cluster, seen: ClusterState) -> bool:
@@ -26,3 +31,46 @@ def is_member_starting(settings: Cluster, member: Member, seen: ClusterState) ->
     unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
     runs = unit.state in {"active", "activating", "deactivating"} and not unit.assert_failed
     return runs and node.has_database(settings.etcd.data_dir) and not find_damage_message(node)
+
+
+def list_starting_members(case: DiagnosisContext) -> tuple[str, ...]:
+    """List the members that will probably serve by themselves."""
+    if case.waited or not (case.seen.has_quorum or may_soon_serve(case.settings, case.seen)):
+        return ()
+    starting = [each.name for each in case.settings.members if is_member_starting(case.settings, each, case.seen)]
+    ill = {cause.member for cause in case.causes} if starting else set()
+    return tuple(
+        name for name in starting if name not in ill and not reports_failure(case.seen.reachable[name].signs.words)
+    )
+
+
+def list_restarting_members(case: DiagnosisContext) -> tuple[str, ...]:
+    """List the starting members that systemd or a kubelet is still busy with. One that runs already may hang."""
+    return tuple(
+        name for name in list_starting_members(case) if case.unit(case.seen.reachable[name]).state != "active"
+    )
+
+
+def list_restarting_pods(case: DiagnosisContext, name: str) -> tuple[str, ...]:
+    """List the roles of the control plane that a node's kubelet is about to start: they end when etcd is away."""
+    if case.waited or name not in case.seen.reads or name in find_stopped_kubelets(case.settings, case.seen):
+        return ()
+    states = {process: unit.state for process, unit in case.seen.reachable[name].units.items()}
+    return tuple(
+        each.role
+        for each in case.settings.control_plane
+        if each.manifest and states.get(each.process) == "activating"
+    )
+
+
+def describe_awaited(case: DiagnosisContext) -> str:
+    """Say what is about to start; "" if waiting would change nothing."""
+    seen = case.seen
+    awaited = [f"etcd on {name}" for name in list_starting_members(case)]
+    awaited += [f"{role} on {name}" for name in sorted(seen.reachable) for role in list_restarting_pods(case, name)]
+    electing = not seen.has_quorum and len(seen.answering) >= seen.quorum and len(seen.cluster_ids) == 1
+    return ", ".join(awaited) or "a leader" * (electing and not any(each.alarms for each in seen.answering.values()))
+
+
+def format_wait_command(case: DiagnosisContext) -> str:
+    return f"quorate inspect {case.name} --wait"

@@ -52,6 +52,11 @@ def find_exit_reason(words: Sequence[str]) -> str:
     return format_log_line(telling[-1]) if telling else ""
 
 
+def reports_failure(words: Sequence[str]) -> bool:
+    """Tell whether the process has failed by itself. etcd survives what it logs as an error in JSON."""
+    return any(FATAL_MESSAGES.search(word) or not word.startswith("{") for word in words)
+
+
 def format_log_line(word: str) -> str:
     """Format a log line. JSON that was cut off is read too."""
     found = (re.search(rf'"{field}":"((?:[^"\\]|\\.)*)"', word) for field in LOG_FIELDS)

@@ -10,13 +10,14 @@ from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.rules import collect_findings
-from quorate.diagnosis.startup import may_soon_serve
+from quorate.diagnosis.startup import describe_awaited, may_soon_serve
 from quorate.errors import NoAnswer, TlsRefused
 from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.probe import NodeState, PathState, UnitState
 from quorate.node.systemd import SystemdUnit
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.member_states import serving_cluster_of
 
 DB = {f"{LIVE}/member/snap/db": PathState("regular file", "etcd:etcd", "600", "1", 1)}
 SILENT = NoAnswer("it did not answer in time")
@@ -91,3 +92,38 @@ def test_members_refusing_client_do_not_count_as_starting(tmp_path: Path) -> Non
     refused = NoAnswer("it refuses the client certificate", TlsRefused.kind)
     assert not may_soon_serve(cluster, replace(seen, etcd={**seen.etcd, "b": refused}))
     assert not may_soon_serve(cluster, replace(seen, reads={"a": 5}))
+
+
+KILLED = node("activating", said='{"level":"error","msg":"Health check error"}')
+FAILING = node("activating", said='{"level":"fatal","msg":"discovery failed"}')
+
+
+@pytest.mark.parametrize(
+    ("nodes", "waited", "command", "awaited"),
+    [
+        ((KILLED, KILLED, KILLED), False, "quorate inspect demo --wait", "etcd on a, etcd on b, etcd on c"),
+        ((UP, STARTS, WIPED), False, "quorate inspect demo --wait", "etcd on a, etcd on b"),
+        ((KILLED, KILLED, KILLED), True, "quorate freeze demo", ""),
+        ((FAILING, FAILING, FAILING), False, "quorate freeze demo", ""),
+        ((KILLED, WIPED, WIPED), False, "quorate freeze demo", ""),
+    ],
+)
+def test_restarting_majority_is_awaited_once_before_a_freeze(nodes, waited, command, awaited, tmp_path: Path) -> None:
+    seen = ClusterState(
+        nodes=dict(zip("abc", nodes, strict=True)),
+        etcd=dict.fromkeys("abc", SILENT),
+        manifests=(manifest(800, "c0"),),
+        disks={"a": LogPosition("c0", "3", 2, 900, 900, 850)},
+    )
+    case = DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME, waited)
+    assert (collect_findings(case)[0].next, describe_awaited(case)) == (command, awaited)
+
+
+@pytest.mark.parametrize(
+    ("third", "waited", "way"), [(KILLED, False, "wait"), (KILLED, True, "look"), (FAILING, False, "look")]
+)
+def test_restarting_member_is_awaited_once_before_its_log_is_read(third, waited, way, tmp_path: Path) -> None:
+    seen = serving_cluster_of("rrr")
+    seen = replace(seen, nodes={**seen.nodes, "c": third})
+    case = DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME, waited)
+    assert [each.id for each in find_recovery_options(case)] == [way]

@@ -13,14 +13,16 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.quorum import get_quorum_state
 from quorate.diagnosis.rules import collect_advice, collect_findings
+from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import Failed, NoDaemon, QuorateError
+from quorate.etcd.readiness import SETTLED_S
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.monitoring.metrics import estimate_snapshot_loss
 from worker.daemon.operation_history import read_drill_coverage
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from quorate.inventory.models import Cluster
     from worker.inventory_file import Settings
@@ -32,6 +34,7 @@ SOONER_S = 2.0
 ANSWER_S = 10.0
 CLOSER_S = 5.0  # nodes test connections to one another for a second
 VITALS_S = 2.0
+SURVEY_PAUSE_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,13 +85,29 @@ def read_cluster_health(wiring: "Wiring", name: str, every: tuple[DrillCoverage,
     )
 
 
-def read_detailed_health(wiring: "Wiring", name: str) -> ClusterHealth:
+def await_starting_processes(wiring: "Wiring", name: str, tell: "Callable[[str], None]") -> None:
+    """Survey until nothing has been starting for some time: a controller ends only when its lease has run out."""
+    cluster, told = shorten_timeouts(wiring.settings.cluster(name)), ""
+    began = quiet_at = time.monotonic()
+    while time.monotonic() - began < START_WAIT_S:
+        case = DiagnosisContext(name, cluster, survey_cluster(wiring, name, cluster), datetime.now(UTC))
+        if awaited := describe_awaited(select_members(case)):
+            quiet_at = time.monotonic() + SETTLED_S
+        elif time.monotonic() >= quiet_at:
+            return
+        if awaited not in {"", told}:
+            told = awaited
+            tell(f"waiting for {awaited}")
+        time.sleep(SURVEY_PAUSE_S)
+
+
+def read_detailed_health(wiring: "Wiring", name: str, *, waited: bool = False) -> ClusterHealth:
     """Survey one cluster and collect details at the same time; wait for the details only if the survey ends first."""
     began, cluster = time.monotonic(), shorten_timeouts(wiring.settings.cluster(name))
     asked = wiring.watcher.ask(cluster)
     seen = survey_cluster(wiring, name, cluster)
     vitals = asked.heard(max(0.0, began + VITALS_S - time.monotonic()))
-    looked = build_cluster_health(wiring, name, replace(seen, vitals=vitals), read_drills(wiring))
+    looked = build_cluster_health(wiring, name, replace(seen, vitals=vitals), read_drills(wiring), waited=waited)
     return replace(looked, advice=collect_advice(looked.case))
 
 
@@ -110,9 +129,9 @@ def read_drills(wiring: "Wiring") -> tuple[DrillCoverage, ...]:
 
 
 def build_cluster_health(
-    wiring: "Wiring", name: str, seen: ClusterState, every: tuple[DrillCoverage, ...]
+    wiring: "Wiring", name: str, seen: ClusterState, every: tuple[DrillCoverage, ...], *, waited: bool = False
 ) -> ClusterHealth:
-    case = DiagnosisContext(name, wiring.settings.cluster(name), seen, datetime.now(UTC))
+    case = DiagnosisContext(name, wiring.settings.cluster(name), seen, datetime.now(UTC), waited)
     held = tuple(each for each in every if each.cluster == name)
     return ClusterHealth(
         case, (*collect_findings(case), *find_due_drills(held)), estimate_current_loss(wiring, case), drills=held

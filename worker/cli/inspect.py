@@ -19,6 +19,7 @@ from worker.cli.options import (
     get_columns,
     print_json,
     print_text,
+    print_warning,
 )
 
 if TYPE_CHECKING:
@@ -31,6 +32,9 @@ EVERY_S_MIN = 1.0  # every survey queries all nodes and members
 CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
 WatchOption = Annotated[bool, typer.Option("--watch", "-w", help="Repeat until Ctrl-C.")]
+WaitOption = Annotated[
+    bool, typer.Option("--wait", help="First wait up to 2 minutes for processes that are starting.")
+]
 SecondsArgument = Annotated[
     float, typer.Argument(metavar="[SECONDS]", help="Seconds between two surveys with --watch; default 5.")
 ]
@@ -40,7 +44,9 @@ def inspect(
     ctx: typer.Context,
     cluster: ClusterName,
     seconds: SecondsArgument = 0.0,
+    *,
     watch: WatchOption = False,
+    wait: WaitOption = False,
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Show which nodes and members answer, and what to run next. Needs no daemon and changes nothing."""
@@ -48,11 +54,13 @@ def inspect(
         raise BadInput(f"{seconds:g} is for --watch: quorate inspect {cluster} --watch {seconds:g}")
     if watch and 0 < seconds < EVERY_S_MIN:
         raise BadInput(f"every survey asks every node and member: the minimum is {EVERY_S_MIN:g} s")
+    if watch and wait:
+        raise BadInput("--watch repeats until Ctrl-C and --wait ends by itself: give one of them")
     here = cli_context(ctx)
     wiring = here.wiring()
     if watch:
         return watch_cluster(here, wiring, cluster, seconds or EVERY_S, output)
-    return show_cluster(here, wiring, cluster, output)
+    return show_cluster(here, wiring, cluster, output, wait=wait)
 
 
 def watch_cluster(here: CliContext, wiring: "Wiring", cluster: str, every_s: float, output: OutputForm) -> int:
@@ -78,13 +86,21 @@ def watch_cluster(here: CliContext, wiring: "Wiring", cluster: str, every_s: flo
 
 
 def show_cluster(
-    here: CliContext, wiring: "Wiring", cluster: str, output: OutputForm, between: str | None = None
+    here: CliContext,
+    wiring: "Wiring",
+    cluster: str,
+    output: OutputForm,
+    between: str | None = None,
+    *,
+    wait: bool = False,
 ) -> int:
     """Survey the cluster once and print it. `between` separates it from the previous output, if there is one."""
-    from worker.cli.cluster_health import read_detailed_health
+    from worker.cli.cluster_health import await_starting_processes, read_detailed_health
     from worker.cli.inspect_view import cluster_health_json, render_cluster
 
-    looked = read_detailed_health(wiring, cluster)
+    if wait:
+        await_starting_processes(wiring, cluster, print_warning)
+    looked = read_detailed_health(wiring, cluster, waited=wait)
     if output is OutputForm.JSON:
         print_json(cluster_health_json(looked, here))
     else:
