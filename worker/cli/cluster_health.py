@@ -108,7 +108,8 @@ def read_detailed_health(wiring: "Wiring", name: str, *, waited: bool = False) -
     seen = survey_cluster(wiring, name, cluster)
     vitals = asked.heard(max(0.0, began + VITALS_S - time.monotonic()))
     looked = build_cluster_health(wiring, name, replace(seen, vitals=vitals), read_drills(wiring), waited=waited)
-    return replace(looked, advice=collect_advice(looked.case))
+    # Latencies count from a member's start, so right after one they would give misleading advice.
+    return looked if waited else replace(looked, advice=collect_advice(looked.case))
 
 
 def survey_cluster(wiring: "Wiring", name: str, cluster: "Cluster") -> ClusterState:
