@@ -1,13 +1,16 @@
 """Whoever follows only the last `next:` line on the screen gets the cluster back, with all that could be saved."""
 
+import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from signal import SIGINT
 
 import pytest
 import yaml
 
-from deploy.lab.lab import Digest, digest, load, wreck
+from deploy.lab.errors import LabError
+from deploy.lab.lab import Digest, Lab, digest, load, wreck
 from deploy.lab.ready import find_unready
 from deploy.lab.wreck import run_checked
 from tests.support.e2e.drafted_inventory import draft_inventory, host_key_fingerprints
@@ -38,6 +41,7 @@ TAKES: dict[str, set[int]] = {
     "impostor": {2, 3},
     "lose-kubernetes": {1},
 }
+RECONNECT_S = 150
 FEW = [("quorum-loss",), ("impostor",)]
 MORE = [
     ("restart",),
@@ -131,11 +135,21 @@ def followed_to_its_end(product: QuorateCli) -> tuple[TypedCommand, ...]:
     return trail
 
 
+def await_digest(lab: Lab) -> Digest:
+    """An API server whose only etcd was away connects again after a pause, which gRPC lets grow to two minutes."""
+    until = time.monotonic() + RECONNECT_S
+    while time.monotonic() < until:
+        with suppress(LabError):
+            return digest(lab)
+        time.sleep(1)
+    return digest(lab)
+
+
 def ends_well(stake: Stake, kinds: tuple[str, ...]) -> None:
     saved = stake.wreck(kinds)
     trail = followed_to_its_end(stake.product)
     assert (trail[-1].command, trail[-1].exit_code) == ("quorate", 0), format_session(trail)
-    assert digest(stake.product.lab) == saved, format_session(trail)
+    assert await_digest(stake.product.lab) == saved, format_session(trail)
 
 
 @pytest.mark.parametrize(
