@@ -182,6 +182,7 @@ def test_expired_certificate_is_renewed_for_its_former_duration(rotated: Rotated
     )
 
 
+@pytest.mark.slow
 def test_pair_of_rsa_authority_is_renewed_with_rsa_key(rotated: RotatedNode) -> None:
     """As kubeadm makes them."""
     script = """

@@ -57,6 +57,7 @@ def test_failed_sandbox_session_leaves_sandbox_empty() -> None:
     assert (machine.units, opened.left) == ({}, "")
 
 
+@pytest.mark.slow
 def test_sandbox_session_error_contains_removal_command(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -98,12 +99,14 @@ class TestWatch:
         path = f"{root / 'bin'}:{os.environ['PATH']}"
         subprocess.run(["sh", "-c", script, name, *words], env={"PATH": path}, check=False, timeout=20)
 
+    @pytest.mark.slow
     def test_watchdog_removes_everything_of_silent_session(self, tmp_path: Path) -> None:
         home, claim = self.watched(tmp_path, "extract-1")
         self.run(tmp_path)
         assert (home.exists(), claim.exists(), (tmp_path / "released").exists()) == (False, False, True)
         assert (tmp_path / "stopped").read_text() == "stop etcd.service\n"
 
+    @pytest.mark.slow
     def test_watchdog_keeps_claim_of_other_operation(self, tmp_path: Path) -> None:
         home, claim = self.watched(tmp_path, "prove-2")
         self.run(tmp_path)

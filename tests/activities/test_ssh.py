@@ -104,6 +104,7 @@ def test_silent_ssh_port_is_described_as_silent(hosts: SshHosts, tmp_path: Path)
             hosts.survey(at, Probe())
 
 
+@pytest.mark.slow
 def test_node_that_hangs_after_login_times_out(tmp_path: Path) -> None:
     hosts = SshHosts(LocalSecrets({}), survey_s=1.0)
     with sshd(ECDSA, profile="sleep 5") as running:

@@ -28,6 +28,7 @@ def beginnings(value: ast.expr) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("package", PACKAGES)
+@pytest.mark.slow
 def test_every_next_command_begins_with_a_program(package: str) -> None:
     wrong = [
         f"{path}:{node.value.lineno}: {text}"

@@ -401,7 +401,7 @@ class TestMaintenance:
         assert (want.id, want.workflow, want.timing) == (MAINTENANCE_ID, "maintain.due", "0 4 * * 0 UTC")
         assert want.what == "the maintenance of demo"
         command = RollingCommand(None, "demo", "", False, None, "", False, "", "", "schedule", OutputForm.JSON)
-        typed = command.build_request(maintained_settings(tmp_path), "maintain", ())
+        typed = command.build_request(maintained_settings(tmp_path), "maintain")
         assert want.due.request == replace(typed, operation="", confirmed=True)
 
     def test_schedules_of_clusters_without_maintenance_keep_their_digest(self, tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ def serve_read_only_api(get: GetAnswer) -> Iterator[str]:
         ask = staticmethod(get)
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, name="read-only API", daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.1,), name="read-only API", daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_address[1]}/{word}"
         finally:
