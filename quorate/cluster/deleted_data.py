@@ -14,8 +14,8 @@ def is_data_deleted(settings: Cluster, node: NodeState | None) -> bool:
         return False
     etcd = settings.etcd
     unit = node.units.get(etcd.process, UnitState(etcd.process))
-    runs_there = unit.pid != 0 and unit.flags.get("data-dir") == etcd.data_dir
-    return runs_there and not node.has_database(etcd.data_dir)
+    runs = unit.state == "active" if unit.manifest else unit.pid != 0  # a static pod has no pid here
+    return runs and unit.data_dir == etcd.data_dir and not node.has_database(etcd.data_dir)
 
 
 def find_ending_members(settings: Cluster, seen: ClusterState) -> frozenset[str]:

@@ -150,6 +150,7 @@ def ends_well(stake: Stake, kinds: tuple[str, ...]) -> None:
     trail = followed_to_its_end(stake.product)
     assert (trail[-1].command, trail[-1].exit_code) == ("quorate", 0), format_session(trail)
     assert await_digest(stake.product.lab) == saved, format_session(trail)
+    assert len(trail) > 1 or not any(map(TAKES.get, kinds)), "the loss of data was not noticed"
 
 
 @pytest.mark.parametrize(

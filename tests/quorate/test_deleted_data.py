@@ -9,7 +9,8 @@ from quorate.cluster.deleted_data import is_data_deleted
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_data import diagnose_deleted_data
 from quorate.errors import NoAnswer
-from quorate.node.probe import NodeState
+from quorate.node.probe import NodeState, UnitState
+from quorate.node.processes import PodManifest
 from quorate.restore.gates import check_quorum_lost
 from tests.support.cluster_states import HEALTHY, node_with_etcd
 from tests.support.demo_cluster import LIVE, inventory
@@ -23,6 +24,12 @@ def running_on(data_dir: str, *, data: bool) -> NodeState:
     )
 
 
+def pod_without_data(host_path: str, state: str = "active") -> NodeState:
+    argv = ("etcd", "--data-dir=/data")
+    pod = PodManifest("/manifests/etcd.yaml", "etcd", "etcd", argv, (("/data", host_path),))
+    return NodeState(units={"etcd.service": UnitState(pod.path, "loaded", state, argv=argv, manifest=pod)})
+
+
 @pytest.mark.parametrize(
     ("seen", "deleted"),
     [
@@ -31,6 +38,10 @@ def running_on(data_dir: str, *, data: bool) -> NodeState:
         (running_on("/elsewhere", data=False), False),  # the inventory is wrong, and the data is well
         (node_with_etcd(data=False), False),  # nothing tells where its data is
         (node_with_etcd("inactive", data=False), False),
+        (running_on(f"{LIVE}/", data=False), True),
+        (pod_without_data(LIVE), True),
+        (pod_without_data(LIVE, "activating"), False),
+        (pod_without_data("/elsewhere"), False),
         (None, False),
     ],
 )
