@@ -240,3 +240,16 @@ def test_key_of_the_v2_api_stops_an_upgrade_before_any_restart(before_3_6: Quora
     assert "etcd 3.6 does not start with keys of the v2 API" in result["error"]["message"]
     assert on_node(quorate, node, "pidof etcd") == started
     assert_whole(quorate, result, "undone")
+
+
+def test_last_member_that_fails_holds_the_upgrade_until_a_retry(before_3_6: QuorateCli) -> None:
+    quorate, (node,), (version, *release) = before_3_6, before_3_6.lab.nodes, work.name_release("3.6")
+    with start_only_if(quorate, node, "false"):
+        held = run_runbook(
+            quorate, "upgrade", version, *release, *override("single-member", "no-rehearsal"), exit_code=10
+        )
+    assert held["error"]["message"].startswith(f"held at step restart:{node.name}")
+    assert f"retry {held['operation']}" in held["error"]["next"]
+    quorate.json("retry", held["operation"])
+    assert_whole(quorate, quorate.json("watch", held["operation"]), "upgraded")
+    assert work.read_versions(quorate) == {version}
