@@ -41,6 +41,7 @@ TAKES: dict[str, set[int]] = {
     "impostor": {2, 3},
     "lose-kubernetes": {1},
 }
+LAB_INVENTORY = "copied/lab.yaml"  # the inventory that the lab came with
 RECONNECT_S = 150
 FEW = [("quorum-loss",), ("impostor",)]
 MORE = [
@@ -108,6 +109,7 @@ def use_copied_credentials(product: QuorateCli) -> None:
     if (home / "pki/admin.kubeconfig").exists():
         cluster["kubernetes"] = copied["kubernetes"]
     product.down()
+    product.config.rename(product.lab.folder / LAB_INVENTORY)
     product.config.write_text(yaml.safe_dump(inventory))
     product.up()
 
@@ -122,9 +124,19 @@ def whole_stake(whole: QuorateCli) -> Iterator[Stake]:
     yield from at_stake(whole)
 
 
+@pytest.fixture(scope="module")
+def borrowed_kubeadm(kubeadm: QuorateCli) -> Iterator[QuorateCli]:
+    """Later modules share this lab, and expect its own credentials."""
+    yield kubeadm
+    if (former := kubeadm.lab.folder / LAB_INVENTORY).exists():
+        kubeadm.down()
+        former.rename(kubeadm.config)
+        kubeadm.up()
+
+
 @pytest.fixture
-def kubeadm_stake(kubeadm: QuorateCli) -> Iterator[Stake]:
-    yield from at_stake(kubeadm)
+def kubeadm_stake(borrowed_kubeadm: QuorateCli) -> Iterator[Stake]:
+    yield from at_stake(borrowed_kubeadm)
 
 
 def followed_to_its_end(product: QuorateCli) -> tuple[TypedCommand, ...]:
