@@ -4,9 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from deploy.lab.https import Caller
 from deploy.lab.lab import Lab, digest, load, node_exec, wreck
-from deploy.lab.ready import api_identity
+from deploy.lab.ready import api_ready
 from tests.support.e2e.drafted_inventory import draft_inventory, existing_credentials, host_key_fingerprints
 from tests.support.e2e.pods import MANIFEST_DIR, list_containers, run_on_all_nodes, start_pod
 from tests.support.e2e.power_cut import list_lost_paths, list_pod_moments, list_undone_removals, read_trace, trace_ssh
@@ -85,8 +84,7 @@ def test_cancelled_restore_puts_back_manifests_and_removes_tools(kubeadm: Quorat
     moves = ("mv", f"-T {MANIFEST_DIR}/kube-apiserver.yaml *")
     healthy = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
     cancel_during_step(kubeadm, "fence-api", nodes[0], *moves, *healthy)
-    for node in nodes:
-        Caller(node.api_url, api_identity(kubeadm.lab)).call("GET", "/readyz")
+    wait_until(lambda: all(api_ready(kubeadm.lab, node.api_url) for node in nodes), 60, 0.5)
     assert [read_node(kubeadm, node) for node in nodes] == before
     assert left(kubeadm.lab) == ""
 
