@@ -76,7 +76,13 @@ ERROR_CODES: dict[str, type[QuorateError]] = {
 }
 SKEW_CODES = frozenset({"RequestTimeTooSkewed", "RequestExpired", "RequestInTheFuture"})
 SKEW_S_MAX = 900.0  # the largest permitted age of a signature, in both directions
-STATUS_KINDS: dict[int, type[QuorateError]] = {404: Missing, 408: Unreachable, 412: AlreadyThere, 429: Unreachable}
+STATUS_KINDS: dict[int, type[QuorateError]] = {
+    404: Missing,
+    408: Unreachable,
+    412: AlreadyThere,
+    429: Unreachable,
+    501: Denied,  # the store lacks the feature: as with a missing right, no retry helps
+}
 TRANSIENT_ERRORS = (boto.HTTPClientError, boto.ConnectionError, boto.IncompleteReadError, boto.MetadataRetrievalError)
 
 

@@ -7,10 +7,15 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.s3_store import S3Store, S3Stores
+from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
+from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Unreachable
 from quorate.inventory.stores import S3
+from tests.support.demo_cluster import SNAPSHOT_BYTES
+from tests.support.in_process_cli import Capture, InProcessCli
+from tests.support.manifests import manifest
 from tests.support.s3_dialects import (
     LESS_THAN_VELERO,
     VELERO,
@@ -149,6 +154,33 @@ def test_put_succeeds_after_lost_s3_answer(store: tuple[S3Store, S3Traffic], siz
         put(there, "a/object", content)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("verb", "word", "size_bytes", "create_only"),
+    [("PUT", "partNumber", PART + 10, True), ("PUT", "a/object", 10, False), ("POST", "uploadId", PART + 10, False)],
+)
+def test_put_succeeds_after_lost_answer_to_unconditional_request(
+    store: tuple[S3Store, S3Traffic], verb: str, word: str, size_bytes: int, create_only: bool
+) -> None:
+    there, around = store
+    lost: list[S3Request] = []
+
+    def lose_once(asked: S3Request) -> Fault | None:
+        refusal = None if create_only else refuse_conditions(asked)
+        if refusal or lost or not asked.is_(verb, word):
+            return refusal
+        lost.append(asked)
+        return Fault(unheard=True)
+
+    around.faults = lose_once
+    put(there, "a/first", b"x")
+    content = data(size_bytes)
+    assert put(there, "a/object", content) == (() if create_only else ("create-only",))
+    assert lost
+    assert b"".join(there.get("a/object")) == content
+    assert there.unfinished("") == ()
+
+
 def test_archived_s3_object_is_reported_with_retrieval_command(
     store: tuple[S3Store, S3Traffic],
 ) -> None:
@@ -160,6 +192,36 @@ def test_archived_s3_object_is_reported_with_retrieval_command(
     with pytest.raises(Archived, match="storage class") as error:
         list(there.get("a/object"))
     assert error.value.next.startswith("aws s3api restore-object")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("archived", ["manifest", "mark"])
+def test_snapshots_ls_reports_archived_manifest_and_keeps_archived_mark(
+    server: lab_s3.S3, store: tuple[S3Store, S3Traffic], tmp_path: Path, capsys: Capture, archived: str
+) -> None:
+    there, around = store
+    old, new = manifest(41), manifest(42)
+    for each in (old, new):
+        put(there, each.key, SNAPSHOT_BYTES)
+        put(there, each.manifest_key, each.encode())
+    mark = Mark(old.directory, MarkKind.PROTECTED, old.created_at, "ann", "protect-1")
+    write_mark(there, mark)
+    key = mark.key if archived == "mark" else old.manifest_key
+    around.faults = lambda asked: Fault(403, "InvalidObjectState") if asked.is_("GET", key) else None
+    keys = {"access_key": server.access_key, "secret_key": server.secret_key}
+    for name, value in keys.items():
+        (tmp_path / name).write_text(value)
+    s3 = there.settings.model_copy(update={name: f"file:{tmp_path / name}" for name in keys})
+    cli = InProcessCli(tmp_path, capsys)
+    in_s3 = f"s3: {s3.model_dump_json(exclude_unset=True)}"
+    cli.config.write_text(cli.config.read_text().replace(f"directory: {tmp_path}/store", in_s3))
+    code, out, _ = cli("snapshots", "ls", "demo")
+    table, _, finding = out.partition("archived by the store, and left out: 1, such as ")
+    assert new.id in table
+    if archived == "mark":
+        assert (code, old.id in table, "protected" in table, finding) == (0, True, True, "")
+    else:
+        assert (code, old.id in table, key in finding) == (3, False, True)
 
 
 def test_unfinished_uploads_are_found_when_prefix_must_be_whole_key(
@@ -230,3 +292,41 @@ def test_s3_features_are_not_judged_while_store_is_unreachable(store: tuple[S3St
         put(there, "a/object", b"x")
     around.faults = refuse_conditions
     assert put(there, "a/object", b"x") == ("create-only",)
+
+
+REFUSALS = pytest.mark.parametrize(
+    "refusal", [Fault(501, "NotImplemented"), Fault(403, "AccessDenied")], ids=["not implemented", "no right"]
+)
+
+
+@REFUSALS
+def test_store_that_lists_no_uploads_is_usable(store: tuple[S3Store, S3Traffic], refusal: Fault) -> None:
+    there, around = store
+    around.faults = lambda asked: refusal if asked.verb == "GET" and "uploads" in asked.query else None
+    assert list_open_uploads(there, "prod/") == ()
+    assert check_store(there, "prod") == f"{ALL}; {TIDIER}"
+
+
+@REFUSALS
+@pytest.mark.parametrize(("verb", "left"), [("GET", 0), ("DELETE", 1)], ids=["list parts", "abort"])
+def test_upload_cleanup_goes_on_after_refused_request(
+    store: tuple[S3Store, S3Traffic], refusal: Fault, verb: str, left: int
+) -> None:
+    there, around = store
+    there.client.create_multipart_upload(Bucket=there.settings.bucket, Key=f"{there.settings.prefix}/prod/snapshot")
+    around.faults = lambda asked: refusal if asked.is_(verb, "uploadId") else None
+    (found,) = list_open_uploads(there, "prod/")
+    abandon_upload(there, found)
+    assert len(there.unfinished("prod/")) == left
+
+
+@pytest.mark.parametrize("feature", ["versions", "retention", "legal-hold"])
+def test_object_is_removed_from_store_without_versions_or_locks(
+    store: tuple[S3Store, S3Traffic], feature: str
+) -> None:
+    there, around = store
+    put(there, "a/object", b"x")
+    around.faults = lambda asked: Fault(501, "NotImplemented") if feature in asked.query else None
+    assert there.locked("a/object") == ""
+    there.remove("a/object")
+    assert there.ls("a/") == ()
