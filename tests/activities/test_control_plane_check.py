@@ -203,6 +203,16 @@ class TestMissingRights:
             patience_s=60.0,
         )
 
+    def test_ready_check_of_lay_waits_until_api_server_stops_refusing(self, tmp_path: Path) -> None:
+        api = Starting({}, 1, refuses=2)
+        services = memory_services(FileJournals(tmp_path, "chain", time.time).at)
+        ready = ControlPlaneActivities(services, ForwardedApis(api, NoWay())).ready
+        ActivityEnvironment().run(ready, replace(verification_input(), patience_s=60.0))
+        assert api.leases, "the server has accepted a write"
+        api.refuses = 10**9
+        with pytest.raises(DidNotConverge, match=r"the API server works.*super-admin\.conf"):
+            ActivityEnvironment().run(ready, verification_input())
+
     def test_lasting_refusal_names_kubeconfig_with_full_rights(self, tmp_path: Path) -> None:
         with pytest.raises(DidNotConverge, match=r"cannot get path.*the API server works.*super-admin\.conf"):
             verified(Starting({}, 1, refuses=10**9), tmp_path)

@@ -144,6 +144,15 @@ def test_kubeconfig_accepts_tls_server_name(tmp_path: Path) -> None:
         assert version(tmp_path, kubeconfig(there, {"token": "right"}, **unverified), there.url) == "-inside"
 
 
+def test_kubeconfig_without_authority_accepts_server_that_system_trusts(
+    prod: ApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "prod-ca.crt"))
+    told = kubeconfig(prod, {"token": "right"}, **{"certificate-authority-data": None})
+    assert version(tmp_path, told, prod.url).endswith("-prod")
+    assert prod.seen == ["Bearer right"]
+
+
 def test_kubeconfig_without_authority_uses_system_certificates(prod: ApiServer, tmp_path: Path) -> None:
     told = kubeconfig(prod, {"token": "right"}, **{"certificate-authority-data": None})
     with pytest.raises(Unreachable, match="CERTIFICATE_VERIFY_FAILED"):

@@ -38,6 +38,7 @@ def said(hosts: SshHosts, node: Node, line: str) -> str:
     return output.strip()
 
 
+DIRECTORY_ACCOUNTS = ("ann.smith", "svc@ad.example.com", "CORP\\ann", "host$", "1234ann")
 SHELLS = {"in-sh": "/bin/sh", "in-bash": "/bin/bash", "in-tcsh": "/usr/bin/tcsh", "in-fish": "/usr/bin/fish"}
 
 
@@ -64,12 +65,12 @@ class TestLoginShells:
 
 @pytest.fixture(scope="module")
 def accounts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OpenSsh]:
-    names = {"ann.smith": "/bin/sh", "svc@ad.example.com": "/bin/sh", "CORP\\ann": "/bin/sh"}
+    names = dict.fromkeys(DIRECTORY_ACCOUNTS, "/bin/sh")
     with openssh(tmp_path_factory.mktemp("sshd"), accounts={**SHELLS, **names}) as there:
         yield there
 
 
-@pytest.mark.parametrize("user", ["ann.smith", "svc@ad.example.com", "CORP\\ann"])
+@pytest.mark.parametrize("user", DIRECTORY_ACCOUNTS)
 def test_directory_service_account_can_log_in(accounts: OpenSsh, hosts: SshHosts, user: str) -> None:
     assert said(hosts, accounts.as_user(user, sudo=False), "id -un") == user
 
@@ -136,7 +137,21 @@ def test_programs_in_usr_local_bin_are_found_under_strict_sudoers(hosts: SshHost
             assert (
                 "/usr/local/bin" in hosts.run(there.node, "commands", "sudo -n printenv PATH", (), ignore_tick, 10)[1]
             )
-        assert "/usr/local/bin" in said(hosts, there.node, "printenv PATH").split(":")
+        assert {"/usr/local/bin", "/snap/bin"} <= set(said(hosts, there.node, "printenv PATH").split(":"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("directory", ["/usr/local/bin", "/usr/local/sbin", "/opt/bin"])
+def test_crictl_outside_secure_path_is_run(hosts: SshHosts, tmp_path: Path, directory: str) -> None:
+    """It is installed in a tmpfs that only this sshd sees."""
+    crictl = tmp_path / "crictl"
+    crictl.write_text('#!/bin/sh\necho "$0"\n')
+    with openssh(tmp_path, sudoers='Defaults secure_path="/sbin:/bin:/usr/sbin:/usr/bin"') as there:
+        said(hosts, there.node, f"mount -t tmpfs tmpfs {Path(directory).parent}")
+        said(hosts, there.node, f"install -D {crictl} {directory}/crictl")
+        host = hosts.at(there.node, Probe(), Ticket("op", 1, 1, "test"))
+        assert host.look().holder == "op"
+        assert host.do((Command(("crictl",)),), ignore_tick).ran[0].tail == f"{directory}/crictl"
 
 
 @pytest.mark.parametrize("sudoers", ["", "Defaults requiretty"])
@@ -172,6 +187,21 @@ class TestJumpHost:
             began = time.monotonic()
             with pytest.raises(Unreachable, match="accepts no new one"):
                 said(hosts, node, "sleep 60")
+            assert time.monotonic() - began < 1 + 15
+
+    @pytest.mark.long
+    def test_power_loss_of_jump_host_is_noticed_within_15_s(
+        self, accounts: OpenSsh, hosts: SshHosts, tmp_path: Path
+    ) -> None:
+        known = tmp_path / "known_hosts"
+        known.write_text(f"127.0.0.1 {(accounts.etc / 'ssh/host_key.pub').read_text()}")
+        with relay(accounts.port) as machine:
+            node = accounts.as_user("in-sh", jump=Jump(host="127.0.0.1", port=machine.port, known_hosts=str(known)))
+            assert said(hosts, node, "echo up") == "up"
+            threading.Timer(1, machine.lose_power).start()
+            began = time.monotonic()
+            with pytest.raises(Unreachable, match="jump host"):
+                said(hosts, node, "sleep 20")
             assert time.monotonic() - began < 1 + 15
 
     def test_busy_sshd_behind_jump_host_is_waited_for(
@@ -297,22 +327,27 @@ class TestKeys:
                 file.write(Path(f"{key}.pub").read_text())
             assert said(hosts, there.as_user("quorate", identity=f"file:{key}"), "echo up") == "up"
 
+    @pytest.mark.parametrize(
+        "keys", ["touch-ed25519 right", "touch-ecdsa touch-ed25519 right", "plain-ed25519 touch-ecdsa right"]
+    )
     def test_agent_key_that_needs_touch_is_used_only_if_no_other_fits(
-        self, accounts: OpenSsh, tmp_path: Path
+        self, accounts: OpenSsh, tmp_path: Path, keys: str
     ) -> None:
         """As a key in a FIDO device; here the agent asks a program, which notes it and takes its time."""
         asked = tmp_path / "asked"
         ask = tmp_path / "ask"
         ask.write_text(f"#!/bin/sh\ntouch {asked}\nsleep 20\n")
         ask.chmod(0o700)
-        slow = keygen(tmp_path / "slow")
         environment = {"SSH_ASKPASS": str(ask), "SSH_ASKPASS_REQUIRE": "force", "PATH": "/usr/bin:/bin"}
         path = str(tmp_path / "agent")
         running = subprocess.Popen(["ssh-agent", "-D", "-a", path], stdout=subprocess.DEVNULL, env=environment)
         hosts = SshHosts(LocalSecrets({}), agent=path)
         try:
             assert poll_until(Path(path).exists, 5)
-            for argv in (["ssh-add", "-q", "-c", slow], ["ssh-add", "-q", accounts.folder / "id"]):
+            for name in keys.split():
+                use, _, kind = name.partition("-")
+                key = keygen(tmp_path / name, "-t", kind) if kind else accounts.folder / "id"
+                argv = ["ssh-add", "-qc" if use == "touch" else "-q", str(key)]
                 subprocess.run(argv, check=True, env={"SSH_AUTH_SOCK": path}, stderr=subprocess.DEVNULL)
             assert said(hosts, accounts.as_user("in-sh", identity="agent"), "echo up") == "up"
             assert not asked.exists()
@@ -325,7 +360,8 @@ class TestKeys:
 class TestPrintedCommands:
     """What a person types on this machine, with ssh itself."""
 
-    @pytest.mark.parametrize("user", ["ann.smith", "svc@ad.example.com", "CORP\\ann"])
+    @pytest.mark.parametrize("user", DIRECTORY_ACCOUNTS)
+    @pytest.mark.slow
     def test_printed_ssh_command_works_for_directory_accounts_and_jump_hosts(
         self, accounts: OpenSsh, user: str
     ) -> None:

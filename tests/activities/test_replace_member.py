@@ -28,7 +28,7 @@ from quorate.node.data_directory import DataDir
 from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.leftovers import parse_leftover_name
 from quorate.node.member_join import MemberJoin, build_joining_etcd, list_peer_tls_flags
-from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.probe import NodeState, PathState, UnitState, parse_probe_output
 from quorate.runbooks import get_exit_code, replace_member
 from quorate.runbooks.adopt import find_adoption_point
 from tests.fakes.etcd import FakeCluster
@@ -204,6 +204,32 @@ class TestGates:
 
 
 class TestPlan:
+    @pytest.mark.parametrize("pid", [7, 0], ids=["hanging", "stopped"])
+    @pytest.mark.parametrize(
+        "cgroup", ["kubepods.slice/cri-containerd-77aa.scope", "system.slice/etcd-events.service"]
+    )
+    def test_joining_member_keeps_own_flags_beside_second_etcd(
+        self, offline: OperationsOnFakes, cgroup: str, pid: int
+    ) -> None:
+        argv = ("/usr/bin/etcd", f"--data-dir={LIVE}", "--peer-cert-file=/pki/a.crt", "--peer-key-file=/pki/a.key")
+        rows = [
+            "argv\t6\t/tenant/etcd\x1f--data-dir=/tenant\x1f--peer-cert-file=/tenant/peer.crt",
+            f"keeper\t6\t/tenant/etcd\t/\t0::/{cgroup}",
+            *(["argv\t7\t" + "\x1f".join(argv)] if pid else []),
+            f"Id=etcd.service\nLoadState=loaded\nActiveState={'active' if pid else 'failed'}\nMainPID={pid}",
+            f"ExecStart={{ path={argv[0]} ; argv[]={' '.join(argv)} ; x=no }}\n",
+        ]
+        seen = Seen(offline, down="a")()
+        node = replace(seen.reachable["a"], units=parse_probe_output("\n".join(rows)).units)
+        plan = planned(offline, replace(seen, nodes={**seen.nodes, "a": node}))
+        assert shut(plan) == []
+        assert plan.chosen.replaced
+        joiner = plan.chosen.replaced.joiner
+        assert joiner
+        assert joiner.binary == argv[0]
+        assert set(argv[2:]) <= set(joiner.flags)
+        assert "tenant" not in " ".join(joiner.flags)
+
     def test_replacement_stops_only_etcd_of_replaced_member(self, offline: OperationsOnFakes) -> None:
         plan = planned(offline, Seen(offline, down="a")())
         assert all(share.control == () and not share.clients.firewall for share in plan.chosen.shares)

@@ -64,7 +64,7 @@ def server() -> Iterator[tuple[str, type[Handler]]]:
         thread.join()
 
 
-def settings(endpoint: str, **fields: str) -> S3:
+def settings(endpoint: str, **fields: str | None) -> S3:
     keys = {"access_key": "env:ACCESS", "secret_key": "env:SECRET"}
     return S3.model_validate({"bucket": "offsite", "endpoint": endpoint, "path_style": True, **keys, **fields})
 
@@ -118,18 +118,19 @@ def test_temporary_s3_keys_are_sent_with_session_token(server: tuple[str, type[H
 
 
 @pytest.mark.parametrize("size_bytes", [10, 6 << 20])
+@pytest.mark.parametrize(
+    ("sse", "key"), [("aws:kms", "alias/backups"), ("aws:kms:dsse", "alias/backups"), ("AES256", None)]
+)
 def test_s3_upload_requests_configured_server_side_encryption(
-    server: tuple[str, type[Handler]], size_bytes: int
+    server: tuple[str, type[Handler]], size_bytes: int, sse: str, key: str | None
 ) -> None:
     endpoint, handler = server
-    store = S3Stores(KnownSecrets("MINE", "secret")).at(
-        settings(endpoint, sse="aws:kms", sse_kms_key="alias/backups")
-    )
+    store = S3Stores(KnownSecrets("MINE", "secret")).at(settings(endpoint, sse=sse, sse_kms_key=key))
     with suppress(QuorateError, KeyError):  # the answers are empty
         store.put("a", [bytes(size_bytes)], lambda _: None)
     told = [each for each in handler.headers_seen if "x-amz-server-side-encryption" in each]
-    assert told[-1]["x-amz-server-side-encryption"] == "aws:kms"
-    assert told[-1]["x-amz-server-side-encryption-aws-kms-key-id"] == "alias/backups"
+    assert told[-1]["x-amz-server-side-encryption"] == sse
+    assert told[-1].get("x-amz-server-side-encryption-aws-kms-key-id") == key
 
 
 def test_invalid_role_arn_is_refused() -> None:

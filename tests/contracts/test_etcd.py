@@ -37,7 +37,7 @@ from quorate.errors import (
     TlsRefused,
     Unreachable,
 )
-from quorate.etcd.members import EtcdTarget, KeyValue, ListedMember
+from quorate.etcd.members import EtcdTarget, HashKV, KeyValue, ListedMember
 from quorate.etcd.members_in_database import read_stored_members
 from quorate.ports import EtcdClient
 from tests.fakes.database import blobs, of_revisions
@@ -576,7 +576,13 @@ def lying_member(stream: Stream, idle_s: float = 5) -> Iterator[GrpcEtcd]:
     handler = grpc.unary_stream_rpc_method_handler(
         send, rpc.SnapshotRequest.FromString, rpc.SnapshotResponse.SerializeToString
     )
-    handlers = grpc.method_handlers_generic_handler("etcdserverpb.Maintenance", {"Snapshot": handler})
+    with serve_maintenance({"Snapshot": handler}, idle_s) as etcd:
+        yield etcd
+
+
+@contextlib.contextmanager
+def serve_maintenance(methods: dict[str, Any], idle_s: float = 5) -> Iterator[GrpcEtcd]:
+    handlers = grpc.method_handlers_generic_handler("etcdserverpb.Maintenance", methods)
     listening = grpc.server(ThreadPoolExecutor(2))
     listening.add_generic_rpc_handlers((handlers,))
     port = listening.add_insecure_port("127.0.0.1:0")
@@ -586,6 +592,24 @@ def lying_member(stream: Stream, idle_s: float = 5) -> Iterator[GrpcEtcd]:
             yield GrpcEtcd(etcd.target, etcd.channel, idle_s=idle_s)  # type: ignore[attr-defined]
     finally:
         listening.stop(0).wait()
+
+
+@pytest.mark.parametrize("newest", [7, 8], ids=["idle", "written since"])
+def test_etcd_before_3_5_10_gives_hash_of_compacted_revision_only_while_idle(newest: int) -> None:
+    """It refuses the revision of its compaction. The hash of a later revision must not pass for that one."""
+
+    def hash_kv(request: rpc.HashKVRequest, context: grpc.ServicerContext) -> rpc.HashKVResponse:
+        if 0 < request.revision <= 7:
+            context.abort(grpc.StatusCode.OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted")
+        return rpc.HashKVResponse(header=rpc.ResponseHeader(revision=newest), hash=99, compact_revision=7)
+
+    handler = grpc.unary_unary_rpc_method_handler(
+        hash_kv, rpc.HashKVRequest.FromString, rpc.HashKVResponse.SerializeToString
+    )
+    with serve_maintenance({"HashKV": handler}) as etcd:
+        assert etcd.hash_kv(newest) == HashKV(99, newest, 7)
+        with pytest.raises(Failed, match="compacted"):
+            etcd.hash_kv(newest - 1)
 
 
 def messages(whole: bytes) -> list[rpc.SnapshotResponse]:

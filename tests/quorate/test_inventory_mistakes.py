@@ -141,3 +141,11 @@ def test_large_duration_without_unit_means_seconds(every: str) -> None:
     """Quorate itself writes an inventory with fractions, into the bundle of a backup."""
     text = GOOD.replace("backup: {", f"backup: {{every: {every}, ")
     assert parse_inventory(text, "q.yaml").clusters["demo"].backup.every in {900.0, 15.0}
+
+
+@pytest.mark.parametrize("user", ["ann.smith", "svc@ad.example.com", "CORP\\ann", "host$", "1234ann"])
+def test_inventory_accepts_directory_service_account(user: str) -> None:
+    text = GOOD.replace("user: quorate", f"user: {user}, jump: {{host: bastion, user: {user}}}")
+    ssh = parse_inventory(text, "q.yaml").clusters["demo"].ssh
+    assert ssh.jump
+    assert (ssh.user, ssh.jump.user) == (user, user)

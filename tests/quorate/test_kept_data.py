@@ -14,8 +14,10 @@ from quorate.node.probe import DirectoryState, NodeState, UnitState
 from quorate.node.temporary_etcd import DataReplay
 from quorate.restore.gates import list_restore_gates
 from quorate.restore.kept_data import KeptData, choose_kept_data, describe_kept_data_losses, find_kept_data
+from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import plan, plan_after_abort
+from tests.support.restore_request import restore_request
 
 OP = "restore-01M7ZK75000000000000000000"
 KEPT = f"{LIVE}.before-{OP}"
@@ -140,3 +142,10 @@ def test_claims_of_aborted_operation_are_inherited_without_undo() -> None:
     assert keys[:2] == ["inherit", "claim"]
     assert "inherit" not in [step.key for step in whole.undoing(whole.chosen.steps[:4])]
     assert whole.chosen.digest() != plan().chosen.digest()
+
+
+@pytest.mark.parametrize(("gib", "timeout_s"), [(1, 900), (20, 6000)])
+def test_replay_timeout_grows_with_size_of_kept_data(gib: int, timeout_s: float, tmp_path: Path) -> None:
+    large = seen(nodes=dict.fromkeys("abc", replace(NODE, kept={KEPT: gib << 30})))
+    steps = plan_restore(restore_request(tmp_path, from_kept=OP), large).chosen.steps
+    assert [step.patience_s for step in steps if step.key == "replay"] == [timeout_s]

@@ -16,10 +16,11 @@ from quorate.node.probe import NodeState
 from quorate.node.temporary_etcd import TemporaryEtcd
 from quorate.restore.gates import list_restore_gates
 from quorate.restore.login_rehearsal import choose_rehearsal_source
-from quorate.runbooks.restore import REHEARSAL_STEPS, RESTORE_STEPS, select_restore_steps
+from quorate.runbooks.restore import REHEARSAL_STEPS, RESTORE_STEPS, plan_restore, select_restore_steps
 from tests.support.demo_cluster import LIVE, inventory
 from tests.support.demo_plans import plan, plan_with_authentication
 from tests.support.manifests import manifest
+from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN, RESTORABLE_NODE
 
 AUTH = Auth(user="root", password="file:/etc/quorate/root.password")
@@ -127,3 +128,10 @@ def test_login_rehearsal_works_while_member_runs() -> None:
     (task,) = plan_with_authentication().tasks(REHEARSAL_STEPS[0], 4, "ann")
     assert isinstance(task, NodeStepInput)
     assert replace(task.replay, scratch=scratch).start(NodeState(units=RESTORABLE_NODE.units), 0)
+
+
+@pytest.mark.parametrize(("gib", "timeout_s"), [(1, 900), (20, 6000)])
+def test_login_rehearsal_timeout_grows_with_snapshot_size(gib: int, timeout_s: float, tmp_path: Path) -> None:
+    seen = replace(CLUSTER_DOWN, manifests=(THEN.model_copy(update={"size_bytes": gib << 30}),))
+    steps = plan_restore(restore_request(tmp_path, settings=settings(tmp_path, auth=AUTH)), seen).chosen.steps
+    assert [step.patience_s for step in steps if step.key == "rehearse"] == [timeout_s]

@@ -1,3 +1,4 @@
+import base64
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -15,7 +16,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import NoAnswer
 from quorate.etcd.consistency_checks import find_wrong_revision
 from quorate.etcd.members import can_bump_revision, compute_cluster_id, compute_member_id, compute_revision_bump
-from quorate.node.probe import DirectoryState, NodeState, PathState, UnitState
+from quorate.node.probe import DirectoryState, NodeState, PathState, UnitState, parse_probe_output
 from quorate.restore.canary_writes import (
     PUTS_MAX,
     PUTS_PER_S,
@@ -96,6 +97,22 @@ def test_client_firewall_covers_all_client_ports_of_etcd(
     seen = replace(CLUSTER_DOWN, nodes=dict.fromkeys("abc", replace(RESTORABLE_NODE, units={"etcd.service": told})))
     chosen = plan_restore(restore_request(tmp_path), seen).chosen
     assert {share.clients.ports for share in chosen.shares} == {ports}
+
+
+@pytest.mark.parametrize("source", ["environment", "config file"])
+def test_client_firewall_covers_ports_set_outside_command_line(source: str, tmp_path: Path) -> None:
+    urls = "https://0.0.0.0:2379,http://127.0.0.1:4001"
+    file = base64.b64encode(f"listen-client-urls: {urls}\n".encode()).decode()
+    rows = {
+        "environment": f"argv\t7\tetcd\nenv\t7\tETCD_LISTEN_CLIENT_URLS={urls}\n",
+        "config file": f"argv\t7\tetcd\x1f--config-file=/e.yaml\nconfig\t7\t{file}\n",
+    }
+    units = parse_probe_output(
+        f"Id=etcd.service\nLoadState=loaded\nActiveState=active\nMainPID=7\n{rows[source]}"
+    ).units
+    seen = replace(CLUSTER_DOWN, nodes=dict.fromkeys("abc", replace(RESTORABLE_NODE, units=units)))
+    chosen = plan_restore(restore_request(tmp_path), seen).chosen
+    assert {share.clients.ports for share in chosen.shares} == {(11, 2379, 4001)}
 
 
 def test_override_opens_only_named_gate(tmp_path: Path) -> None:

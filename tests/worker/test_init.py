@@ -8,13 +8,17 @@ from pathlib import Path
 import paramiko
 import pytest
 
+from quorate.discovery.credential_files import DraftValue
 from quorate.errors import BadInput, Detached
+from quorate.inventory.writer import format_inventory
 from quorate.remote.known_hosts import HostKey
 from tests.fakes.sshd import Sshd, sshd
+from tests.support.demo_cluster import SSH
 from tests.support.in_process_cli import Capture
+from tests.support.visited_nodes import visited_node
 from worker.__main__ import answer
 from worker.cli.init import ask_about_host_keys
-from worker.cli.init_discovery import create_file
+from worker.cli.init_discovery import InitOptions, build_draft, create_file, validate_draft
 
 pytestmark = pytest.mark.slow
 
@@ -91,6 +95,17 @@ def test_init_refuses_known_hosts_that_is_no_file(init: Init) -> None:
     (init.home / "known_hosts").mkdir()
     code, _, err = init()
     assert (code, str(init.home / "known_hosts") in err, init.left) == (2, True, ["known_hosts"])
+
+
+@pytest.mark.parametrize("cluster", ["prod", "p" * 63])
+def test_init_drafts_different_id_for_each_inventory(tmp_path: Path, cluster: str) -> None:
+    nodes = (visited_node("a", answers="a"),)
+    options = InitOptions(
+        nodes[0].host, SSH, DraftValue(cluster), tmp_path / "q.yaml", tmp_path / "state", tmp_path / "pki"
+    )
+    texts = [format_inventory(build_draft(options, nodes, "").entries) for _ in range(2)]
+    assert all(f"\nid: {cluster[:50]}-" in text for text in texts)
+    assert len({validate_draft(text, options).id for text in texts}) == 2
 
 
 def test_init_writes_files_atomically(tmp_path: Path) -> None:

@@ -27,6 +27,12 @@ def test_page_is_printed_by_name_or_path(capsys: pytest.CaptureFixture[str], nam
     assert capsys.readouterr().out == (ROOT / "runbooks" / file).read_text().rstrip() + "\n"
 
 
+def test_distributions_page_names_backup_commands_for_talos(capsys: pytest.CaptureFixture[str]) -> None:
+    assert answer(["page", "distributions"]) == 0
+    talos = capsys.readouterr().out.partition("**Talos.**")[2]
+    assert "talosctl -n NODE etcd snapshot snapshot.db\nquorate snapshots import snapshot.db " in talos
+
+
 def test_page_list_contains_every_page(capsys: pytest.CaptureFixture[str]) -> None:
     assert answer(["page"]) == 0
     assert sorted(capsys.readouterr().out.split()) == sorted(path.stem for path in (ROOT / "runbooks").rglob("*.md"))
