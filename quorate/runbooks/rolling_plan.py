@@ -21,6 +21,7 @@ from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 
 API_PORT = 6443
+UNIT_GAP_S, POD_GAP_S = 15, 35  # of one restart, rounded up from docs/performance.md
 SETTINGS_GATE = "settings-unknown"
 BACKUP_STEP = Step("backup", "Back up the cluster", "backup", "cluster", patience_s=3600, expected_s=10)
 LAST_BACKUP_STEP = replace(BACKUP_STEP, key="backup-again", title="Back up the changed cluster")
@@ -122,17 +123,24 @@ def describe_edits(steps: tuple[Step, ...]) -> Iterator[str]:
 
 def describe_gaps(case: RollingContext, steps: tuple[Step, ...]) -> Iterator[str]:
     """Tell how long clients wait: those that may use every server, and those of each single one."""
-    restarts = [(step.member, role) for step in steps if step.detail for role in step.detail.restarts]
-    if any(role == ETCD_PROGRAM for _, role in restarts):
+    restarts = [(step.member, step.detail.restarts) for step in steps if step.detail]
+    member_s = estimate_gap_s(case.settings.etcd.process)
+    if any(ETCD_PROGRAM in roles for _, roles in restarts):
         others = "the others serve" if len(case.up) > 2 else "the cluster has no quorum"
-        yield f"a member does not answer for about 10 s when it restarts; {others} meanwhile"
+        yield f"a member does not answer for about {member_s} s when it restarts; {others} meanwhile"
     for api in list_api_processes(case):
-        owners = {find_owner(api, url, case.members) for url in api.servers}
-        gaps = restarts.count((api.node, API_SERVER_PROGRAM))
-        gaps += restarts.count((owners.pop(), ETCD_PROGRAM)) if len(owners) == 1 else 0
-        if gaps:
-            times = "once" if gaps == 1 else f"{gaps} times"
-            yield f"the API server on {api.node} takes no write for about 15 s, {times}"
+        needs = {(api.node, API_SERVER_PROGRAM): estimate_gap_s(api.process)}
+        if len(owners := {find_owner(api, url, case.members) for url in api.servers}) == 1:
+            needs[owners.pop(), ETCD_PROGRAM] = member_s
+        by_step = (sum(needs.get((name, role), 0) for role in roles) for name, roles in restarts)
+        if gaps_s := list(filter(None, by_step)):
+            times = "once" if len(gaps_s) == 1 else f"{len(gaps_s)} times"
+            yield f"the API server on {api.node} takes no write for about {max(gaps_s)} s, {times}"
+
+
+def estimate_gap_s(process: str) -> int:
+    """Estimate how long a process is away when it restarts. A path is the manifest of a static pod."""
+    return POD_GAP_S if process.startswith("/") else UNIT_GAP_S
 
 
 def build_member_plan(case: RollingContext, member: Member, *, with_control: bool = False) -> NodePlan:

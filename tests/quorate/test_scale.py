@@ -6,6 +6,7 @@ import pytest
 
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
+from quorate.engine.step_detail import StepDetail
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.machines import Member
 from quorate.node.diagnostics import NodeDiagnostics
@@ -16,6 +17,7 @@ from quorate.rolling.api_servers import ApiProcess, choose_servers
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.rolling.membership_gates import MembershipContext, add_leaving_members
 from quorate.runbooks.migrate import plan_migrate
+from quorate.runbooks.rolling_plan import RESTART_STEP, assign_step, describe_gaps
 from quorate.runbooks.scale import plan_scale
 from quorate.runbooks.update_member import plan_update
 from tests.support.cluster_states import NO_ANSWER
@@ -205,3 +207,21 @@ def test_zone_may_be_written_as_a_number() -> None:
     assert (
         Member(name="a", host="a", peer_urls=["https://a:2380"], client_urls=["https://a:2379"], zone=1).zone == "1"
     )
+
+
+def test_approved_scale_keeps_its_digest_when_steps_gain_fields() -> None:
+    assert plan_scale(case()).chosen.digest() == "0fb45e6bb629905dab849f9537dcbe2bbc8576daaac9e68c76a5ee08543c40f9"
+
+
+def test_plan_adds_up_the_restarts_of_a_static_api_server_and_its_only_member() -> None:
+    etcd, api = "/manifests/etcd.yaml", "/manifests/kube-apiserver.yaml"
+    cluster = settings(
+        etcd={"data_dir": "/var/lib/etcd", "manifest": etcd},
+        control_plane=[{"role": "kube-apiserver", "manifest": api}],
+        kubernetes=KUBERNETES,
+    )
+    (unit,) = api_node("https://127.0.0.1:2379").units.values()
+    seen = observe(nodes={"a": replace(etcd_node("a"), units={api: unit})})
+    both = StepDetail(restarts=("etcd", "kube-apiserver"))
+    steps = tuple(assign_step(RESTART_STEP, name, both) for name in "abcabc")
+    assert "the API server on a takes no write for about 70 s, 2 times" in describe_gaps(case(cluster, seen), steps)
