@@ -28,9 +28,11 @@ class Maintain(RollingOperation):
         return super().is_needless(step) or (bool(self.full) and step.key != RELEASE_STEP.key)
 
     def learnt(self, plan: Plan, step: Step) -> Plan:
+        facts = merge_facts(each.receipt for each in self.answers.get(step.key, ()) if each.receipt)
         if step.key == "disarm":
-            facts = merge_facts(each.receipt for each in self.answers[step.key] if each.receipt)
             self.full, self.tight = facts.get("full", ""), facts.get("tight", "")
+        if undrained := facts.get("undrained"):
+            self.remarks = (*self.remarks, f"API servers waited while {step.member} was defragmented ({undrained})")
         return plan
 
     def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:

@@ -132,7 +132,8 @@ class PlanActivities:
         """
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         hashes = {} if list_nospace_members(seen.answering) else read_hashes(self.surveyor.etcds, request, seen)
-        return maintain.plan_maintain(request, seen, hashes)
+        reached = add_api_machines(self.hosts, request, seen).reachable  # a lost API server is no reason to refuse
+        return maintain.plan_maintain(request, replace(seen, nodes={**seen.nodes, **reached}), hashes)
 
     def lay(self, request: RestoreRequest) -> Plan:
         """Plan the restore of files.

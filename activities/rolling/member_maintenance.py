@@ -1,11 +1,12 @@
 """Free space in the databases of a cluster, one member after another."""
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 
 from temporalio import activity
 
+from activities.rolling.member_drain import drain_member, end_drain
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
@@ -16,9 +17,11 @@ from quorate.etcd.defragmentation import (
     NOSPACE_ALARM,
     QUOTA_PART_DATA,
     QUOTA_PART_TIGHT,
+    estimate_defragmentation_s,
     has_free_pages,
     list_members_above,
     list_nospace_members,
+    needs_drain,
 )
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.readiness import SETTLED_S, MemberReading, get_statuses
@@ -30,6 +33,7 @@ from quorate.remote.command import Command
 from quorate.rolling.maintain_gates import COPY_FACTOR
 
 AGAIN_S = 2.0
+DRAIN_MARGIN_S = 30.0
 
 
 @dataclass(frozen=True)
@@ -91,6 +95,7 @@ class MaintenanceActivities:
     def _defragmented(self, cluster: RollingCluster) -> dict[str, str]:
         name = cluster.task.member
         node = cluster.claim(name, Probe(spaces=(cluster.shares[name].data_dir,)))
+        end_drain(cluster)  # of an attempt that was cut off
         # Under NOSPACE no client can write, so a pause between two members would only make the outage longer.
         pauses = bool(cluster.done) and not list_nospace_members(cluster.statuses())
         readings = cluster.settle(SETTLED_S if pauses else 0.0)
@@ -102,10 +107,14 @@ class MaintenanceActivities:
             raise NoSpace(f"{name} has {format_mib(free)} free, and its defragmentation needs {format_mib(needed)}")
         cluster.hand_over(name)
         cluster.tick(f"defragmenting {name}")
+        limit_s = estimate_defragmentation_s(before) + DRAIN_MARGIN_S
         with cluster.member(name) as etcd:
-            etcd.defragment()
+            drains = needs_drain(etcd.look())  # this opens the connection, too
+            with drain_member(cluster, limit_s) if drains else nullcontext("") as undrained:
+                etcd.defragment()
         after = get_statuses(cluster.settle(0.0))[name]
-        return {"before_bytes": str(before.db_bytes), "after_bytes": str(after.db_bytes)}
+        more = {"undrained": undrained} if undrained else {}
+        return {"before_bytes": str(before.db_bytes), "after_bytes": str(after.db_bytes), **more}
 
     def _disarmed(self, cluster: RollingCluster) -> dict[str, str]:
         readings = cluster.look()

@@ -28,6 +28,7 @@ StepPlace = Literal["node", "cluster", "source", "rehearsal", "member"]
 ADDED_TO_TARGET = ("user", "password")
 ADDED_TO_SSH = ("certificate", "forward", "jump")
 ADDED_TO_STEP = ("admits", "keeps", "may_skip", "member", "detail")
+ADDED_TO_DETAIL = ("drains",)
 ADDED_TO_CHOSEN = ("signers", "source", "powered_off", "without", "absent", "rehearsal", "replaced", "bundle")
 ADDED_TO_SNAPSHOT = ("recipients", "identities")
 ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member")
@@ -192,6 +193,8 @@ class ApprovedPlan:
             data["source"] = drop_empty_fields(data["source"], ADDED_TO_SOURCE)
             data["source"]["scratch"] = drop_empty_fields(data["source"]["scratch"] or {}, ADDED_TO_SCRATCH) or None
         data["shares"] = [self._covered(share) for share in data["shares"]]
+        for step in data["steps"]:
+            step["detail"] = drop_empty_fields(step["detail"] or {}, ADDED_TO_DETAIL)
         data["steps"] = [drop_empty_fields(step, ADDED_TO_STEP) for step in data["steps"]]
         covered: dict[str, Any] = normalize_numbers(data)
         return covered

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from quorate.node.api_drain import ApiDrain
 from quorate.node.authority_files import AuthorityPlaces
 from quorate.node.etcd_release import EtcdRelease
 from quorate.node.flag_edit import SettingsEdit
@@ -30,3 +31,4 @@ class StepDetail:
     release: EtcdRelease | None = None
     authority: AuthorityPlaces | None = None
     urls: tuple[str, ...] = ()  # of members: to dial, or to record for kubeadm
+    drains: tuple[ApiDrain, ...] = ()  # API servers that use other members during the step

@@ -12,6 +12,8 @@ QUOTA_PART_DATA = 0.8  # of the quota: above it the data itself is the problem, 
 FREE_PART_LEFT = 0.1  # of the file: a member with less was defragmented a moment ago
 FREE_PART_WORTHWHILE = 0.45  # of the file; this and the next are OpenShift's limits
 SIZE_BYTES_WORTHWHILE = 100 << 20
+DEFRAGMENTED_BYTES_S = 20 << 20  # on a slow disk
+UNDRAINED_S = 2.0  # two election timeouts: a shorter wait is no reason to close connections
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +68,16 @@ def has_free_pages(seen: EtcdStatus) -> bool:
 def is_defragmentation_worthwhile(seen: EtcdStatus) -> bool:
     free = seen.db_bytes - seen.db_in_use_bytes
     return seen.db_bytes >= SIZE_BYTES_WORTHWHILE and free >= FREE_PART_WORTHWHILE * seen.db_bytes
+
+
+def estimate_defragmentation_s(seen: EtcdStatus) -> float:
+    """Estimate how long a member answers nothing, at most."""
+    return seen.db_in_use_bytes / DEFRAGMENTED_BYTES_S
+
+
+def needs_drain(seen: EtcdStatus) -> bool:
+    """Tell whether writes would wait long for this member. Under NOSPACE they are refused anyway."""
+    return estimate_defragmentation_s(seen) > UNDRAINED_S and all(kind != NOSPACE_ALARM for _, kind in seen.alarms)
 
 
 def list_members_above(seen: Mapping[str, EtcdStatus], quotas: Mapping[str, int], part: float) -> tuple[str, ...]:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from quorate.inventory.machines import Member
+from quorate.node.api_drain import ApiDrain
 from quorate.node.etcd_servers_flag import ETCD_SERVERS_FLAG, get_etcd_servers
 from quorate.node.flag_edit import SettingsEdit, plan_edit
 from quorate.node.processes import API_SERVER_PROGRAM
@@ -53,6 +54,20 @@ def choose_servers(api: ApiProcess, members: tuple[Member, ...], voters: Collect
     kept = (url for url, owner in owners.items() if not owner or owner in voters)
     added = (each.client_urls[0] for each in members if each.name in voters and each.name not in owners.values())
     return (*kept, *added)
+
+
+def plan_drains(case: RollingContext, name: str) -> tuple[ApiDrain, ...]:
+    """Plan a drain for each API server that uses this member and knows another one."""
+    if not case.settings.kubernetes or not case.settings.kubernetes.drain_members:
+        return ()
+    drains = []
+    for api in list_api_processes(case):
+        owners = {url: find_owner(api, url, case.members) for url in api.servers}
+        drained = tuple(url for url, owner in owners.items() if owner == name)
+        others = tuple(url for url, owner in owners.items() if owner != name and owner in case.up)
+        if drained and others:
+            drains.append(ApiDrain(api.node, drained, others))
+    return tuple(drains)
 
 
 def plan_servers_edit(case: RollingContext, api: ApiProcess, servers: tuple[str, ...]) -> SettingsEdit:

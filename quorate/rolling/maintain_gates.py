@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from quorate.engine.plan import Gate
-from quorate.etcd.defragmentation import is_defragmentation_worthwhile
+from quorate.etcd.defragmentation import estimate_defragmentation_s, is_defragmentation_worthwhile
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.etcd.readiness import LAG_MAX
 from quorate.node.free_space import format_mib
@@ -11,7 +11,6 @@ from quorate.rolling.rolling_gates import ROLLING_GATES, RollingCheck, RollingCo
 
 COPY_FACTOR = 1.1  # of the data: etcd writes it into a second file, and goes on writing meanwhile
 COPY_FACTOR_NOSPACE = 0.1  # old revisions fill most of the file then, and are removed before the copy is made
-DEFRAGMENTED_BYTES_S = 20 << 20  # on a slow disk
 # A crash while these defragment leaves members at different revisions: etcd's CHANGELOG-3.5.md.
 UNSOUND_VERSIONS = ((3, 5, 0), (3, 5, 5))
 # Before these, a defragmentation while a member receives a snapshot may damage its data.
@@ -59,7 +58,7 @@ def check_liveness_probes(case: RollingContext) -> str:
         node = case.seen.reachable.get(name)
         unit = node.units.get(case.settings.etcd.process) if node else None
         patience_s = unit.manifest.probe_s if unit and unit.manifest else 0.0
-        takes_s = etcd.db_in_use_bytes / DEFRAGMENTED_BYTES_S
+        takes_s = estimate_defragmentation_s(etcd)
         if patience_s and takes_s > patience_s:
             found.append(f"{name}: up to {takes_s:.0f} s, and its liveness probe gives up after {patience_s:.0f} s")
     return "; ".join(found)

@@ -2,21 +2,25 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from math import ceil
 
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import RestoreRequest, RestoreResult
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.step_detail import StepDetail
 from quorate.errors import NoAnswer
+from quorate.etcd.defragmentation import estimate_defragmentation_s, needs_drain
 from quorate.etcd.members import HashKV
 from quorate.node.free_space import format_mib
 from quorate.node.probe import NodeState
+from quorate.rolling.api_servers import list_api_processes, plan_drains
 from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS, list_maintain_gates
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
-from quorate.runbooks.rolling_plan import BACKUP_STEP, COMPARE_STEP, READY_STEP, build_member_plan
+from quorate.runbooks.rolling_plan import BACKUP_STEP, COMPARE_STEP, READY_STEP, build_api_plan, build_member_plan
 
 DEFRAGMENT_STEP = Step(
     "defrag",
@@ -60,13 +64,18 @@ def plan_maintain(request: RestoreRequest, seen: ClusterState, hashes: Mapping[s
         if isinstance(seen.nodes.get(member.name), NodeState)
     )
     steps = tuple(select_maintain_steps(case, backs_up=all(gate.id != "no-backup" for gate in overridden)))
+    draining = {each.node for step in steps if step.detail for each in step.detail.drains}
+    shares += tuple(build_api_plan(case, each) for each in case.settings.api_servers if each.name in draining)
     whole = build_fence_plan(request, seen, "maintain", steps, shares, asks_api=True)
     return replace(
         whole,
         refusals=refusals,
         overridden=overridden,
         seen=(*whole.seen, *describe_databases(case)),
-        losses=("no key, only former values of keys: clients that watch from an older revision list all keys again",),
+        losses=(
+            "no key, only former values of keys: clients that watch from an older revision list all keys again",
+            *describe_waits(case, draining),
+        ),
         recent_backup=case.recent_backup.id if case.recent_backup else "",
     )
 
@@ -76,9 +85,28 @@ def select_maintain_steps(case: RollingContext, *, backs_up: bool) -> Iterator[S
     for step in MAINTAIN_STEPS:
         if step is DEFRAGMENT_STEP:
             for name in sorted(case.up):
-                yield replace(step, key=f"{step.key}:{name}", title=f"Defragment {name}", member=name)
+                detail = StepDetail(case.serving, drains=drains) if (drains := plan_drains(case, name)) else None
+                yield replace(step, key=f"{step.key}:{name}", title=f"Defragment {name}", member=name, detail=detail)
         elif (step is not BACKUP_STEP or backs_up) and (step.key != "ready" or case.settings.kubernetes):
             yield step
+
+
+def describe_waits(case: RollingContext, draining: set[str]) -> Iterator[str]:
+    """Tell what clients of each API server notice while a member is defragmented."""
+    if not case.up:
+        return
+    largest = max(case.up.values(), key=estimate_defragmentation_s)
+    moving = draining if needs_drain(largest) else set()
+    if moving:
+        yield (
+            f"the API servers on {', '.join(sorted(moving))} are disconnected from each member for its turn, and use "
+            "the others; a write that is under way at that moment may fail"
+        )
+    if waiting := [api.node for api in list_api_processes(case) if api.node not in moving]:
+        yield (
+            f"requests to the API servers on {', '.join(waiting)} wait up to "
+            f"{ceil(estimate_defragmentation_s(largest))} s while a member that they use is defragmented"
+        )
 
 
 def describe_databases(case: RollingContext) -> Iterator[str]:

@@ -19,13 +19,14 @@ from quorate.engine.plan import Plan
 from quorate.errors import Busy, DidNotConverge, Failed, NoAnswer, NoSpace
 from quorate.etcd.members import EtcdTarget, HashKV, ListedMember
 from quorate.etcd.revision_clock import RevisionSample
+from quorate.inventory.machines import Kubernetes
 from quorate.node.probe import NodeState
 from quorate.node.processes import PodManifest
 from quorate.ports import EtcdClients
 from quorate.runbooks.maintain import MAINTAIN_STEPS, plan_maintain
 from tests.fakes.disks import FakeDisks
 from tests.fakes.etcd import CLUSTER, FakeCluster
-from tests.fakes.machine import FakeHosts
+from tests.fakes.machine import FakeHosts, Machine, Unit
 from tests.support.clock import ManualClock
 from tests.support.demo_cluster import etcd_status
 from tests.support.demo_plans import plan
@@ -35,6 +36,7 @@ from tests.support.journal import MemoryJournal
 from tests.support.manifests import manifest
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.restore_on_fakes import healthy_machine
+from tests.support.rolling_states import API_UNIT, OUTSIDE
 from tests.support.services import memory_services
 
 MIB = 1 << 20
@@ -154,6 +156,18 @@ class TestGates:
         world.machines["b"].claim = ("restore-1", 4, 1)
         with pytest.raises(Busy, match="restore-1 has claimed b"):
             planned(world, survey(world))
+
+
+@pytest.mark.parametrize("away", [False, True])
+def test_machine_of_an_api_server_is_surveyed_and_may_be_away(world: OperationsOnFakes, away: bool) -> None:
+    servers = ",".join(each.client_urls[0] for each in world.settings.members)
+    unit = Unit(argv=("kube-apiserver", f"--etcd-servers={servers}"))
+    hosts = FakeHosts({"api": Machine("api", units={API_UNIT: unit}, away=away)})
+    surveyor = SimpleNamespace(survey=lambda *_: survey(world), etcds=FakeCluster(revision=50))
+    settings = world.settings.model_copy(update={"kubernetes": Kubernetes.model_validate(OUTSIDE)})
+    request = replace(world.request("maintain", overrides=()), settings=settings)
+    made = replace(world.planning, surveyor=surveyor, hosts=hosts).maintain(request)
+    assert (refusals(made), made.at("defrag:b").detail is None) == ([], away)
 
 
 class TestHashes:

@@ -62,6 +62,14 @@ async def test_a_member_that_cannot_be_defragmented_is_held_and_skipped_alone(wo
     assert world.cluster.asked[-4:] == ASKED[-4:]
 
 
+async def test_api_server_that_was_not_drained_is_a_finding(world: MaintenanceOnFakes) -> None:
+    world.cluster.facts["members.defragment"] = {"undrained": "a: no nft"}
+    async with world.worker():
+        result = await world.run("maintain", backup=backup_request("verified"), confirmed=True)
+    assert (result.outcome, get_exit_code(result)) == ("maintained", 0)
+    assert "API servers waited while b was defragmented (a: no nft)" in result.findings
+
+
 async def test_data_that_fills_the_quota_ends_it_and_releases_the_nodes(world: MaintenanceOnFakes) -> None:
     world.cluster.facts["members.disarm"] = {"full": "a uses 95 of 100 MiB: events"}
     async with world.worker():
