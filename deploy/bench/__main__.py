@@ -64,17 +64,14 @@ def main() -> int:
 
 
 def separate_measurements(mib: int) -> dict[str, tuple[str, Measurement]]:
-    """Title and measurement of what has clusters of its own; the last four on databases of that size."""
+    """Title and measurement of what has clusters of its own; the last three on databases of that size."""
     return {
         "catalogue": ("ten thousand backups", catalogue.measure_catalogue),
         "fleet": ("a hundred clusters, one daemon", fleet.measure_fleet),
         "wave": ("a restore among a hundred backups", wave.measure_wave),
         "gaps": ("writes during restarts", write_gaps.measure_gaps),
+        "pod-gaps": ("writes during restarts of static pods", write_gaps.measure_pod_gaps),
         "maintain": (f"maintenance, {mib} MiB", partial(maintenance.measure_defragmentation, mib=mib)),
-        "maintain-tmpfs": (
-            f"maintenance without a shared disk, {mib} MiB",
-            partial(maintenance.measure_defragmentation, mib=mib, in_memory=True),
-        ),
         "nospace": (f"a full database, {mib} MiB", partial(maintenance.measure_first_write, mib=mib)),
         "extract": (f"one namespace, {mib} MiB", partial(extract.measure_extract, mib=mib)),
     }

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from deploy.bench.backup_and_restore import Shape, describe_steps, require_all_keys
 from deploy.bench.own_lab import own_lab
-from deploy.bench.prober import ANY, run_prober
+from deploy.bench.prober import ANY, FAILED, STEADY, run_prober
 from deploy.bench.rows import JUDGED_MIB, Row
 from deploy.bench.step_times import act_spans, list_chains, read_records
 from deploy.bench.write_latency import Waits, summarize_times
@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 
 WAIT_RATIO, FIRST_WRITE_S = 0.1, 60.0
 REFUSED_S = 1.0  # for so long no write may have succeeded before a full cluster is maintained
+LAST_WRITES_S = 3.0
 DEFRAGMENTING = "\netcd_disk_defrag_inflight 1\n"
-STEADY = "steady"
-CLIENTS = {STEADY: "a steady load, through any member", ANY: "one client that changes member after 1 s"}
+CLIENTS = {STEADY: "20 a second through the API servers", ANY: "a client of etcd that changes member after 1 s"}
 FULL = "database space exceeded"
 
 
@@ -47,18 +47,16 @@ class Defragmented:
     waits: dict[str, Waits]
     seconds: float  # in which a member was defragmented
     outage_s: float  # the longest time in which no member took a write
+    failed: int  # attempts that an API server answered with an error
 
     def __str__(self) -> str:
         kinds = "; ".join(f"{kind}: {each}" for kind, each in self.waits.items())
-        return f"{self.seconds:.1f} s of defragmentation, no write for {self.outage_s:.2f} s at most; {kinds}"
+        return f"{self.seconds:.1f} s of defragmentation, {self.failed} failed attempts; {kinds}"
 
 
-def measure_defragmentation(say: Say, mib: int, *, in_memory: bool = False) -> Iterator[Row]:
-    """Writes while members are defragmented: by `quorate maintain`, then by `etcdctl defrag --cluster`.
-
-    With `in_memory` each member has a tmpfs, so that its syncs do not wait for the copy that another one writes.
-    """
-    spec = LabSpec("bench-maintain", control_plane="none", data_tmpfs_mib=8 * mib if in_memory else None)
+def measure_defragmentation(say: Say, mib: int) -> Iterator[Row]:
+    """Writes while members are defragmented: by `quorate maintain`, then by `etcdctl defrag --cluster`."""
+    spec = LabSpec("bench-maintain")
     with own_lab(spec, say) as (lab, quorate, folder):
         load(lab, mib, 1)
         leave_old_revisions(lab, mib, 2)
@@ -83,9 +81,8 @@ def measure_defragmentation(say: Say, mib: int, *, in_memory: bool = False) -> I
 
 
 def compared_waits(kind: str, limit: float | None, ours: Waits, script: Waits) -> Row:
-    who = CLIENTS.get(kind, f"through {kind.partition(':')[2]} alone")
     return Row(
-        f"a write while members are defragmented, p99: {who}",
+        f"a write while members are defragmented, p99: {CLIENTS[kind]}",
         limit,
         " x",
         ours.p99 / script.p99,
@@ -135,9 +132,9 @@ def begin_refused(probes: Probes) -> float:
 
 
 def defragmented_by_quorate(lab: Lab, quorate: Quorate, folder: Path, say: Say) -> Defragmented:
-    with run_prober(lab, folder, ANY) as probes:
+    with run_prober(lab, folder, ANY, STEADY) as probes:
         result = quorate.read("maintain", lab.name, "--confirm", lab.name)
-        await_writes(lab, probes)
+        await_writes(probes)
     say(f"bench: {describe_steps(result)}")
     spans = [
         span
@@ -146,30 +143,29 @@ def defragmented_by_quorate(lab: Lab, quorate: Quorate, folder: Path, say: Say) 
     ]
     if len(spans) != len(lab.nodes):
         raise LabError(f"{len(spans)} of {len(lab.nodes)} members were defragmented")
-    return summarize_waits(lab, probes, spans)
+    return summarize_waits(probes, spans)
 
 
 def defragmented_by_etcdctl(lab: Lab, folder: Path, say: Say) -> Defragmented:
-    with run_prober(lab, folder, ANY) as probes:
+    with run_prober(lab, folder, ANY, STEADY) as probes:
         began = time.time()
         say(f"bench: {defragment_cluster(lab)}")
         span = (began, time.time())
-        await_writes(lab, probes)
-    return summarize_waits(lab, probes, [span])
+        await_writes(probes)
+    return summarize_waits(probes, [span])
 
 
-def summarize_waits(lab: Lab, probes: Probes, spans: list[tuple[float, float]]) -> Defragmented:
-    kinds = (ANY, *(f"etcd:{node.name}" for node in lab.nodes))
-    waits = {kind: summarize_times([ms for span in spans for ms in probes.waits_ms(*span, kind)]) for kind in kinds}
-    steady = summarize_times([ms for span in spans for ms in probes.sample_waits_ms(*span)])
-    return Defragmented({STEADY: steady, **waits}, sum(until - since for since, until in spans), probes.outage_s())
+def summarize_waits(probes: Probes, spans: list[tuple[float, float]]) -> Defragmented:
+    waits = {kind: summarize_times([ms for span in spans for ms in probes.waits_ms(*span, kind)]) for kind in CLIENTS}
+    seconds = sum(until - since for since, until in spans)
+    return Defragmented(waits, seconds, probes.outage_s(), len(probes.successes(FAILED)))
 
 
-def await_writes(lab: Lab, probes: Probes) -> None:
-    """A write that is still waited for is in no record yet."""
-    now = time.time()
-    for kind in (ANY, *(f"etcd:{node.name}" for node in lab.nodes)):
-        probes.first_after(now, kind)
+def await_writes(probes: Probes) -> None:
+    """Let the writes end that are still waited for: they are in no record yet."""
+    later = time.time() + LAST_WRITES_S
+    for kind in CLIENTS:
+        probes.first_after(later, kind)
 
 
 def leave_old_revisions(lab: Lab, mib: int, seed: int) -> None:

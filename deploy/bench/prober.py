@@ -2,19 +2,20 @@
 
 An outage is the longest time between two successes; both sides of a comparison are measured by this.
 Kinds of writes: `etcd` and `api`, through each single member or API server, whose name follows after a colon
-(`etcd:bench-1`); `any`, if asked for, by one client that knows every member.
+(`etcd:bench-1`); `any`, if asked for, by one client that knows every member; `steady`, if asked for, through all
+API servers at a fixed rate, with `failed` for each attempt of these that got an error.
 """
 
 from __future__ import annotations
 
-import bisect
 import itertools
 import subprocess
 import sys
 import threading
 import time
 from collections import deque
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -32,8 +33,8 @@ if TYPE_CHECKING:
 
 PAUSE_S = 0.05  # between two successes: it must not be the load
 RETRY_S = 0.05  # a connection that is refused costs both sides processor time
-SAMPLE_S = 0.01
-ANY, API_ONLY = "any", "api-only"
+ANY, API_ONLY, STEADY, FAILED = "any", "api-only", "steady", "failed"
+STEADY_WRITERS = 400  # writes that may wait at the same time
 ANSWER_S = 1.0  # etcd holds a write back until there is a leader, then answers at once
 
 
@@ -49,16 +50,6 @@ class Probes:
     def waits_ms(self, since: float, until: float, kind: str = "etcd") -> list[float]:
         """Of every write that was waited for at some time between these moments."""
         return [took_s * 1000 for at, took_s in self._answered(kind) if at > since and at - took_s < until]
-
-    def sample_waits_ms(self, since: float, until: float) -> list[float]:
-        """Return, for evenly spread moments, the time until any member acknowledges a write.
-
-        A client that waits begins no further write, so `waits_ms` counts even a long stall only once. Here a stall
-        counts as often as writes of a steady load would meet it. The prober's own pauses count as waiting.
-        """
-        at = self.successes("etcd")
-        moments = (since + number * SAMPLE_S for number in range(round((until - since) / SAMPLE_S)))
-        return [1000 * (at[bisect.bisect_right(at, moment)] - moment) for moment in moments]
 
     def _answered(self, kind: str) -> list[tuple[float, float]]:
         """When, and after how long; a line that is only half written yet is left out."""
@@ -92,7 +83,7 @@ def run_prober(lab: Lab, folder: Path, *more: str) -> Iterator[Probes]:
         if API_ONLY not in more:
             probes.first_after(began)
         if lab.kubeconfig:
-            probes.first_after(began, "api")
+            probes.first_after(began, STEADY if STEADY in more else "api")
         yield probes
         time.sleep(0.5)
     finally:
@@ -140,6 +131,33 @@ def repeat_writes(kind: str, attempt: Callable[[], None], sink: Path) -> None:
             asked = time.time()
 
 
+def write_steadily(lab: Lab, sink: Path) -> None:
+    """Begin a write every PAUSE_S, whether or not earlier ones have ended, as the many clients of a cluster do.
+
+    A single client begins no write while it waits, so its percentiles count even a long stall only once. Each
+    write creates an object, which is one request to etcd.
+    """
+    callers: dict[tuple[int, str], Caller] = {}
+
+    def write(url: str, asked: float) -> None:
+        thread = threading.get_native_id()
+        if (thread, url) not in callers:
+            callers[thread, url] = Caller(url, api_identity(lab))
+        kind = FAILED
+        while kind == FAILED:
+            with suppress(NoAnswerError):
+                callers[thread, url].call("POST", MAPS, {"metadata": {"generateName": "probe-"}})
+                kind = STEADY
+            with sink.open("a") as file:
+                file.write(f"{kind} {time.time():.4f} {time.time() - asked:.4f}\n")
+            time.sleep(RETRY_S)
+
+    with ThreadPoolExecutor(STEADY_WRITERS) as pool:
+        for node in itertools.cycle(lab.api_nodes):
+            pool.submit(write, node.api_url, time.time())
+            time.sleep(PAUSE_S)
+
+
 def main(name: str, folder: str, *more: str) -> None:
     lab, sink = load_lab(name), Path(folder) / "probes"
 
@@ -149,7 +167,7 @@ def main(name: str, folder: str, *more: str) -> None:
     work = [(f"etcd:{node.name}", partial(write_key, etcd(node))) for node in lab.nodes if API_ONLY not in more]
     if ANY in more:
         work.append((ANY, partial(write_through_any, deque(map(etcd, lab.nodes)))))
-    if lab.kubeconfig:
+    if lab.kubeconfig and STEADY not in more:
         work += [
             (f"api:{node.name}", partial(write_config_map, Caller(node.api_url, api_identity(lab), ANSWER_S)))
             for node in (*lab.nodes, *lab.spares)
@@ -157,6 +175,8 @@ def main(name: str, folder: str, *more: str) -> None:
     threads = [threading.Thread(target=repeat_writes, args=(*each, sink)) for each in work]
     for thread in threads:
         thread.start()
+    if STEADY in more:
+        write_steadily(lab, sink)
     for thread in threads:
         thread.join()
 

@@ -19,7 +19,7 @@ from deploy.lab.quorate_yaml import build_member_entry
 from deploy.lab.wreck import run_checked
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from deploy.lab.process import Say
 
@@ -29,10 +29,21 @@ RELEASE = ETCD["3.7"]
 
 def measure_gaps(say: Say) -> Iterator[Row]:
     make_recipe(RELEASE, say)
-    with own_lab(LabSpec("bench-gaps", spares=1), say) as (lab, quorate, folder):
+    return measure_commands(LabSpec("bench-gaps", spares=1), prepare_commands, say)
+
+
+def measure_pod_gaps(say: Say) -> Iterator[Row]:
+    """A new authority restarts every member and every API server twice."""
+    return measure_commands(
+        LabSpec("bench-gaps", control_plane="static-pods"), lambda _: [("rotate-authority",)], say
+    )
+
+
+def measure_commands(spec: LabSpec, commands: Callable[[Lab], Iterable[tuple[str, ...]]], say: Say) -> Iterator[Row]:
+    with own_lab(spec, say) as (lab, quorate, folder):
         load(lab, 4)
         quorate.read("up", "--detach")
-        for runbook, *words in prepare_commands(lab):
+        for runbook, *words in commands(lab):
             with run_prober(lab, folder / runbook, API_ONLY) as probes:
                 result = quorate.read(runbook, lab.name, *words, "--confirm", lab.name)
             took = f"{result['duration_s']:.0f} s in all"

@@ -40,12 +40,6 @@ def test_bench_counts_writes_that_waited_during_interval(tmp_path):
     assert summarize_times(waits_ms).worst == pytest.approx(6500)
 
 
-def test_bench_weighs_a_stall_of_all_members_by_its_length(tmp_path):
-    (tmp_path / "probes").write_text("etcd:a 0.5 0\netcd:b 1.0 0\netcd:a 3.0 2.5\netcd:c 9.0 9\n")
-    waits_ms = Probes(tmp_path).sample_waits_ms(0, 3)
-    assert (len(waits_ms), sum(ms > 1005 for ms in waits_ms), max(waits_ms)) == (300, 100, 2000)
-
-
 def test_bench_tells_writes_through_each_member_apart(tmp_path):
     (tmp_path / "probes").write_text("etcd:a 1.0 0.1\netcd:b 1.2 0.3\napi:a 1.3 0.4\nany 1.4 0.5\n")
     probes = Probes(tmp_path)
