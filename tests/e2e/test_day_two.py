@@ -40,6 +40,18 @@ def test_cluster_grows_to_three_starts_a_failed_member_and_shrinks_to_one(changi
     work.shrink(changing, others)
 
 
+@pytest.mark.parametrize(
+    ("words", "outcome"),
+    [
+        (("maintain", *work.override("not-worth-it", "single-member")), "maintained"),
+        (("rotate-certificates",), "rotated"),
+    ],
+    ids=["maintain", "rotate-certificates"],
+)
+def test_runbook_without_restarts_survives_a_kill(changing: QuorateCli, words: tuple[str, ...], outcome: str) -> None:
+    work.assert_whole(changing, work.run_runbook(changing, *words, kill=at_seeded_step), outcome)
+
+
 def test_member_gets_another_address_and_keeps_its_id(changing: QuorateCli) -> None:
     work.move(changing, list_members(changing)[0], at_seeded_step)
 

@@ -17,6 +17,7 @@ from quorate.ports import EtcdClient
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
 from tests.support.e2e.replaced_member import etcd_target, hash_all_members, read_status, write_meanwhile
+from tests.support.e2e.rolling_work import edit_cluster, temporary_inventory
 from tests.support.fast_command import QUORATE
 from tests.support.full_etcd import fill
 from tests.support.waiting import wait_until
@@ -141,6 +142,26 @@ def test_clients_write_on_while_members_are_defragmented(small: QuorateCli) -> N
     assert result["outcome"] == "maintained"
     assert writer.lost(made.nodes[0]) == []
     assert writer.longest_s < SILENCE_S
+
+
+@pytest.mark.long
+def test_schedule_maintains_a_full_cluster_without_a_person(small: QuorateCli) -> None:
+    def list_maintained() -> list[str]:
+        runs = small.json("schedule", "history", small.cluster, "--maintenance")["runs"]
+        return [each["operation"] for each in runs if each["outcome"] == "maintained"]
+
+    fill_up(small.lab)
+    try:
+        with temporary_inventory(small):
+            with edit_cluster(small) as cluster:
+                cluster["maintenance"] = {"schedule": {"every": "1m"}}
+            small.down()
+            small.up()
+            wait_until(lambda: bool(list_maintained()), 400, 1)
+            assert_maintained(small, small.json("watch", list_maintained()[0]))
+    finally:
+        small.down()
+        small.up()
 
 
 @pytest.mark.long
