@@ -37,7 +37,7 @@ setup: .venv/.done  ## make .venv with .venv/bin/quorate
 	@$(BIN)/python -m compileall -q quorate activities workflows worker  # an installation has its bytecode: 0.3 s a command
 	@touch $@
 
-check: setup  ## formatting, types, floors and the fast tests (26 s on two idle cores)
+check: setup  ## formatting, types, floors and the fast tests (30 s on two idle cores)
 	@$(BIN)/ruff format --check .
 	@$(BIN)/ruff check .
 	@$(BIN)/lint-imports --no-cache
@@ -61,8 +61,11 @@ tools: setup
 # Where tests on labs are: every worker reads all that it is given.
 ON_LABS := tests/contracts tests/e2e tests/lab
 
+# The servers that tests start are Go programs with small heaps: they may use more memory, and collect less often.
+test test-long: export GOGC := 400
+
 # Tests wait much, so there are more workers than cores. Files on labs keep their order: the longest come early in it.
-test: setup tools  ## the tests, on the lab (about 45 minutes on two cores)
+test: setup tools  ## the tests, on the lab (about 25 minutes on two cores)
 	$(call tested,-n 5 --dist worksteal,"not lab and not long")
 	$(call tested,-n 3 --dist loadfile --no-loadscope-reorder,"lab and not kubeadm and not long",,$(ON_LABS))
 	$(call tested,,"kubeadm and not long",,$(ON_LABS))

@@ -205,6 +205,7 @@ class TestFreezeAndThaw:
             assert (await fakes.run("thaw")).outcome == "thawed"
         assert fakes.units == RUN
 
+    @pytest.mark.long
     async def test_rolled_back_restore_leaves_cluster_frozen(self, fakes: OperationsOnFakes) -> None:
         async with fakes.worker():
             await fakes.run("freeze")
@@ -229,6 +230,7 @@ class TestFreezeAndThaw:
         with pytest.raises(Refusal, match="no node of demo is frozen"):
             fakes.planning.thaw(fakes.request("thaw", operation="thaw-9"))
 
+    @pytest.mark.long
     async def test_second_freeze_adds_node_that_was_unreachable(self, fakes: OperationsOnFakes) -> None:
         fakes.machines["c"].away = True
         async with fakes.worker():

@@ -402,6 +402,7 @@ class TestWorkflow:
         assert (result.outcome, result.member) == ("laid", "a")
         assert len(self.files(fakes)) == 2
 
+    @pytest.mark.long
     async def test_lay_completes_after_worker_death_at_any_command(self, fakes: OperationsOnFakes) -> None:
         async with fakes.worker():
             await fakes.run("lay")

@@ -108,6 +108,7 @@ def test_member_snapshot_is_encrypted_in_store(sealed: QuorateCli) -> None:
     assert taken == {"snapshot.db.zst.age"}
 
 
+@pytest.mark.long
 def test_missing_key_refuses_restore_and_degrades_backup(sealed: QuorateCli) -> None:
     made = sealed.lab
     sealed.backup()
@@ -127,6 +128,7 @@ def test_missing_key_refuses_restore_and_degrades_backup(sealed: QuorateCli) -> 
         assert not run_doctor_check(sealed, exit_code=3)["ok"]
 
 
+@pytest.mark.long
 def test_backup_of_emptied_cluster_is_suspect_and_not_latest(sealed: QuorateCli) -> None:
     made = sealed.lab
     put(made, "kept")

@@ -150,6 +150,7 @@ def cluster_id(product: QuorateCli) -> str:
     return str(json.loads(members)["header"]["cluster_id"])
 
 
+@pytest.mark.long
 def test_rollback_serves_same_data_as_before_restore(quorate: QuorateCli) -> None:
     put_key(quorate, "/after-the-backup")
     at, node = find_highest_revision(quorate), quorate.lab.nodes[1]

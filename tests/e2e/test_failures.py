@@ -153,6 +153,7 @@ def locked(lab: Lab, node: str) -> Iterator[None]:
         node_exec(lab, node, ["systemctl", "stop", "hold.service"])
 
 
+@pytest.mark.long
 def test_disk_filled_after_plan_fails_restore_and_names_stopped_member(
     quorate: QuorateCli,
 ) -> None:
@@ -241,6 +242,7 @@ def test_second_daemon_on_same_state_directory_is_refused(quorate: QuorateCli) -
 
 
 @pytest.mark.ends_empty
+@pytest.mark.long
 def test_empty_cluster_of_wiped_members_is_reported_as_impostor(quorate: QuorateCli) -> None:
     wreck(quorate.lab, "impostor")
     refused = quorate.restore(*OVERRIDE, exit_code=4)

@@ -41,6 +41,7 @@ def test_restore_from_answering_member_recovers_every_write(bare: QuorateCli) ->
     assert bare.json("inspect", bare.cluster)["findings"] == []
 
 
+@pytest.mark.long
 def test_restore_from_killed_member_replays_its_log(bare: QuorateCli) -> None:
     """Its database lacks the newest writes; etcd replays them on a copy, of which nothing is left."""
     name = bare.lab.nodes[2].name

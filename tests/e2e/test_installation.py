@@ -63,6 +63,7 @@ def etcd(tmp_path: Path) -> Iterator[EtcdCluster]:
 
 
 @pytest.mark.server
+@pytest.mark.long
 def test_readme_first_screen_installs_and_takes_backup(installed: str, tmp_path: Path, etcd: EtcdCluster) -> None:
     """All but `init` and `doctor`, which need nodes: the inventory already exists."""
     home = install_for_one_member(tmp_path / "prod", etcd.first.target.url, {}).config.parent

@@ -76,6 +76,7 @@ def test_kubeadm_cluster_is_frozen_and_thawed_after_power_cut(kubeadm: QuorateCl
     assert ids(kubeadm.json("inspect", made.name)) == []
 
 
+@pytest.mark.long
 def test_kubeadm_restore_keeps_unrelated_etcd_pod_running(kubeadm: QuorateCli) -> None:
     """The inventory has kubeadm's admin.conf, which an API server refuses until it has read its bindings."""
     made = kubeadm.lab

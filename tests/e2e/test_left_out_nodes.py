@@ -40,6 +40,7 @@ def left_out(quorate: QuorateCli) -> dict[str, dict[str, Any]]:
     return {node.name: each for node in quorate.lab.nodes for each in about if node.name in each["message"]}
 
 
+@pytest.mark.long
 def test_returning_left_out_nodes_are_fenced_and_rejoin(whole: QuorateCli) -> None:
     made, (first, second, third) = whole.lab, whole.lab.nodes
     for node in (second, third):

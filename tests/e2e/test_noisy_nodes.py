@@ -46,6 +46,7 @@ def noisy(request: pytest.FixtureRequest, bare: QuorateCli) -> Iterator[QuorateC
             run_on_node(bare.lab, end, number)
 
 
+@pytest.mark.long
 def test_cluster_with_noisy_login_shells_is_restored(noisy: QuorateCli) -> None:
     load(noisy.lab, 4)
     revision = noisy.backup()["revision"]

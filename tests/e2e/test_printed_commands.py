@@ -40,6 +40,7 @@ def test_printed_command_starts_stopped_member(bare: QuorateCli) -> None:
     wait_until(lambda: bare.run("inspect", bare.cluster).returncode == 0)
 
 
+@pytest.mark.long
 def test_printed_command_repairs_ownership_of_data(bare: QuorateCli) -> None:
     """The folder above it as well: its own user could not even reach the data."""
     run_on_node(bare.lab, "systemctl stop etcd; chown -R root:root /var/lib/etcd; systemctl start etcd || true", 1)

@@ -167,6 +167,7 @@ def spoilt(remote: Remote, wrong: dict[str, Any]) -> dict[str, Any]:
     return settings
 
 
+@pytest.mark.long
 async def test_api_key_works_with_temporal_cloud(remote: Remote, etcd: str, tmp_path: Path) -> None:
     """As Temporal Cloud is; what its namespace has of attributes is told all the same."""
     (tmp_path / "key").write_text("tmprl-1\n")

@@ -48,6 +48,7 @@ def test_restore_after_quorum_loss_recovers_whole_backup(bare: QuorateCli, tmp_p
     assert bare.run("audit", "verify", result["operation"]).returncode == 0
 
 
+@pytest.mark.long
 def test_repeated_restore_never_serves_a_revision_twice(bare: QuorateCli) -> None:
     snapshot = bare.backup()["snapshot"]
     served = []

@@ -55,6 +55,7 @@ def test_locked_backup_stays_until_lock_ends(s3_cluster: ClusterWithBucket) -> N
     assert s3_cluster.versions(first["snapshot"]) == []
 
 
+@pytest.mark.long
 def test_manifest_deleted_by_name_is_reported_and_kept(s3_cluster: ClusterWithBucket) -> None:
     first, second = s3_cluster.backup(), back_up_in_next_second(s3_cluster)
     manifest = next(key for key, _ in s3_cluster.versions(second["snapshot"]) if key.endswith("manifest.json"))
@@ -67,6 +68,7 @@ def test_manifest_deleted_by_name_is_reported_and_kept(s3_cluster: ClusterWithBu
     assert s3_cluster.json("snapshots", "show", "demo/latest", "--store", "here")["id"] == second["snapshot"]
 
 
+@pytest.mark.long
 def test_damaged_copy_is_quarantined_only_in_its_store(s3_cluster: ClusterWithBucket) -> None:
     first, second = s3_cluster.backup(), back_up_in_next_second(s3_cluster)
     file = next(s3_cluster.copies.glob(f"demo/*/{second['snapshot'].partition('/')[2]}/*.age"))

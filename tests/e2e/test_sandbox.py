@@ -166,6 +166,7 @@ def on_sandbox(quorate: QuorateCli, script: str) -> str:
     return run_on_node(quorate.lab, script, len(quorate.lab.machines) - 1)
 
 
+@pytest.mark.long
 def test_sandbox_uses_restore_tool_from_store(apart: QuorateCli) -> None:
     snapshot, before = apart.backup()["snapshot"], there(apart)
     on_sandbox(apart, "mv /usr/local/bin/etcdutl /usr/local/bin/away")

@@ -91,6 +91,7 @@ def test_scheduled_backup_runs_when_due_and_not_while_paused(quorate: QuorateCli
     assert "backup.due" not in kinds
 
 
+@pytest.mark.long
 def test_scheduled_maintenance_that_gates_refuse_is_skipped_and_alarms_nobody(quorate: QuorateCli) -> None:
     text = yaml.safe_load(quorate.config.read_text())
     demo = text["clusters"]["demo"]

@@ -76,7 +76,8 @@ def told(made: Lab, command: str, text: str) -> Iterator[None]:
         run_on_node(made, f"rm -f {DROP_IN} {FILE}; {restart}")
 
 
-@pytest.mark.parametrize("shape", [as_environment, pytest.param(as_file, marks=pytest.mark.long), *RARER])
+@pytest.mark.parametrize("shape", [as_environment, as_file, *RARER])
+@pytest.mark.long
 def test_cluster_is_restored_for_every_way_to_configure_etcd(alone: QuorateCli, shape: object) -> None:
     made = alone.lab
     with told(made, *shape(flags(made))):  # type: ignore[operator]

@@ -44,6 +44,7 @@ def edit(path: Path, old: str, new: str) -> None:
     path.write_text(text.replace(old, new))
 
 
+@pytest.mark.long
 def test_running_daemon_is_unaffected_by_upgrade(
     installed: Path, quorate: QuorateCli, etcd: EtcdCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

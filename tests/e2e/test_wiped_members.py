@@ -89,6 +89,7 @@ def put_works(product: QuorateCli) -> bool:
     return True
 
 
+@pytest.mark.long
 def test_wiped_member_in_own_cluster_is_replaced(bare: QuorateCli) -> None:
     bare.restore(*ON_PURPOSE)
     bare.backup()

@@ -48,6 +48,7 @@ def test_s3_refusal_caused_by_wrong_clock_names_the_clock(
 
 
 @OFF
+@pytest.mark.long
 def test_newest_backup_in_directory_is_last_taken_despite_wrong_clock(
     s3_cluster: ClusterWithBucket, off_s: int, way: str
 ) -> None:

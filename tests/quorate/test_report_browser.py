@@ -74,6 +74,7 @@ def scrolled(chromium: Chromium, site: Path, name: str) -> int:
 
 
 @pytest.mark.parametrize("name", sorted(REPORTS))
+@pytest.mark.long
 def test_html_report_prints_on_a4(chromium: Chromium, site: Path, name: str) -> None:
     paper = site / "paper.pdf"
     argv = (f"--print-to-pdf={paper}", "--no-pdf-header-footer", (site / f"{name}.html").as_uri())

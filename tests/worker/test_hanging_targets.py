@@ -152,6 +152,7 @@ def test_read_only_commands_name_hanging_target_in_time(place: Place, hangs: Han
         assert "\n".join(filter(None, pool.map(look, commands))) == ""
 
 
+@pytest.mark.long
 def test_restore_waits_longer_for_busy_node(place: Place) -> None:
     with hanging_node(place):
         done = run_quorate("--config", str(place.config), "restore", "demo", "--confirm", "demo", timeout_s=90)

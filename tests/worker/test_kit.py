@@ -116,6 +116,7 @@ class TestExport:
         assert {"wheels/quorate", "wheels/botocore", "wheels/temporalio", "wheels/pydantic_core"} <= brought
         assert "wheels/pytest" not in brought
 
+    @pytest.mark.long
     def test_repeated_kit_export_gives_same_bytes(self, site: Site, tmp_path: Path) -> None:
         export_kit(site.wiring, tmp_path / "kit.zip", BACKUP_TIME)
         assert (tmp_path / "kit.zip").read_bytes() == (site.root / "kit.zip").read_bytes()
@@ -154,6 +155,7 @@ class TestExport:
             export_kit(site.wiring, site.root / "kit.zip", BACKUP_TIME)
         assert (site.root / "kit.zip").read_bytes() == before
 
+    @pytest.mark.long
     def test_kit_without_known_hosts_and_tools_has_findings(self, tmp_path: Path) -> None:
         site = Site(tmp_path)
         (tmp_path / "state" / "known_hosts").unlink()
@@ -196,6 +198,7 @@ class TestDamage:
         assert (code, output["error"]["kind"]) == (7, "corrupt")  # type: ignore[index]
 
 
+@pytest.mark.long
 def test_kit_check_names_changes_since_export(tmp_path: Path) -> None:
     site, kit = Site(tmp_path), str(tmp_path / "kit.zip")
     export_kit(site.wiring, Path(kit), datetime.now(UTC))

@@ -452,6 +452,7 @@ class TestAddress:
 
 
 @pytest.mark.server
+@pytest.mark.long
 def test_revision_metrics_of_real_etcd_survive_daemon_restart(
     tmp_path: Path, temporal_binary: Path, hook: WebhookServer
 ) -> None:
