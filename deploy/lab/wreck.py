@@ -213,7 +213,9 @@ def fill_disk(lab: Lab, node: Node) -> str:
     """Only where the lab bounded the filesystem: else this would fill the host's disk."""
     if lab.spec.data_tmpfs_mib is None:
         raise LabError(f"the data of {lab.name} is on this machine's own disk: bring it up with --data-tmpfs-mib 512")
-    run_checked(lab, node, "sh", "-c", f"fallocate -l $(df --output=avail -B1 /var/lib/etcd | tail -1) {FILL}")
+    fill = f"fallocate -l $(df --output=avail -B1 /var/lib/etcd | tail -1) {FILL}"
+    # etcd may take space between the two commands.
+    run_checked(lab, node, "sh", "-c", f"for _ in 1 2 3 4 5; do {fill} && exit; sleep 0.2; done; exit 1")
     return f"{node.name}: the data filesystem is full; `free-disk` undoes it"
 
 
