@@ -80,10 +80,9 @@ def seen(quorate: QuorateCli, script: str) -> list[str]:
 
 def counted(quorate: QuorateCli, snapshot: str) -> dict[str, int]:
     """The live keys by prefix, as the manifest has them."""
-    (stored,) = [
-        each for each in find_stored_objects(quorate.lab, "manifest.json") if snapshot.split("/")[1] in str(each)
-    ]
-    return {prefix: each["keys"] for prefix, each in json.loads(stored.read_text())["live"].items()}
+    manifests = (json.loads(each.read_text()) for each in find_stored_objects(quorate.lab, "manifest.json"))
+    (stored,) = (each for each in manifests if each["id"] == snapshot)  # its directory may name an earlier revision
+    return {prefix: each["keys"] for prefix, each in stored["live"].items()}
 
 
 def test_sandbox_api_server_reads_all_namespaces_and_encrypted_secrets(
