@@ -65,7 +65,7 @@ ON_LABS := tests/contracts tests/e2e tests/lab
 test test-long: export GOGC := 400
 
 # Tests wait much, so there are more workers than cores. Files on labs keep their order: the longest come early in it.
-test: setup tools  ## the tests, on the lab (about 25 minutes on two cores)
+test: setup tools  ## the tests, on the lab (about 26 minutes on two cores)
 	$(call tested,-n 5 --dist worksteal,"not lab and not long")
 	$(call tested,-n 3 --dist loadfile --no-loadscope-reorder,"lab and not kubeadm and not long",,$(ON_LABS))
 	$(call tested,,"kubeadm and not long",,$(ON_LABS))

@@ -94,6 +94,7 @@ def test_login_shell_that_runs_no_command_is_quoted_in_error(hosts: SshHosts, tm
         hosts.close()
 
 
+@pytest.mark.slow
 def test_silent_ssh_port_is_described_as_silent(hosts: SshHosts, tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         at = node(tmp_path, Sshd([], mute.getsockname()[1]), ECDSA)

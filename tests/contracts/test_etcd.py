@@ -653,6 +653,7 @@ def test_broken_snapshot_stream_is_unreachable() -> None:
         list(etcd.snapshot())
 
 
+@pytest.mark.slow
 def test_snapshot_stream_of_empty_messages_is_idle() -> None:
     over = threading.Event()
 
@@ -665,6 +666,7 @@ def test_snapshot_stream_of_empty_messages_is_idle() -> None:
         list(etcd.snapshot())
 
 
+@pytest.mark.slow
 def test_silent_snapshot_stream_is_idle() -> None:
     over = threading.Event()
 

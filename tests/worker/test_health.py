@@ -12,6 +12,8 @@ from quorate.errors import Unreachable
 from worker.daemon.health import DaemonReadiness, poll_temporal
 from worker.daemon.metrics_server import MetricBoard, serve_metrics
 
+pytestmark = pytest.mark.slow  # each server takes half a second to stop
+
 
 @pytest.fixture
 def readiness() -> DaemonReadiness:

@@ -358,6 +358,7 @@ class TestDrills:
         with pytest.raises(BadInput, match=r"clusters.demo.drills.*: expected cron or every in schedule"):
             parse_inventory(self.text(tmp_path).replace('{cron: "0 3 * * *"}', "{jitter: 5m}"), "q.yaml")
 
+    @pytest.mark.slow
     async def test_drill_schedule_is_created_kept_and_paused_when_removed(
         self, client: Client, tmp_path: Path
     ) -> None:

@@ -63,6 +63,7 @@ def test_temporal_server_without_answer_is_named_by_address(settings: Settings, 
 
 
 @pytest.mark.parametrize("tls", ["", ", tls: {}"])
+@pytest.mark.slow
 def test_connection_to_silent_temporal_server_times_out(
     settings: Settings, tls: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
