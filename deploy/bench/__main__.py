@@ -45,9 +45,10 @@ def main() -> int:
         return 2
     say(describe_machine())
     separate = separate_measurements(asked.mib[0] if asked.mib else JUDGED_MIB)
+    everything = not (asked.only or asked.mib or asked.control_plane)
     try:
         for name, (title, measurement) in separate.items():
-            if asked.only in {"", name}:
+            if everything or asked.only == name:
                 show_rows(title, measurement(say))
         if asked.only in separate:
             return 0
