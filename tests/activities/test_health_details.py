@@ -83,6 +83,7 @@ def test_health_details_leave_out_servers_that_refuse(tmp_path: Path) -> None:
     assert found.nodes == 7
 
 
+@pytest.mark.slow
 def test_health_details_leave_out_late_members(tmp_path: Path) -> None:
     meters = Meters(late=("a",))
     began = time.monotonic()

@@ -170,6 +170,7 @@ def test_kubeconfig_without_authority_uses_system_certificates(prod: ApiServer, 
         ({"current-context": ""}, "its current-context is not set"),
     ],
 )
+@pytest.mark.slow
 def test_unsupported_kubeconfig_is_refused_with_its_path(
     prod: ApiServer, tmp_path: Path, change: dict[str, Any], message: str
 ) -> None:

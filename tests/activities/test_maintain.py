@@ -271,6 +271,7 @@ class TestDefragmentation:
         assert bench.run("defrag:b")["before_bytes"] == str(10 * MIB)
         assert bench.cluster.defragmented == ["b"]
 
+    @pytest.mark.slow
     def test_a_repeated_step_waits_for_the_call_that_goes_on_at_the_member(self) -> None:
         bench = Bench()
         bench.disks.defragmenting = {"b"}

@@ -72,6 +72,7 @@ def anothers(surveyed: SurveyedCluster, manifest: Manifest) -> None:
     ],
     ids=["cut short", "empty", "part", "another cluster's"],
 )
+@pytest.mark.slow
 def test_object_not_matching_manifest_is_reported_by_verify_and_not_restored(
     surveyed: SurveyedCluster, change: Change, message: str
 ) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import time
 
+import pytest
 from temporalio.client import Client
 from temporalio.testing import ActivityEnvironment
 
@@ -30,6 +31,7 @@ def test_worker_counts_as_busy_until_shortly_after_last_step() -> None:
     assert not steps.is_busy()
 
 
+@pytest.mark.slow
 async def test_scheduled_backup_waits_for_running_steps() -> None:
     steps, environment = StepCounter(), ActivityEnvironment()
     steps.begin()
@@ -41,6 +43,7 @@ async def test_scheduled_backup_waits_for_running_steps() -> None:
     await asyncio.wait_for(waiting, 10)
 
 
+@pytest.mark.slow
 async def test_scheduled_backup_waits_for_steps_only_up_to_limit() -> None:
     began = time.monotonic()
     await ActivityEnvironment().run(PreflightActivities(no_attributes, lambda: True, put_off_s=0.1).wait_for_steps)

@@ -169,6 +169,7 @@ KILLED_AT = {"unfinished": 1, "ls": 2, "put": 3, "get": 4, "put of the manifest"
 
 
 @pytest.mark.parametrize("call", KILLED_AT)
+@pytest.mark.slow
 def test_killed_backups_leave_exactly_one_restore_tool(call: str) -> None:
     store = Mortal(calls_left=KILLED_AT[call])
     backup_run = BackupWithTool(store=store, clock=store.clock)

@@ -326,6 +326,7 @@ def test_check_of_unusable_store_gives_reason(s3_server: lab_s3.S3) -> None:
         open_s3_store(wrong, "x").put("a", [b"x"], ignore)
 
 
+@pytest.mark.slow
 def test_absent_s3_server_is_unreachable() -> None:
     nobody = lab_s3.S3(f"http://127.0.0.1:{find_free_port()}", "bucket", "a", "b")
     with pytest.raises(Unreachable, match="s3://bucket/x/a"):

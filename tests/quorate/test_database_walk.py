@@ -60,6 +60,7 @@ def test_content_digest_changes_with_any_record() -> None:
 
 @pytest.mark.parametrize("size", [3000, 4096, 70_000, 1_500_000])
 @pytest.mark.parametrize("piece", [4 << 10, 64 << 10, 1 << 20])
+@pytest.mark.slow
 def test_record_across_many_pages_is_counted_once(size: int, piece: int) -> None:
     rows = [(key(revision), key_value(b"/a/b/c", bytes([revision]) * size)) for revision in range(2, 6)]
     found = walked(database(leaves(rows, 3)), piece)
@@ -202,6 +203,7 @@ class TestBranches:
         assert found == [(number, children[-1], sorted(children)) for number, children in wanted]
 
 
+@pytest.mark.slow
 def test_fragmented_page_usage_is_omitted_from_payload() -> None:
     assert encode_page_usage(bytes(Random(1).choices((0, 1), k=2_000_000))) == ""
     assert decode_page_usage("") == b""

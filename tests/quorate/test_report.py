@@ -194,6 +194,7 @@ class TestFigures:
         ("kind", "end"), [(kind, str(end)) for kind in sorted(list_outcomes()) for end in list_outcomes()[kind]]
     )
     @pytest.mark.parametrize("steps", [{}, {"steps": [], "snapshot": "", "revision": 0}])
+    @pytest.mark.slow
     def test_every_outcome_can_be_reported_with_minimal_record(
         self, kind: str, end: str, steps: dict[str, object]
     ) -> None:

@@ -32,6 +32,7 @@ print(urllib.request.urlopen(url + "/api/v1/pods").read().decode())
     assert json.loads(capfd.readouterr().out) == {"path": "/api/v1/pods"}
 
 
+@pytest.mark.slow
 def test_ctrl_c_in_browse_shell_does_not_end_session(backup: Any) -> None:
     with cleanup_on_interrupt("cleaning up"):
         assert run_with_kubeconfig(["sh", "-c", "kill -INT $PPID; sleep 0.2; exit 7"], backup) == 7

@@ -65,6 +65,7 @@ def again(exporter: MetricsExporter) -> None:
 
 class TestNotificationContent:
     @pytest.mark.parametrize("outcome", sorted(SEVERITY_BY_OUTCOME))
+    @pytest.mark.slow
     def test_failed_operations_are_notified(self, tmp_path: Path, hook: WebhookServer, outcome: str) -> None:
         site = told(tmp_path, hook)
         exporter, operation = site.exporter(), make_operation_id("backup")

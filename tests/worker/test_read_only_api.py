@@ -34,6 +34,7 @@ def test_read_only_api_passes_on_get_requests(url: str) -> None:
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "PATCH", "DELETE"])
+@pytest.mark.slow
 def test_read_only_api_refuses_writes(url: str, method: str) -> None:
     assert refused(f"{url}/api/v1/namespaces/shop", method) == (405, "a backup is read-only")
 

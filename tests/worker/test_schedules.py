@@ -478,6 +478,7 @@ class TestMaintenance:
         (never,) = find_schedule_findings(MAINTENANCE_ID, want, replace(now, last=replace(last, operation="")))
         assert never.evidence == "no daemon started it within 12 h"
 
+    @pytest.mark.slow
     async def test_maintenance_schedule_is_created_kept_and_paused_when_removed(
         self, client: Client, tmp_path: Path
     ) -> None:
