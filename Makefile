@@ -37,7 +37,7 @@ setup: .venv/.done  ## make .venv with .venv/bin/quorate
 	@$(BIN)/python -m compileall -q quorate activities workflows worker  # an installation has its bytecode: 0.3 s a command
 	@touch $@
 
-check: setup  ## formatting, types, floors and the fast tests (30 s on two idle cores)
+check: setup  ## formatting, types, floors and the fast tests (25 to 35 s on two idle cores)
 	@$(BIN)/ruff format --check .
 	@$(BIN)/ruff check .
 	@$(BIN)/lint-imports --no-cache
