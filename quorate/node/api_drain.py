@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from math import ceil
 from urllib.parse import urlsplit
 
+from quorate.node.block_removed import get_address_family
 from quorate.node.client_firewall import NFT_PATH
 from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.remote.command import Command
@@ -41,14 +42,14 @@ class ApiConnection:
     pid: int
 
     @property
-    def peer(self) -> str:
+    def member_endpoint(self) -> str:
         return f"[{self.address}]:{self.port}" if ":" in self.address else f"{self.address}:{self.port}"
 
 
 def build_connection_listing(urls: Iterable[str]) -> Command:
     """List the node's connections to these URLs. `ss` resolves host names there, as the API server does."""
-    peers = " or ".join(f"dst {urlsplit(url).netloc}" for url in urls)
-    return Command(("ss", "-Htnp", "state", "established", peers))
+    endpoints = " or ".join(f"dst {urlsplit(url).netloc}" for url in urls)
+    return Command(("ss", "-Htnp", "state", "established", endpoints))
 
 
 def parse_api_connections(listing: str) -> frozenset[ApiConnection]:
@@ -65,11 +66,13 @@ def has_other_connections(drained: Collection[ApiConnection], others: Collection
 
 
 def build_drain(connections: Collection[ApiConnection], limit_s: float) -> tuple[Command, ...]:
-    """Refuse new connections to these peers for at most `limit_s`, then close the present ones."""
-    peers = sorted({(each.address, each.port) for each in connections})
-    refusals = "".join(format_refusal(f"member{number}", *peer, limit_s) for number, peer in enumerate(peers))
+    """Refuse new connections to these endpoints for at most `limit_s`, then close the present ones."""
+    endpoints = sorted({(each.address, each.port) for each in connections})
+    refusals = "".join(
+        format_refusal(f"member{number}", *endpoint, limit_s) for number, endpoint in enumerate(endpoints)
+    )
     sockets = " or ".join(f"sport = :{port}" for port in sorted(each.local_port for each in connections))
-    targets = " or ".join(sorted({f"dst {each.peer}" for each in connections}))
+    targets = " or ".join(sorted({f"dst {each.member_endpoint}" for each in connections}))
     return (
         Command((NFT_PATH, "-f", "-"), stdin=f"{REMOVE_TABLE}table {DRAIN_TABLE} {{\n{refusals}}}\n"),
         Command(("ss", "-HtnK", "state", "established", f"( {targets} ) and ( {sockets} )")),
@@ -78,7 +81,7 @@ def build_drain(connections: Collection[ApiConnection], limit_s: float) -> tuple
 
 def format_refusal(name: str, address: str, port: int, limit_s: float) -> str:
     """Format a rule that ends by itself: a rule has no timeout, but an element of a set has."""
-    family = "ip6" if ":" in address else "ip"
+    family = get_address_family(address)
     return (
         f"  set {name} {{ type inet_service; flags timeout; elements = {{ {port} timeout {ceil(limit_s)}s }}; }}\n"
         f"  chain {name} {{\n"

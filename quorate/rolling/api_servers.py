@@ -46,9 +46,14 @@ def find_owner(api: ApiProcess, url: str, members: Iterable[Member]) -> str:
     return next((each.name for each in members if (each.name == api.node if local else host in each.hosts)), "")
 
 
+def find_owners(api: ApiProcess, members: tuple[Member, ...]) -> dict[str, str]:
+    """Return the member behind each URL of an API server."""
+    return {url: find_owner(api, url, members) for url in api.servers}
+
+
 def choose_servers(api: ApiProcess, members: tuple[Member, ...], voters: Collection[str]) -> tuple[str, ...]:
     """Choose the list for these voters. It stays if it names only the member beside it, or only a proxy."""
-    owners = {url: find_owner(api, url, members) for url in api.servers}
+    owners = find_owners(api, members)
     if set(owners.values()) <= {api.node} or not any(owners.values()):
         return api.servers
     kept = (url for url, owner in owners.items() if not owner or owner in voters)
@@ -62,7 +67,7 @@ def plan_drains(case: RollingContext, name: str) -> tuple[ApiDrain, ...]:
         return ()
     drains = []
     for api in list_api_processes(case):
-        owners = {url: find_owner(api, url, case.members) for url in api.servers}
+        owners = find_owners(api, case.members)
         drained = tuple(url for url, owner in owners.items() if owner == name)
         others = tuple(url for url, owner in owners.items() if owner != name and owner in case.up)
         if drained and others:

@@ -15,7 +15,7 @@ from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.systemd import SupervisedProcess, SystemdUnit
 from quorate.remote.command import build_node
 from quorate.restore.node_plans import build_component, build_node_plan
-from quorate.rolling.api_servers import ApiProcess, find_owner, list_api_processes, plan_servers_edit
+from quorate.rolling.api_servers import ApiProcess, find_owners, list_api_processes, plan_servers_edit
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
@@ -130,7 +130,7 @@ def describe_gaps(case: RollingContext, steps: tuple[Step, ...]) -> Iterator[str
         yield f"a member does not answer for about {member_s} s when it restarts; {others} meanwhile"
     for api in list_api_processes(case):
         needs = {(api.node, API_SERVER_PROGRAM): estimate_gap_s(api.process)}
-        if len(owners := {find_owner(api, url, case.members) for url in api.servers}) == 1:
+        if len(owners := set(find_owners(api, case.members).values())) == 1:
             needs[owners.pop(), ETCD_PROGRAM] = member_s
         by_step = (sum(needs.get((name, role), 0) for role in roles) for name, roles in restarts)
         if gaps_s := list(filter(None, by_step)):
