@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.audit_files import FileJournals
+from activities.adapters.audit_files import KEPT_JOURNALS, FileJournals
 from quorate.audit import AuditedAct, find_broken_records, is_chain_sealed, mask_secrets
 from quorate.converge import ActRun
 from quorate.errors import Failed
@@ -106,3 +106,29 @@ def test_second_daemon_starts_its_own_audit_chain(tmp_path: Path) -> None:
     directory = trail(tmp_path)
     first = json.loads((directory / "two.jsonl").read_text().splitlines()[0])
     assert list(first["follows"]) == ["one.jsonl"]
+
+
+def test_operations_leave_no_open_file_and_few_journals(tmp_path: Path) -> None:
+    journals = FileJournals(tmp_path, "one", lambda: 0.0)
+    for number in range(100):
+        journal = journals.at(f"backup-{number}")
+        journal.intent(AuditedAct(f"backup-{number}", "stream", "a", ("put", "x")))
+        if number % 2:  # a terminated operation is never sealed
+            journal.seal()
+    assert [each for each in Path("/proc/self/fd").iterdir() if tmp_path in each.resolve().parents] == []
+    assert len(journals.in_use) == KEPT_JOURNALS
+
+
+@pytest.mark.parametrize("still_used", [False, True])
+def test_chain_of_operation_continues_after_many_newer_ones(tmp_path: Path, still_used: bool) -> None:
+    journals, act = FileJournals(tmp_path, "one", lambda: 0.0), AuditedAct("op", "swap", "a", ("mv", "x"))
+    journals.at("op").intent(act)
+    users = [journals.at("op")] if still_used else []
+    for number in range(KEPT_JOURNALS):
+        journals.at(f"backup-{number}")
+    for journal in (journals.at("op"), *users):
+        journal.intent(act)
+    journals.at("op").seal()
+    chains = read(tmp_path / "op" / "audit")
+    assert find_broken_records(chains) == ()
+    assert len(chains["one.jsonl"]) == 4 + len(users)
