@@ -21,7 +21,7 @@ BIN := .venv/bin
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help setup tools check types fast test test-long demo bench robustness lab-up lab-down runbooks clean
+.PHONY: help setup tools check lint types fast test test-long demo bench robustness lab-up lab-down runbooks clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
@@ -37,11 +37,13 @@ setup: .venv/.done  ## make .venv with .venv/bin/quorate
 	@$(BIN)/python -m compileall -q quorate activities workflows worker  # an installation has its bytecode: 0.3 s a command
 	@touch $@
 
-check: setup  ## formatting, types, floors and the fast tests (25 to 35 s on two idle cores)
+check: lint  ## lint, types and the fast tests (25 to 35 s on two idle cores)
+	@$(MAKE) --no-print-directory -j2 types fast
+
+lint: setup  ## formatting, ruff and the import contracts
 	@$(BIN)/ruff format --check .
 	@$(BIN)/ruff check .
 	@$(BIN)/lint-imports --no-cache
-	@$(MAKE) --no-print-directory -j2 types fast
 
 types: setup  ## mypy
 	@$(BIN)/mypy
@@ -49,32 +51,38 @@ types: setup  ## mypy
 fast: setup  ## the tests that need no server, no lab and no patience
 	@$(BIN)/pytest -q -n auto --dist worksteal -m "not lab and not server and not slow" tests
 
-# What fails while others share the machine is run once more by itself: both outcomes are printed, the second counts.
-define tested
-@$(BIN)/pytest $(1) -m $(2) $(or $(4),tests) || { [ $$? = 1 ] && echo "make: once more, one by one, what has failed above" && \
-	$(BIN)/pytest $(3) --last-failed --last-failed-no-failures none -m $(2) $(or $(4),tests); }
+# Where tests on labs are: every worker reads all that it is given.
+ON_LABS := tests/contracts tests/e2e tests/lab
+
+# A lab test that fails while others share the machine is noted and run once more by itself; the second run counts.
+# The arguments are the options of the first run, the markers, the options of both runs, and the folders.
+SECOND_RUNS := .venv/second-runs.txt
+FAILED := --last-failed --last-failed-no-failures none
+define test_on_labs
+@$(BIN)/pytest $(1) -m $(2) $(3) $(4) || { [ $$? = 1 ] && echo "make: once more, one by one, what has failed above" && \
+	$(BIN)/pytest --collect-only -q $(FAILED) -m $(2) $(3) $(4) >>$(SECOND_RUNS) && \
+	$(BIN)/pytest $(FAILED) -m $(2) $(3) $(4); }
 endef
 
 tools: setup
 	@$(BIN)/python -m tests.support.machine_tools
-
-# Where tests on labs are: every worker reads all that it is given.
-ON_LABS := tests/contracts tests/e2e tests/lab
 
 # The servers that tests start are Go programs with small heaps: they may use more memory, and collect less often.
 test test-long: export GOGC := 400
 
 # Tests wait much, so there are more workers than cores. Files on labs keep their order: the longest come early in it.
 test: setup tools  ## the tests, on the lab (about 26 minutes on two cores)
-	$(call tested,-n 5 --dist worksteal,"not lab and not long")
-	$(call tested,-n 3 --dist loadfile --no-loadscope-reorder,"lab and not kubeadm and not long",,$(ON_LABS))
-	$(call tested,,"kubeadm and not long",,$(ON_LABS))
+	@: >$(SECOND_RUNS)
+	@$(BIN)/pytest -n 5 --dist worksteal -m "not lab and not long" tests
+	$(call test_on_labs,-n 3 --dist loadfile --no-loadscope-reorder,"lab and not kubeadm and not long",,$(ON_LABS))
+	$(call test_on_labs,,"kubeadm and not long",,$(ON_LABS))
+	@$(BIN)/python -m tests.support.second_runs $(SECOND_RUNS)
 
 LONG := -p tests.support.long_run --part $(PART)
 
 test-long: setup tools  ## one more of each kind; PART=2/8 runs an eighth, and what passed on this tree is not run again
-	$(call tested,$(LONG) -n 2 --dist loadfile,"long and not kubeadm",$(LONG))
-	$(call tested,$(LONG),"long and kubeadm",$(LONG))
+	$(call test_on_labs,-n 2 --dist loadfile,"long and not kubeadm",$(LONG),tests)
+	$(call test_on_labs,,"long and kubeadm",$(LONG),tests)
 
 robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd) LOST=
 	@$(BIN)/python -m deploy.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
