@@ -72,22 +72,21 @@ def answer(words: list[str]) -> int:
 
 def run_app(words: list[str], here: "CliContext") -> int:
     import typer
-    from typer._click.exceptions import ClickException, NoArgsIsHelpError
 
     from worker.cli.app import app
     from worker.cli.options import print_warning
 
     try:
         return int(app(words, standalone_mode=False, obj=here, prog_name="quorate") or 0)
-    except NoArgsIsHelpError as error:
+    except typer.TyperException as error:
+        context, message = getattr(error, "ctx", None), error.format_message()
+        # A group that is given no command raises its help as the error.
+        if context is None or message != context.get_help():
+            raise BadInput(message, next=f"{context.command_path if context else 'quorate'} --help") from None
         if wants_json(words):
             raise BadInput("a command is missing", next="quorate --help") from None
-        print_warning(error.format_message())
+        print_warning(message)
         return BadInput.exit_code
-    except ClickException as error:
-        context = getattr(error, "ctx", None)
-        usage = context.command_path if context else "quorate"
-        raise BadInput(error.format_message(), next=f"{usage} --help") from None
     except typer.Abort:
         return DETACHED_EXIT
 

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,6 +16,16 @@ from tests.support.etcd_processes import EtcdCluster, prepare_etcd
 from tests.support.repository import ROOT
 
 PYTHON = ".venv/bin/python"
+TEST_LIBRARIES = ("pytest", "pytest-asyncio", "hypothesis", "testcontainers")
+ADAPTER_TESTS = (
+    "tests/contracts",
+    "tests/activities/test_certificate_rotation.py",
+    "tests/activities/test_openssh.py",
+    "tests/quorate/test_inventory_mistakes.py",
+    "tests/worker/test_completion.py",
+    "tests/worker/test_metrics.py",
+    "tests/worker/test_tables.py",
+)
 
 
 def first_screen() -> dict[str, list[str]]:
@@ -105,4 +116,27 @@ def test_quorate_installed_from_wheel_or_git_takes_backup(
         ".venv/bin/quorate backup prod",
         ".venv/bin/quorate down",
     )
+    assert "verified" in output
+
+
+@pytest.mark.server
+@pytest.mark.long
+def test_lowest_versions_of_all_dependencies_work(clone: Path, tmp_path: Path, etcd: EtcdCluster) -> None:
+    """A backup through the daemon, and the tests that hold each adapter against its real part."""
+    project = tomllib.loads((clone / "pyproject.toml").read_text())["project"]
+    floors = [re.match(r"([\w-]+)>=([\d.]+)", each) for each in project["dependencies"]]
+    assert all(floors), "every dependency names its lowest version"
+    lowest = " ".join(f"{floor[1]}=={floor[2]}" for floor in floors if floor)
+    home = install_for_one_member(tmp_path / "prod", etcd.first.target.url, {}).config.parent
+    output = type_in(
+        home,
+        "python3.11 -m venv .venv",
+        f"{PYTHON} -m pip install --quiet '{clone}[server]' {lowest} {' '.join(TEST_LIBRARIES)}",
+        ".venv/bin/quorate --version",
+        ".venv/bin/quorate up --detach",
+        "trap '.venv/bin/quorate down' EXIT",
+        ".venv/bin/quorate backup prod",
+        f"(cd {clone} && {home}/{PYTHON} -m pytest -q -m 'not lab and not long' {' '.join(ADAPTER_TESTS)})",
+    )
+    assert f"quorate {project['version']}" in output
     assert "verified" in output

@@ -2,11 +2,13 @@
 
 import shlex
 from collections.abc import Collection, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
     from typer import Context
-    from typer._click.core import Parameter
+    from typer.core import TyperArgument, TyperOption
+
+    Parameter = TyperArgument | TyperOption
 
 FROM_COMMAND_LINE = "COMMANDLINE"
 
@@ -14,9 +16,8 @@ FROM_COMMAND_LINE = "COMMANDLINE"
 def format_command_line(context: "Context", *add: str, verb: str = "", without: Collection[str] = ()) -> str:
     """Return the typed command followed by `add`. `verb` replaces the command, `without` names parameters to drop."""
     command = verb.split() or context.command_path.split()[1:]
-    typed = [
-        each for each in context.command.get_params(context) if is_given(context, each) and each.name not in without
-    ]
+    parameters = cast("list[Parameter]", context.command.get_params(context))
+    typed = [each for each in parameters if is_given(context, each) and each.name not in without]
     arguments = [word for each in typed if each.param_type_name == "argument" for word in list_values(context, each)]
     options = [word for each in typed if each.param_type_name == "option" for word in format_option(context, each)]
     return shlex.join(("quorate", *command, *arguments, *options, *add))

@@ -55,7 +55,7 @@ class ReportGroup(TyperGroup):
 
     def shell_complete(self, ctx: "Context", incomplete: str) -> "list[CompletionItem]":
         """Offer operations first, because most reports are about one."""
-        from typer._click.shell_completion import CompletionItem
+        from typer._click.shell_completion import CompletionItem  # not public: pyproject.toml has a ceiling
 
         names = completion.complete_operations(cast("typer.Context", ctx), incomplete)
         return [*(CompletionItem(name) for name in names), *super().shell_complete(ctx, incomplete)]
