@@ -135,7 +135,7 @@ def format_kit_readme(kit: Kit, name: str) -> str:
             "## 2. Install, without a network",
             "",
             "    python3 -m venv venv",
-            f"    venv/bin/pip install --no-index --find-links {KIT_WHEELS_FOLDER} quorate=={kit.version}",
+            f"    venv/bin/pip install --no-index {KIT_WHEELS_FOLDER}/*.whl",
             f"    venv/bin/quorate --config {KIT_INVENTORY_FILE} config validate",
             "",
             "## 3. Copy the files to the paths in the inventory",

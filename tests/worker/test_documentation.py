@@ -106,6 +106,14 @@ def test_documents_contain_no_local_paths() -> None:
     assert [page for page in pages if re.search(r"/(work|root|home)/", page.read_text())] == []
 
 
+def test_nothing_installs_quorate_by_its_bare_name() -> None:
+    """That name on PyPI belongs to an unrelated program."""
+    sources = [path for package in ("quorate", "activities", "worker") for path in (ROOT / package).rglob("*.py")]
+    files = (*ROOT.glob("*.md"), *DOCS, *RUNBOOKS, *sources, ROOT / "deploy/quorate.service")
+    by_name = re.compile(r"(pipx?|uv tool) (install|download)[^`|\n]* ['\"]?quorate(\[|=|['\"`\s])")
+    assert [path for path in files if by_name.search(path.read_text())] == []
+
+
 class TestUnknownWords:
     @pytest.mark.parametrize(
         ("line", "unknown"),

@@ -284,7 +284,8 @@ def test_kit_installs_without_package_registry(site: Site, tmp_path: Path) -> No
         return done.stdout
 
     typed(sys.executable, "-m", "venv", str(venv.parent))
-    typed(str(venv / "pip"), "install", "-q", "--no-index", "--find-links", "wheels", "quorate")
+    (install,) = [line for line in (home / "README.md").read_text().splitlines() if "pip install --no-index" in line]
+    typed("sh", "-c", install.replace("venv/bin", str(venv)))
     assert "No broken requirements" in typed(str(venv / "pip"), "check")
     assert "clusters: demo" in typed(str(venv / "quorate"), "--config", "quorate.yaml", "config", "validate")
     assert "quorum-loss" in typed(str(venv / "quorate"), "--config", "quorate.yaml", "drill", "ls")
