@@ -46,6 +46,7 @@ def add_options(verb: str, one: argparse.ArgumentParser) -> None:
     if verb == "up":
         one.add_argument("--members", type=int, default=3, choices=MEMBERS)
         one.add_argument("--etcd", default="3.6", choices=ETCD)
+        one.add_argument("--next-etcd", choices=ETCD[1:], help="a second version, to upgrade to")
         one.add_argument("--shape", default="plain", choices=SHAPES)
         one.add_argument("--control-plane", choices=CONTROL_PLANES, help="what fits the shape when left out")
         one.add_argument("--sandbox", action="store_true", help="one more machine, where backups are proved")
@@ -72,6 +73,7 @@ def up(asked: argparse.Namespace) -> None:
         asked.shape,
         asked.quota_mib,
         asked.spares,
+        asked.next_etcd,
     )
     labs.up(spec, say)
 

@@ -19,6 +19,11 @@ def get_release(spec: LabSpec) -> Recipe:
     return (OF_KUBEADM if spec.shape == "kubeadm" else ETCD)[spec.etcd]
 
 
+def get_next_release(spec: LabSpec) -> Recipe | None:
+    """Return the release that the lab can be upgraded to, if it was asked for."""
+    return ETCD[spec.next_etcd] if spec.next_etcd else None
+
+
 def program_folder(spec: LabSpec) -> str:
     """Return where a node has the programs: packages do not write to /usr/local."""
     return "/usr/bin" if spec.shape in PACKAGED else "/usr/local/bin"
@@ -28,7 +33,7 @@ def restore_tool(spec: LabSpec) -> str:
     return f"{program_folder(spec)}/{'etcdctl' if spec.etcd == '3.4' else 'etcdutl'}"
 
 
-def image_programs(spec: LabSpec) -> tuple[str, ...]:
+def image_programs(release: Recipe) -> tuple[str, ...]:
     """Return the programs in Kubernetes' own image of this release."""
-    version = tuple(map(int, get_release(spec).version.split(".")))
+    version = tuple(map(int, release.version.split(".")))
     return ("etcd", "etcdctl", *(("etcdutl",) if version >= FIRST_IMAGE_WITH_ETCDUTL else ()))

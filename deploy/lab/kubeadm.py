@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from deploy.lab.spec import LabSpec, Node
 
 CONFIG = "/etc/kubernetes/kubeadm.yaml"
+INITIALISED = "/etc/kubernetes/.initialised"  # kubeadm.service makes it last
 PATCHES = "/etc/kubernetes/patches"
 # As a person would find such a node: etcd's own tools are in its image alone.
 PROGRAMS = {"kubelet": ("kubelet", "kubeadm"), "kubernetes": ("kubectl",), "crictl": ("crictl",)}
@@ -85,8 +86,12 @@ def authority_files(stem: str, pair: Pair) -> list[NodeFile]:
     return [NodeFile(f"{stem}.crt", pair.cert), NodeFile(f"{stem}.key", pair.key, 0o600)]
 
 
-def format_init_config(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> str:
-    """`kubeadm init` on every node: etcd's members know each other from the start, as in a lab of units."""
+def format_init_config(spec: LabSpec, node: Node, nodes: tuple[Node, ...], *, for_joins: bool = False) -> str:
+    """`kubeadm init` on every node: etcd's members know each other from the start, as in a lab of units.
+
+    Nodes that join get the flags of the recorded configuration, so the one `for_joins` names no members.
+    """
+    arguments = etcd_arguments(spec, () if for_joins else nodes)
     init = {
         "localAPIEndpoint": {"advertiseAddress": node.address, "bindPort": 6443},
         "nodeRegistration": {
@@ -103,7 +108,7 @@ def format_init_config(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> st
         "imageRepository": REPOSITORY,
         "encryptionAlgorithm": "ECDSA-P256",
         "networking": {"serviceSubnet": SERVICE_NETWORK},
-        "etcd": {"local": {"imageTag": etcd_tag(spec), "extraArgs": format_extra_args(etcd_arguments(spec, nodes))}},
+        "etcd": {"local": {"imageTag": etcd_tag(spec), "extraArgs": format_extra_args(arguments)}},
     }
     if spec.spares:
         cluster["controlPlaneEndpoint"] = f"{nodes[0].address}:6443"
@@ -116,8 +121,8 @@ def format_init_config(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> st
 
 
 def etcd_arguments(spec: LabSpec, nodes: tuple[Node, ...]) -> dict[str, str]:
-    """No token: kubeadm gives none. Nodes that join get these flags too, so such a lab names no members."""
-    if spec.spares:
+    """No token: kubeadm gives none."""
+    if not nodes or (spec.spares and len(nodes) == 1):
         return {"quota-backend-bytes": str(spec.quota_mib << 20)}
     return {
         "initial-cluster": ",".join(f"{member.name}={member.peer_url}" for member in nodes),

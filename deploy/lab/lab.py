@@ -16,16 +16,26 @@ from deploy.lab.digest import Digest, digest
 from deploy.lab.errors import LabError
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.load import load
-from deploy.lab.node_files import Trust, node_files, outside_files, sandbox_files, spare_files
+from deploy.lab.node_files import (
+    INSTALLERS,
+    Trust,
+    node_files,
+    outside_files,
+    sandbox_files,
+    sign_shared_pairs,
+    spare_files,
+)
 from deploy.lab.pki import create_authority, signing_pair, write_secret
 from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.ready import ADMINS, await_ready, find_unready
 from deploy.lab.spec import HOME, LABEL, Etcd, Lab, LabSpec, Node, check_name, load_lab
 from deploy.lab.ssh import ssh_key, write_identity, write_known_hosts
 from deploy.lab.supervised import MOVED_DATA_DIR, STATIC_POD
-from deploy.lab.wreck import node_exec, run_checked, wreck
+from deploy.lab.wreck import get_container, node_exec, run_checked, wreck
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from docker import DockerClient
     from docker.models.containers import Container
 
@@ -111,7 +121,7 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     taken = spec.machines - spec.spares
     nodes, beside, spares = machines[: spec.members], machines[spec.members : taken], machines[taken:]
     outside, sandbox = beside[: spec.outside], next(iter(beside[spec.outside :]), None)
-    lab = replace(write_lab(spec, nodes, outside, trust := new_trust(), sandbox), spares=spares)
+    lab = replace(write_lab(spec, nodes, outside, trust := new_trust(spec, machines), sandbox), spares=spares)
     host_keys = [ssh_key() for _ in machines]
     write_known_hosts(spec.folder / "ssh", {node.address: key for node, key in zip(machines, host_keys, strict=True)})
 
@@ -137,9 +147,25 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     if spec.shape == "moved":
         leave_old_data(lab)
     if spares and spec.control_plane == "static-pods":
-        run_checked(lab, nodes[0], "kubeadm", "init", "phase", "bootstrap-token", "--config", kubeadm.CONFIG)
+        allow_joins(lab)
     lab.save()
     return lab
+
+
+def allow_joins(lab: Lab) -> None:
+    """Leave kubeadm's record as `init` on one node and `join` on the others do, and let tokens work."""
+    for node in lab.nodes:
+        wait = f"until [ -e {kubeadm.INITIALISED} ]; do sleep 0.2; done"
+        run_checked(lab, node, "timeout", str(READY_S), "sh", "-c", wait)
+        config = kubeadm.format_init_config(lab.spec, node, lab.nodes, for_joins=True)
+        put_files(lab, node, [machine.NodeFile(kubeadm.CONFIG, config.encode(), 0o600)])
+    for phase in (("upload-config", "kubeadm"), ("bootstrap-token",)):
+        run_checked(lab, lab.nodes[0], "kubeadm", "init", "phase", *phase, "--config", kubeadm.CONFIG)
+
+
+def put_files(lab: Lab, node: Node, files: Iterable[machine.NodeFile]) -> None:
+    """Write files onto a running node."""
+    get_container(lab, node).put_archive("/", machine.pack_files(files))
 
 
 def leave_old_data(lab: Lab) -> None:
@@ -148,9 +174,10 @@ def leave_old_data(lab: Lab) -> None:
         run_checked(lab, node, "cp", "-a", f"{MOVED_DATA_DIR}/member", STATIC_POD.data_dir)
 
 
-def new_trust() -> Trust:
-    etcd, kubernetes, front_proxy = (create_authority(f"{name}-ca") for name in ("etcd", "kubernetes", "front-proxy"))
-    return Trust(etcd, kubernetes, front_proxy, signing_pair(), ssh_key())
+def new_trust(spec: LabSpec, machines: tuple[Node, ...]) -> Trust:
+    etcd = INSTALLERS[spec.shape].create_authority() if spec.shape in INSTALLERS else create_authority("etcd-ca")
+    kubernetes, front_proxy = create_authority("kubernetes-ca"), create_authority("front-proxy-ca")
+    return Trust(etcd, kubernetes, front_proxy, signing_pair(), ssh_key(), sign_shared_pairs(spec, etcd, machines))
 
 
 def write_lab(

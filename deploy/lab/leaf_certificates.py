@@ -8,19 +8,23 @@ from typing import TYPE_CHECKING
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
+from deploy.lab import cfssl
 from deploy.lab.pki import LIFE, SKEW
-from deploy.lab.units import ETCD_PKI, KUBE_PKI
+from deploy.lab.units import KUBE_PKI, get_tls_paths
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from deploy.lab.spec import LabSpec
+    from deploy.lab.spec import LabSpec, Node
 
 
-def leaf_certificates(spec: LabSpec) -> tuple[str, ...]:
+def leaf_certificates(spec: LabSpec, node: Node) -> tuple[str, ...]:
     """Where a node has them."""
-    folder = f"{KUBE_PKI}/etcd" if spec.control_plane == "static-pods" else ETCD_PKI
-    return f"{folder}/server.crt", f"{folder}/peer.crt"
+    if spec.control_plane == "static-pods":
+        return f"{KUBE_PKI}/etcd/server.crt", f"{KUBE_PKI}/etcd/peer.crt"
+    if spec.shape == "cfssl":
+        return (cfssl.resolve_path(cfssl.CERT),)
+    return tuple(dict.fromkeys(get_tls_paths(spec, node, pair).cert for pair in ("server", "peer")))
 
 
 def sign_again(folder: Path, cert: str, ends: datetime | None = None) -> str:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
+from deploy.lab import cfssl, kubespray
 from deploy.lab.etcd_release import program_folder
 from deploy.lab.hardened import hardened_files
 from deploy.lab.kubeadm import blank_files, kubeadm_files
@@ -25,10 +26,13 @@ from deploy.lab.units import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from deploy.lab.pki import Authority, Pair
     from deploy.lab.spec import LabSpec, Node
     from deploy.lab.ssh import SshKey
 
+INSTALLERS = {"kubespray": kubespray, "cfssl": cfssl}  # shapes that sign all pairs at once, and copy them to all
 LOCAL = ("127.0.0.1", "localhost")
 KUBERNETES_NAMES = (
     "kubernetes",
@@ -48,6 +52,7 @@ class Trust:
     front_proxy: Authority
     service_accounts: Pair
     operator: SshKey
+    etcd_pairs: Mapping[str, Pair] = field(default_factory=dict)  # those of an installer, by the stem of their files
 
 
 def node_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Trust, host_key: SshKey) -> list[NodeFile]:
@@ -56,7 +61,7 @@ def node_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Trust
         return list_identity_files(spec, trust, host_key) + kubeadm_files(spec, number, nodes, trust)
     files = list_identity_files(spec, trust, host_key) + etcd_files(spec, number, nodes, trust)
     if spec.control_plane == "systemd":
-        files += control_plane_files(nodes[number - 1], number, nodes, trust)
+        files += control_plane_files(spec, nodes[number - 1], number, nodes, trust)
     return files
 
 
@@ -73,7 +78,7 @@ def outside_files(
     spec: LabSpec, number: int, nodes: tuple[Node, ...], node: Node, trust: Trust, host_key: SshKey
 ) -> list[NodeFile]:
     """A control plane whose etcd is on other machines."""
-    return list_identity_files(spec, trust, host_key) + control_plane_files(node, number, nodes, trust)
+    return list_identity_files(spec, trust, host_key) + control_plane_files(spec, node, number, nodes, trust)
 
 
 def sandbox_files(spec: LabSpec, trust: Trust, host_key: SshKey) -> list[NodeFile]:
@@ -96,19 +101,54 @@ def list_identity_files(spec: LabSpec, trust: Trust, host_key: SshKey) -> list[N
 def etcd_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Trust) -> list[NodeFile]:
     """The programs, the certificates and the unit."""
     node = nodes[number - 1]
-    hosts = (node.name, node.address, *LOCAL)
     return [
         *program_files(spec),
         NodeFile("/etc/tmpfiles.d/etcd.conf", b"d /var/lib/etcd 0700 etcd etcd\n"),
-        NodeFile(f"{ETCD_PKI}/ca.crt", trust.etcd.pair.cert),
-        *pair_files(f"{ETCD_PKI}/server", trust.etcd.sign(node.name, hosts=hosts), "etcd"),
-        *pair_files(f"{ETCD_PKI}/peer", trust.etcd.sign(node.name, hosts=hosts), "etcd"),
+        *list_member_certificates(spec, node, trust.etcd, trust.etcd_pairs),
         *(packaged_files(spec, node, nodes) if spec.shape in PACKAGES else own_files(spec, number, nodes)),
     ]
 
 
+def sign_shared_pairs(spec: LabSpec, authority: Authority, machines: tuple[Node, ...]) -> dict[str, Pair]:
+    """Sign the pairs that an installer copies to several nodes. Other shapes have none."""
+    return INSTALLERS[spec.shape].sign_pairs(authority, machines) if spec.shape in INSTALLERS else {}
+
+
+def list_member_certificates(
+    spec: LabSpec, node: Node, authority: Authority, shared: Mapping[str, Pair]
+) -> list[NodeFile]:
+    """List the authority and the pairs of a member that a unit keeps."""
+    if spec.shape in INSTALLERS:
+        return list(INSTALLERS[spec.shape].list_certificate_files(authority, shared))
+    hosts = (node.name, node.address, *LOCAL)
+    return [
+        NodeFile(f"{ETCD_PKI}/ca.crt", authority.pair.cert),
+        *pair_files(f"{ETCD_PKI}/server", authority.sign(node.name, hosts=hosts), "etcd"),
+        *pair_files(f"{ETCD_PKI}/peer", authority.sign(node.name, hosts=hosts), "etcd"),
+    ]
+
+
+def list_client_certificates(
+    spec: LabSpec, node: Node, authority: Authority, shared: Mapping[str, Pair]
+) -> list[NodeFile]:
+    """List the authority and the pair with which an API server logs in to etcd."""
+    if spec.shape == "kubespray":
+        return kubespray.list_client_files(authority, shared, node)
+    return [
+        NodeFile(f"{KUBE_PKI}/etcd-ca.crt", authority.pair.cert),
+        *pair_files(f"{KUBE_PKI}/apiserver-etcd-client", authority.sign("kube-apiserver")),
+    ]
+
+
 def own_files(spec: LabSpec, number: int, nodes: tuple[Node, ...]) -> list[NodeFile]:
-    return unit_files(number, "etcd", etcd_unit(spec, nodes[number - 1], nodes))
+    node = nodes[number - 1]
+    if spec.shape != "kubespray":
+        return unit_files(number, "etcd", etcd_unit(spec, node, nodes))
+    return [
+        *kubespray.list_variable_files(spec, node, nodes, etcd_flags(spec, node, nodes)),
+        *unit_files(number, "etcd", kubespray.format_unit("etcd")),
+        *unit_files(number, kubespray.EVENTS, kubespray.format_unit(kubespray.EVENTS)),
+    ]
 
 
 def packaged_files(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> list[NodeFile]:
@@ -131,16 +171,18 @@ def kubernetes_program(name: str) -> NodeFile:
     return NodeFile(f"/usr/local/bin/{name}", target=f"/opt/kubernetes/{name}")
 
 
-def control_plane_files(node: Node, number: int, members: tuple[Node, ...], trust: Trust) -> list[NodeFile]:
+def control_plane_files(
+    spec: LabSpec, node: Node, number: int, members: tuple[Node, ...], trust: Trust
+) -> list[NodeFile]:
     """Three units, each with an identity of its own."""
     signs = trust.kubernetes.sign
     programs = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl")
     users = {name: f"system:kube-{name}" for name in ("controller-manager", "scheduler")}
+    flags = kubespray.build_api_server_flags(node, members[: spec.members]) if spec.shape == "kubespray" else {}
     return [
         *(kubernetes_program(name) for name in programs),
         *pair_files(f"{KUBE_PKI}/ca", trust.kubernetes.pair),
-        NodeFile(f"{KUBE_PKI}/etcd-ca.crt", trust.etcd.pair.cert),
-        *pair_files(f"{KUBE_PKI}/apiserver-etcd-client", trust.etcd.sign("kube-apiserver")),
+        *list_client_certificates(spec, node, trust.etcd, trust.etcd_pairs),
         *pair_files(
             f"{KUBE_PKI}/apiserver",
             signs("kube-apiserver", hosts=(node.name, node.address, *LOCAL, *KUBERNETES_NAMES)),
@@ -155,7 +197,7 @@ def control_plane_files(node: Node, number: int, members: tuple[Node, ...], trus
             )
             for name, user in users.items()
         ),
-        *unit_files(number, "kube-apiserver", apiserver_unit(node, members)),
+        *unit_files(number, "kube-apiserver", apiserver_unit(node, members, flags)),
         *unit_files(number, "kube-controller-manager", controller_manager_unit()),
         *unit_files(number, "kube-scheduler", scheduler_unit()),
     ]

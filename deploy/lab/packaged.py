@@ -20,7 +20,12 @@ class Package:
 
     def environment(self, flags: Iterable[tuple[str, object]]) -> str:
         """Return the file of variables: etcd reads each flag from the environment, too."""
-        return "".join(f'ETCD_{name.upper().replace("-", "_")}="{value}"\n' for name, value in flags)
+        return "".join(f'{format_variable(name)}="{value}"\n' for name, value in flags)
+
+
+def format_variable(flag: str) -> str:
+    """Return the name of the variable that stands for a flag of etcd."""
+    return f"ETCD_{flag.upper().replace('-', '_')}"
 
 
 DEBIAN = Package(

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from deploy.lab.binaries import CONTROL_PLANE, CRICTL, NODE_AGENT, TEMPORAL, VERSITYGW, Recipe, make_recipe
 from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.errors import LabError
-from deploy.lab.etcd_release import get_release
+from deploy.lab.etcd_release import get_next_release, get_release
 from deploy.lab.pod_images import get_folder as pod_images
 from deploy.lab.spec import LABEL
 
@@ -37,7 +37,7 @@ UNPACK = (
 def list_recipes(spec: LabSpec) -> tuple[Recipe, ...]:
     """What is built from source for this lab."""
     wanted = (*(() if spec.etcd == "3.4" else (get_release(spec),)), VERSITYGW, TEMPORAL)
-    return (*wanted, *KUBERNETES_PARTS[spec.control_plane])
+    return (*wanted, *filter(None, [get_next_release(spec)]), *KUBERNETES_PARTS[spec.control_plane])
 
 
 def make_parts(spec: LabSpec, say: Say) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
@@ -14,6 +14,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 LIFE = timedelta(days=365)
 SKEW = timedelta(minutes=5)
+
+PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+Validity = tuple[datetime, datetime]
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,17 +39,19 @@ class Authority:
     """One CA, with its key in memory."""
 
     name: x509.Name
-    key: ec.EllipticCurvePrivateKey
+    key: PrivateKey
     pair: Pair
+    validity: Validity | None = None  # of all that it signs; without one, a year from the moment of signing
 
     def sign(
         self, common_name: str, organization: str = "", hosts: tuple[str, ...] = (), until: datetime | None = None
     ) -> Pair:
         """For both sides of TLS: etcd dials itself with its server certificate."""
-        key = ec.generate_private_key(ec.SECP256R1())
+        key = generate_rsa_key() if isinstance(self.key, rsa.RSAPrivateKey) else generate_ec_key()
+        validity = self.validity if self.validity and not until else compute_year(until)
         usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         builder = (
-            begin_certificate(build_subject(common_name, organization), self.name, key.public_key(), until)
+            begin_certificate(build_subject(common_name, organization), self.name, key, validity)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(key_usage(ca=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -61,9 +66,26 @@ class Authority:
 
 def create_authority(common_name: str) -> Authority:
     """A new CA that signs itself."""
-    key, name = ec.generate_private_key(ec.SECP256R1()), build_subject(common_name, "Quorate lab")
+    return sign_authority(build_subject(common_name, "Quorate lab"), generate_ec_key(), compute_year())
+
+
+def create_installer_authority(common_name: str, *, life: timedelta, pair_life: timedelta) -> Authority:
+    """Create an RSA authority whose pairs begin in the same second as itself, as when one script makes all."""
+    begins = datetime.now(UTC) - SKEW
+    authority = sign_authority(build_subject(common_name, ""), generate_rsa_key(), (begins, begins + life))
+    return replace(authority, validity=(begins, begins + pair_life))
+
+
+def load_authority(pair: Pair) -> Authority:
+    """Load an authority from its files. What it signs is valid as long as itself."""
+    cert, key = x509.load_pem_x509_certificate(pair.cert), serialization.load_pem_private_key(pair.key, None)
+    assert isinstance(key, PrivateKey)
+    return Authority(cert.subject, key, pair, (cert.not_valid_before_utc, cert.not_valid_after_utc))
+
+
+def sign_authority(name: x509.Name, key: PrivateKey, validity: Validity) -> Authority:
     cert = (
-        begin_certificate(name, name, key.public_key())
+        begin_certificate(name, name, key, validity)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(key_usage(ca=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -72,19 +94,31 @@ def create_authority(common_name: str) -> Authority:
     return Authority(name, key, Pair(cert.public_bytes(serialization.Encoding.PEM), encode_key(key)))
 
 
-def begin_certificate(
-    owner: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, until: datetime | None = None
-) -> x509.CertificateBuilder:
-    """Begin a certificate that is valid from now on, or for as long before `until`."""
+def generate_ec_key() -> ec.EllipticCurvePrivateKey:
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def generate_rsa_key() -> rsa.RSAPrivateKey:
+    return rsa.generate_private_key(public_exponent=65537, key_size=2048)
+
+
+def compute_year(until: datetime | None = None) -> Validity:
+    """Return the year from now on, or the year before `until`."""
     ends = until or datetime.now(UTC) + LIFE
+    return ends - LIFE - SKEW, ends
+
+
+def begin_certificate(
+    owner: x509.Name, issuer: x509.Name, key: PrivateKey, validity: Validity
+) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(owner)
         .issuer_name(issuer)
-        .public_key(key)
+        .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(ends - LIFE - SKEW)
-        .not_valid_after(ends)
+        .not_valid_before(validity[0])
+        .not_valid_after(validity[1])
     )
 
 
@@ -117,14 +151,14 @@ def key_usage(*, ca: bool) -> x509.KeyUsage:
 
 def signing_pair() -> Pair:
     """RSA for service-account tokens; `cert` is the bare public key."""
-    key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
+    key = generate_rsa_key()
     public = key.public_key().public_bytes(
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
     return Pair(public, encode_key(key))
 
 
-def encode_key(key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) -> bytes:
+def encode_key(key: PrivateKey) -> bytes:
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
     )

@@ -7,9 +7,9 @@ import shutil
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from deploy.lab.binaries import CONTROL_PLANE, KUBERNETES
+from deploy.lab.binaries import CONTROL_PLANE, KUBERNETES, Recipe
 from deploy.lab.cache import get_cache, lock_cache
-from deploy.lab.etcd_release import get_release, image_programs
+from deploy.lab.etcd_release import get_next_release, get_release, image_programs
 from deploy.lab.image import build_image
 
 if TYPE_CHECKING:
@@ -45,22 +45,31 @@ class PodImage:
 
 def etcd_tag(spec: LabSpec) -> str:
     """kubeadm reads the version from it, and chooses its flags by that."""
-    return f"{get_release(spec).version}-0"
+    return build_etcd_image(get_release(spec)).tag
+
+
+def build_etcd_image(release: Recipe) -> PodImage:
+    return PodImage("etcd", f"{release.version}-0", tuple(release.path(name) for name in image_programs(release)))
 
 
 def list_images(spec: LabSpec) -> tuple[PodImage, ...]:
-    """Everything that kubeadm's four manifests name, and the sandbox."""
+    """Everything that kubeadm's four manifests name, the sandbox, and the etcd to upgrade to."""
     components = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
     return (
         PodImage("pause", PAUSE),
-        PodImage("etcd", etcd_tag(spec), tuple(get_release(spec).path(name) for name in image_programs(spec))),
+        *(build_etcd_image(release) for release in list_releases(spec)),
         *(PodImage(name, f"v{KUBERNETES}", (CONTROL_PLANE.path(name),)) for name in components),
     )
 
 
+def list_releases(spec: LabSpec) -> tuple[Recipe, ...]:
+    return get_release(spec), *filter(None, [get_next_release(spec)])
+
+
 def get_folder(spec: LabSpec) -> Path:
     """Archives as `docker save` writes them; a node imports all of one folder."""
-    return get_cache() / "pod-images" / f"{KUBERNETES}-etcd-{get_release(spec).version}"
+    versions = "-and-".join(release.version for release in list_releases(spec))
+    return get_cache() / "pod-images" / f"{KUBERNETES}-etcd-{versions}"
 
 
 def make_pod_images(client: DockerClient, node_image: str, spec: LabSpec, say: Say) -> None:
@@ -74,7 +83,8 @@ def make_pod_images(client: DockerClient, node_image: str, spec: LabSpec, say: S
 
 
 def get_archive(spec: LabSpec, image: PodImage) -> Path:
-    return get_folder(spec) / f"{image.name}.tar"
+    is_next = image.name == "etcd" and image.tag != etcd_tag(spec)
+    return get_folder(spec) / f"{'next-' if is_next else ''}{image.name}.tar"
 
 
 def make_archive(client: DockerClient, node_image: str, image: PodImage, into: Path) -> None:

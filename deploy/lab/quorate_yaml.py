@@ -61,6 +61,7 @@ def build_cluster_entry(
                 "cert": format_file_reference(spec.folder, "pki/client.crt"),
                 "key": format_file_reference(spec.folder, "pki/client.key"),
             },
+            **({"authority": build_authority_entry(spec)} if spec.shape == "cfssl" else {}),
         },
         "members": [build_member_entry(node) for node in nodes],
     }
@@ -73,6 +74,14 @@ def build_cluster_entry(
         }
     policy = {"backup": build_backup_entry(spec, recipients), "objectives": {"rto": "15m", "rpo": "30m"}}
     return text | policy | {"drills": "allowed"}
+
+
+def build_authority_entry(spec: LabSpec) -> dict[str, str]:
+    """Name the authority in the lab's folder, for labs in which no node has its key."""
+    return {
+        "cert": format_file_reference(spec.folder, "pki/ca.crt"),
+        "key": format_file_reference(spec.folder, "pki/ca.key"),
+    }
 
 
 def build_sandbox_entry(spec: LabSpec, sandbox: Node | None) -> dict[str, object]:

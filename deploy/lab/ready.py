@@ -7,7 +7,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from deploy.lab import s3
+from deploy.lab import kubespray, s3
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, Identity, NoAnswerError
 
@@ -32,6 +32,8 @@ def list_checks(lab: Lab) -> Iterator[Check]:
         yield f"{node.name}: sshd", partial(has_ssh_banner, node.address)
     for node in lab.nodes:
         yield f"{node.name}: etcd", partial(etcd_healthy, lab, node.client_url)
+    for node in lab.nodes if lab.spec.shape == "kubespray" else ():
+        yield f"{node.name}: etcd for events", partial(etcd_healthy, lab, kubespray.get_events_url(node))
     if lab.kubeconfig:
         yield from control_plane_checks(lab)
     if lab.spec.control_plane == "static-pods":

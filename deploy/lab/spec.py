@@ -21,6 +21,8 @@ SHAPES = {
     "hardened": (*UNITS, *PODS),
     "debian": UNITS,
     "centos": UNITS,
+    "kubespray": UNITS,
+    "cfssl": UNITS,
     "kubeadm": PODS,
     "moved": PODS,
 }
@@ -41,12 +43,14 @@ class LabSpec:
     shape: str = "plain"
     quota_mib: int = 8192  # of etcd's database
     spares: int = 0  # machines that are prepared to become members
+    next_etcd: str | None = None  # a second version to upgrade to: its release is built, and nodes have its image
 
     def __post_init__(self) -> None:
         check_name(self.name)
         for value, allowed, what in (
             (self.members, MEMBERS, "members"),
             (self.etcd, ETCD, "etcd"),
+            (self.next_etcd or ETCD[-1], ETCD[1:], "the next etcd"),
             (self.control_plane, CONTROL_PLANES, "control plane"),
             (self.shape, tuple(SHAPES), "shape"),
         ):
@@ -58,8 +62,6 @@ class LabSpec:
             )
         if self.control_plane == "static-pods" and self.etcd == "3.4":
             raise LabError("static pods need etcd 3.5 or later: kubeadm asks /livez of it, which 3.4 does not answer")
-        if self.control_plane == "static-pods" and self.spares and self.members > 1:
-            raise LabError("a lab of static pods with spare machines begins with one member")
         if self.shape == "moved" and self.data_tmpfs_mib is not None:
             raise LabError("a lab of shape moved has its data outside the filesystem that can be bounded")
 

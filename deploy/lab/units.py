@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
+from deploy.lab import cfssl, kubespray
 from deploy.lab.packaged import PACKAGES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
     from deploy.lab.spec import LabSpec, Node
 
@@ -17,10 +18,22 @@ KUBE_PKI = "/etc/kubernetes/pki"
 SERVICE_NETWORK = "10.96.0.0/16"
 SERVICE_ADDRESS = "10.96.0.1"
 
+DATA_DIRS = {"kubespray": kubespray.DATA_DIR, "cfssl": cfssl.DATA_DIR} | {
+    shape: package.data_dir for shape, package in PACKAGES.items()
+}
+
+
+class TlsPaths(NamedTuple):
+    """The files of one port of etcd, as its flags name them."""
+
+    authority: str
+    cert: str
+    key: str
+
 
 def data_dir(spec: LabSpec) -> str:
     """Of an etcd that a unit keeps."""
-    return PACKAGES[spec.shape].data_dir if spec.shape in PACKAGES else DATA_DIR
+    return DATA_DIRS.get(spec.shape, DATA_DIR)
 
 
 def unit_folder(number: int) -> str:
@@ -35,6 +48,7 @@ def exec_start(program: str, flags: Iterable[tuple[str, object]]) -> str:
 
 def etcd_unit(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> str:
     """Ready means published through raft, so a start blocks until there is a quorum."""
+    working_dir = f"WorkingDirectory={cfssl.WORKING_DIR}\n" if spec.shape == "cfssl" else ""
     return f"""[Unit]
 Description=etcd
 After=network.target
@@ -42,7 +56,7 @@ After=network.target
 [Service]
 Type=notify
 User=etcd
-ExecStart={exec_start("etcd", etcd_flags(spec, node, nodes))}
+{working_dir}ExecStart={exec_start("etcd", etcd_flags(spec, node, nodes))}
 Restart=on-abnormal
 TimeoutStartSec=90
 LimitNOFILE=65536
@@ -65,23 +79,32 @@ def etcd_flags(spec: LabSpec, node: Node, nodes: tuple[Node, ...]) -> list[tuple
         ("initial-cluster-token", f"quorate-lab-{spec.name}"),
         ("initial-cluster-state", "new"),
         ("quota-backend-bytes", spec.quota_mib << 20),
-        *tls_flags(""),
-        *tls_flags("peer-"),
+        *tls_flags("", get_tls_paths(spec, node, "server")),
+        *tls_flags("peer-", get_tls_paths(spec, node, "peer")),
     ]
 
 
-def tls_flags(side: str) -> list[tuple[str, object]]:
+def get_tls_paths(spec: LabSpec, node: Node, pair: str) -> TlsPaths:
+    """Return the files of the pair `server` or `peer`. Installers use one pair for both."""
+    if spec.shape == "kubespray":
+        stem = f"{kubespray.SSL}/member-{node.name}"
+        return TlsPaths(f"{kubespray.SSL}/ca.pem", f"{stem}.pem", f"{stem}-key.pem")
+    if spec.shape == "cfssl":
+        return TlsPaths(cfssl.AUTHORITY, cfssl.CERT, cfssl.KEY)
+    return TlsPaths(f"{ETCD_PKI}/ca.crt", f"{ETCD_PKI}/{pair}.crt", f"{ETCD_PKI}/{pair}.key")
+
+
+def tls_flags(side: str, paths: TlsPaths) -> list[tuple[str, object]]:
     """Clients and peers both have to show a certificate."""
-    pair = "peer" if side else "server"
     return [
         (f"{side}client-cert-auth", "true"),
-        (f"{side}trusted-ca-file", f"{ETCD_PKI}/ca.crt"),
-        (f"{side}cert-file", f"{ETCD_PKI}/{pair}.crt"),
-        (f"{side}key-file", f"{ETCD_PKI}/{pair}.key"),
+        (f"{side}trusted-ca-file", paths.authority),
+        (f"{side}cert-file", paths.cert),
+        (f"{side}key-file", paths.key),
     ]
 
 
-def apiserver_unit(node: Node, members: tuple[Node, ...]) -> str:
+def apiserver_unit(node: Node, members: tuple[Node, ...], other_flags: Mapping[str, object] | None = None) -> str:
     """The local etcd first where there is one, the others for when it is down."""
     servers = [member.client_url for member in sorted(members, key=lambda member: member != node)]
     flags = [
@@ -103,7 +126,9 @@ def apiserver_unit(node: Node, members: tuple[Node, ...]) -> str:
         ("service-account-signing-key-file", f"{KUBE_PKI}/sa.key"),
         ("allow-privileged", "true"),
     ]
-    return control_unit("kube-apiserver", flags, "notify", "etcd.service")
+    return control_unit(
+        "kube-apiserver", list({**dict(flags), **(other_flags or {})}.items()), "notify", "etcd.service"
+    )
 
 
 def controller_manager_unit() -> str:

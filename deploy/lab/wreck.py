@@ -201,7 +201,7 @@ def renew_certificates(lab: Lab, node: Node) -> str:
 
 
 def sign_leaves(lab: Lab, node: Node, ends: datetime | None = None) -> str:
-    paths = leaf_certificates(lab.spec)
+    paths = leaf_certificates(lab.spec, node)
     for path in paths:
         signed = sign_again(lab.folder / "pki", run_checked(lab, node, "cat", path), ends)
         run_checked(lab, node, "sh", "-c", 'printf %s "$1" >"$2"', "sh", signed, path)

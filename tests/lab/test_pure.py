@@ -23,11 +23,12 @@ from deploy.lab.addresses import POOL, choose_subnet, get_node_address, parse_ro
 from deploy.lab.digest import sum_hashes
 from deploy.lab.errors import LabError
 from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.lab import new_trust
 from deploy.lab.load import build_key, build_value
 from deploy.lab.machine import NodeFile, list_tmpfs_mounts, pack_files
 from deploy.lab.node_files import Trust, node_files
 from deploy.lab.pki import create_authority, signing_pair
-from deploy.lab.pod_images import list_images
+from deploy.lab.pod_images import get_archive, list_images
 from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.ready import STATIC_PODS
 from deploy.lab.spec import S3, Etcd, Lab, LabSpec, Node, load_lab
@@ -335,6 +336,37 @@ class TestShapes:
         assert "/usr/bin/crictl" in laid
         assert "/usr/local/bin/crictl" not in laid
         assert b"=/usr/bin/kubelet $KUBELET" in laid["/etc/systemd/system/kubelet.service.d/10-kubeadm.conf"].content
+
+
+class TestInstallerShapes:
+    def lay(self, shape: str) -> list[dict[str, NodeFile]]:
+        wanted = replace(SHAPE, shape=shape)
+        trust = new_trust(wanted, NODES)
+        return [{each.path: each for each in node_files(wanted, n, NODES, trust, ssh_key())} for n in (1, 2)]
+
+    def test_kubespray_runs_a_second_etcd_on_the_same_pair_and_sends_events_there(self) -> None:
+        laid = self.lay("kubespray")[0]
+        main, events = (set(laid[f"/etc/{name}.env"].content.decode().split()) for name in ("etcd", "etcd-events"))
+        assert {"ETCD_PROXY=off", "ETCD_CERT_FILE=/etc/ssl/etcd/ssl/member-demo-1.pem"} <= main & events
+        assert "ETCDCTL_CERT=/etc/ssl/etcd/ssl/admin-demo-1.pem" in main
+        assert "ETCD_DATA_DIR=/var/lib/etcd-events" in events
+        overrides = b"--etcd-servers-overrides=/events#https://172.30.7.11:2383;https://172.30.7.12:2383;"
+        assert overrides in laid["/etc/systemd/system/kube-apiserver.service"].content
+
+    def test_cfssl_has_one_pair_for_fifty_years_that_begins_with_its_authority(self) -> None:
+        first, second = self.lay("cfssl")
+        assert first["/etc/etcd/ssl/etcd.pem"] == second["/etc/etcd/ssl/etcd.pem"]
+        pair, authority = (
+            x509.load_pem_x509_certificate(first[f"/etc/etcd/ssl/{name}.pem"].content) for name in ("etcd", "ca")
+        )
+        assert pair.not_valid_before_utc == authority.not_valid_before_utc
+        assert (pair.not_valid_after_utc - pair.not_valid_before_utc).days == 50 * 365
+        assert b"--peer-cert-file=./ssl/etcd.pem" in first["/etc/systemd/system/etcd.service"].content
+
+    def test_lab_with_next_etcd_has_an_archive_for_each_version(self) -> None:
+        both = replace(POD_SHAPE, etcd="3.5", next_etcd="3.6")
+        archives = {each.tag: get_archive(both, each).name for each in list_images(both) if each.name == "etcd"}
+        assert archives == {"3.5.33-0": "etcd.tar", "3.6.14-0": "next-etcd.tar"}
 
 
 class TestSamples:
