@@ -67,7 +67,13 @@ class NotApproved(QuorateError):
 
 
 class Unreachable(QuorateError):
+    """`late` marks a time-out of a target that may only be slow, and would answer after a longer wait."""
+
     exit_code, kind, retryable = 6, "unreachable", True
+
+    def __init__(self, message: str, *, next: str = "", late: bool = False) -> None:  # noqa: A002
+        super().__init__(message, next=next)
+        self.late = late
 
 
 class Denied(Unreachable):
@@ -186,7 +192,7 @@ class NoAnswer:
 
     reason: str
     kind: str = Unreachable.kind
-    late: bool = field(default=False, compare=False)  # there was no error yet when the wait for it ended
+    late: bool = field(default=False, compare=False)  # a time-out: the target may only be slow
 
     def __str__(self) -> str:
         return self.reason
