@@ -1,10 +1,12 @@
-"""Settings of the daemon: its Temporal server, metrics and notifications."""
+"""Settings of the daemon: its Temporal server, metrics, notifications and records."""
 
 from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
-from quorate.inventory.fields import AbsolutePath, Reference, StrictModel, check_listen_address
+from quorate.inventory.fields import AbsolutePath, Period, Reference, StrictModel, check_listen_address
+
+KEEP_ROUTINE_MIN_S = 3600.0
 
 
 class TemporalTls(StrictModel):
@@ -70,3 +72,16 @@ class Notify(StrictModel):
 
     deadman: Reference | None = None
     webhooks: tuple[Webhook, ...] = ()
+
+
+def check_keep_routine(value_s: float) -> float:
+    """Refuse less than an hour: `90` and `6m` are probably meant as days and months."""
+    if not value_s >= KEEP_ROUTINE_MIN_S:
+        raise ValueError("expected an hour or more, such as 90d; m means minutes, and a plain number seconds")
+    return value_s
+
+
+class Records(StrictModel):
+    """The daemon removes records of backups, verifications and prunes that are older than `keep_routine`."""
+
+    keep_routine: Annotated[Period, AfterValidator(check_keep_routine)]
