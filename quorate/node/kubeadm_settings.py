@@ -1,4 +1,4 @@
-"""The settings that kubeadm keeps on each node and not in its ConfigMap. A new node gets those of the present ones."""
+"""The settings that kubeadm keeps on each node, not in its ConfigMap. A new node gets those of the present ones."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,0 +1,121 @@
+"""Prove that a node which has joined is like the present ones, and that its API server serves."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+
+from activities.cluster.tunnels import ForwardedApis
+from activities.engine.audited import AuditWriter
+from activities.restore.control_plane_check import BLAME_S
+from activities.restore.node_activities import define_activity
+from activities.rolling.rolling_cluster import RollingCluster, RollingServices
+from quorate.converge import Receipt
+from quorate.engine.approved_plan import NodePlan
+from quorate.engine.step_input import ClusterStepInput
+from quorate.errors import DidNotConverge, Failed, NotForwarded, Refusal
+from quorate.node.log_errors import build_error_query, choose_cause_line, format_log_line
+from quorate.node.probe import Probe, UnitState, build_process_probe
+from quorate.node.process_setup import build_process_setup, build_setup_query, parse_setup_answers
+from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.node.systemd import SupervisedProcess
+from quorate.ports import ApiServerClient
+from quorate.rolling.api_servers import get_host
+from quorate.rolling.node_comparison import DIFFERS_GATE, NodeSetup, compare_nodes
+
+
+@dataclass(frozen=True)
+class NewNodeActivities:
+    rolling: RollingServices
+    apis: ForwardedApis
+
+    @define_activity("members.prove")
+    def prove(self, task: ClusterStepInput) -> Receipt:
+        return self.rolling.run(task, self._prove)
+
+    def _prove(self, cluster: RollingCluster) -> None:
+        share = cluster.task.get_share()
+        require_same_setup(cluster)
+        for process in share.control:
+            with quote_log(cluster, process):
+                if process.role == API_SERVER_PROGRAM:
+                    self._await_serving(cluster, process.ports[0])
+                cluster.converge(share.member, process.look(), process.start)
+
+    def _await_serving(self, cluster: RollingCluster, port: int) -> None:
+        """Wait until the node's own API server decrypts every Secret, is ready, and takes a write."""
+        task, services = cluster.task, cluster.services
+        url, began = choose_api_url(task, port), services.clock.monotonic()
+        pen = AuditWriter(services.journals(task.operation), cluster.ticket, task.member, services.clock)
+
+        def ask() -> None:
+            with self._connect(task, url, port) as api:
+                if reason := api.unreadable_secrets():
+                    # A server that has just started may still wait for its KMS plugin.
+                    kind = Failed if services.clock.monotonic() - began < BLAME_S else Refusal
+                    raise kind(f"its API server cannot read every Secret: {reason}")
+                api.ready()
+                pen.called(
+                    ("lease", "kube-system/quorate-canary"), lambda: api.write_lease("quorate-canary", task.operation)
+                )
+
+        cluster.insist(ask)
+
+    @contextmanager
+    def _connect(self, task: ClusterStepInput, url: str, port: int) -> Iterator[ApiServerClient]:
+        """Connect to the server on the new node, also if the URL is that of a load balancer."""
+        share = task.get_share()
+        host = get_host(url) if get_host(url) in list_hosts(share) else get_host(share.peer_urls[0])
+        with ExitStack() as stack:
+            try:
+                dial = stack.enter_context(self.apis.tunnels.tunnel(share.node, host, port))
+            except NotForwarded:
+                dial = format_host_port(host, port)
+            yield self.apis.apis.at(task.kubeconfig, url, dial)
+
+
+def require_same_setup(cluster: RollingCluster) -> None:
+    """Refusal if the node runs with a difference that no person has accepted with the plan."""
+    task = cluster.task
+    new, present = read_setup(cluster, task.member), [read_setup(cluster, name) for name in task.members]
+    if found := [each.text for each in compare_nodes(new, present) if not each.is_among(task.detail.accepted)]:
+        raise Refusal(f"{DIFFERS_GATE}: {'; '.join(found)}")
+
+
+def read_setup(cluster: RollingCluster, name: str) -> NodeSetup:
+    share, look = cluster.task.get_share(name), Probe(spaces=("/",))  # flags are read together with spaces
+    processes = (share.etcd, *share.control)
+    for each in processes:
+        look |= build_process_probe(each.unit)
+    seen = cluster.claim(name, look)
+    units = {each.role: seen.units.get(each.unit, UnitState(each.unit)) for each in processes}
+    answers = parse_setup_answers(cluster.read_output(name, build_setup_query(units)))
+    return NodeSetup(
+        name, list_hosts(share), {role: build_process_setup(role, unit, answers) for role, unit in units.items()}
+    )
+
+
+@contextmanager
+def quote_log(cluster: RollingCluster, process: SupervisedProcess) -> Iterator[None]:
+    try:
+        yield
+    except DidNotConverge as error:
+        line = format_log_line(
+            choose_cause_line(cluster.read_output(cluster.task.member, build_error_query(process)))
+        )
+        raise DidNotConverge(f"{process.role} does not serve {error}; its log says: {line or 'nothing'}") from error
+
+
+def list_hosts(share: NodePlan) -> tuple[str, ...]:
+    return (share.node.host, *map(get_host, (*share.peer_urls, share.target.url)))
+
+
+def choose_api_url(task: ClusterStepInput, port: int) -> str:
+    """Choose a URL that the server's certificate is valid for: its own, or else that of a load balancer."""
+    share, members = task.get_share(), {host for each in task.shares for host in list_hosts(each)}
+    own = (url for url in task.api_urls if get_host(url) in list_hosts(share))
+    shared = (url for url in task.api_urls if get_host(url) not in members)
+    return next(own, "") or next(shared, f"https://{format_host_port(get_host(share.peer_urls[0]), port)}")
+
+
+def format_host_port(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -1,0 +1,56 @@
+"""What kubeadm's ClusterConfiguration says about a node that joins, and about the members that API servers list."""
+
+from typing import Any
+
+import yaml
+
+from quorate.kubernetes.kubeadm_config import parse_config, read_external_endpoints, set_external_endpoints
+
+CERTIFICATES_DIR = "/etc/kubernetes/pki"
+SERVERS_FLAG = "etcd-servers"
+
+
+def read_kubernetes_version(text: str) -> str:
+    return str(parse_config(text).get("kubernetesVersion") or "").removeprefix("v")
+
+
+def read_certificates_dir(text: str) -> str:
+    return str(parse_config(text).get("certificatesDir") or CERTIFICATES_DIR).rstrip("/")
+
+
+def read_etcd_arguments(text: str) -> dict[str, str]:
+    return parse_extra_args(get_local_etcd(text))
+
+
+def read_etcd_server_names(text: str) -> tuple[str, ...]:
+    """Return the names that kubeadm adds to the server certificate of every member."""
+    return tuple(map(str, get_local_etcd(text).get("serverCertSANs") or ()))
+
+
+def read_etcd_servers(text: str) -> tuple[str, ...]:
+    """Return the list that kubeadm gives to API servers; none if each asks only the member beside it."""
+    listed = parse_extra_args(parse_config(text).get("apiServer") or {}).get(SERVERS_FLAG)
+    return tuple(listed.split(",")) if listed else read_external_endpoints(text)
+
+
+def set_etcd_servers(text: str, urls: tuple[str, ...]) -> str:
+    """Set the list wherever the configuration has one."""
+    config = parse_config(set_external_endpoints(text, urls) if read_external_endpoints(text) else text)
+    arguments = (config.get("apiServer") or {}).get("extraArgs") or ()
+    if isinstance(arguments, dict):
+        arguments.update({SERVERS_FLAG: ",".join(urls)} if SERVERS_FLAG in arguments else {})
+    else:
+        for each in arguments:
+            each.update({"value": ",".join(urls)} if each.get("name") == SERVERS_FLAG else {})
+    return yaml.safe_dump(config)
+
+
+def get_local_etcd(text: str) -> dict[str, Any]:
+    return (parse_config(text).get("etcd") or {}).get("local") or {}
+
+
+def parse_extra_args(section: dict[str, Any]) -> dict[str, str]:
+    """Parse `extraArgs`: a mapping up to v1beta3, a list of names and values since v1beta4."""
+    given = section.get("extraArgs") or {}
+    pairs = given.items() if isinstance(given, dict) else ((each.get("name"), each.get("value")) for each in given)
+    return {str(name): str(value) for name, value in pairs}
