@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.backup.request import BundleRequest
-from quorate.node.effective_flags import parse_arguments
-from quorate.node.probe import NodeState
+from quorate.node.probe import NodeState, UnitState
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
 
@@ -105,16 +104,14 @@ def collect_program_flags(seen: NodeState, etcd: str) -> dict[str, dict[str, str
     """Return the flags of each program, with paths as on the node. `etcd` is the unit or manifest of etcd."""
     out: dict[str, dict[str, str]] = {}
     if unit := seen.units.get(etcd):
-        flags = unit.flags
-        at = unit.manifest.on_host if unit.manifest else str
-        out["etcd"] = {name: at(value) if value.startswith("/") else value for name, value in flags.items()}
+        out["etcd"] = unit.host_flags
     for process in seen.programs.processes:
-        if not process.in_pod:
-            out.setdefault(process.program, {}).update(parse_arguments(process.argv))
+        is_second_etcd = process.program == "etcd" and "etcd" in out and process.unit not in {"", etcd}
+        if not process.in_pod and not is_second_etcd:
+            running = UnitState(process.unit, argv=process.argv, folder=process.cwd)
+            out.setdefault(process.program, {}).update(running.host_flags)
     for pod in seen.programs.manifests:
-        flags = parse_arguments(pod.argv)
-        placed = {name: pod.on_host(value) if value.startswith("/") else value for name, value in flags.items()}
-        out.setdefault(pod.program, {}).update(placed)
+        out.setdefault(pod.program, {}).update(UnitState(pod.path, argv=pod.argv, manifest=pod).host_flags)
     return out
 
 

@@ -10,9 +10,11 @@ from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.etcd.members_in_database import StoredMembers
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
+from quorate.node.containers import PAGE_COMMAND
 from quorate.node.effective_flags import parse_arguments
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM, PodManifest
+from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.node.unit_command import is_program as is_named
 
 KUBE_PKI = "/etc/kubernetes/pki"
@@ -28,7 +30,7 @@ KUBEADM_CREDENTIALS = (
 LOOPBACK_HOSTS = {"127.0.0.1", "::1", "localhost"}
 WILDCARD_HOSTS = {*WILDCARD_ADDRESSES, ""}
 CLIENT_PORT = 2379
-KEY_PAIR_FLAGS = ("cert-file", "key-file")
+KEY_PAIR_FLAGS = (("client-cert-file", "client-key-file"), ("cert-file", "key-file"))
 NOT_ASKED = NoAnswer("it was not asked")
 
 
@@ -92,10 +94,10 @@ class VisitedNode:
         found = self.there.programs.manifests if self.there else ()
         return next((each for each in found if each.program == program), None)
 
-    def on_host(self, program: str, path: str) -> str:
-        """Translate a path in a program's flags to the path on the node."""
-        manifest = self.manifest(program)
-        return manifest.on_host(path) if manifest and path else path
+    def read_host_flags(self, program: str) -> Mapping[str, str]:
+        """Return a program's flags with every path as it is on the node."""
+        unit = self.unit(program)
+        return unit.host_flags if unit else {}
 
 
 FIRST_PROBE = Probe(
@@ -134,8 +136,9 @@ def find_supervisor(met: VisitedNode, program: str) -> str:
     running = [each for each in met.there.programs.processes if each.program == program and not each.in_pod]
     if stray := [each for each in running if not each.unit]:
         raise Refusal(
-            f"{met.host}: {program} (process {stray[0].pid}) is run by {stray[0].cgroup or 'neither of them'}, "
-            "but Quorate can stop and start only system units and static pods"
+            f"{met.host}: {program} (process {stray[0].pid}) is run by {describe_cgroup(stray[0].cgroup)}, "
+            "but Quorate can stop and start only system units and static pods",
+            next=PAGE_COMMAND,
         )
     manifests = {each.path for each in met.there.programs.manifests if each.program == program}
     units = {each.unit for each in running} or {
@@ -150,6 +153,12 @@ def find_supervisor(met: VisitedNode, program: str) -> str:
             next=f"quorate init … --etcd {found[0]}  # or another one" if program == ETCD_PROGRAM else "",
         )
     return found[0] if found else ""
+
+
+def describe_cgroup(cgroup: str) -> str:
+    """Name what runs a process. With cgroups of version 1 there is a line for each controller."""
+    names = (line.rpartition("/")[2] for line in reversed(cgroup.split()))
+    return next(filter(None, names), "no unit")
 
 
 def find_distribution(met: VisitedNode) -> Distribution | None:
@@ -214,18 +223,10 @@ def list_client_credentials(met: VisitedNode) -> tuple[ClientCredential, ...]:
     """List files on the node that may give a client access, the most likely first; the first that works is used."""
     if own := find_distribution(met):
         return tuple(ClientCredential(met.host, *paths, used_by=own.title) for paths in own.files)
-    api = get_program_flags(met, API_SERVER_PROGRAM) if find_supervisor(met, API_SERVER_PROGRAM) else {}
+    api, etcd = met.read_host_flags(API_SERVER_PROGRAM), met.read_host_flags(ETCD_PROGRAM)
     there = met.there.paths if met.there else {}
-    ca, cert, key = (
-        met.on_host(ETCD_PROGRAM, get_tls_flag(met.flags, name)) for name in ("trusted-ca-file", *KEY_PAIR_FLAGS)
-    )
-    peer_cert, peer_key = (
-        met.on_host(ETCD_PROGRAM, get_tls_flag(met.flags, name, "peer")) for name in KEY_PAIR_FLAGS
-    )
-    by_api = [
-        met.on_host(API_SERVER_PROGRAM, api.get(name, ""))
-        for name in ("etcd-cafile", "etcd-certfile", "etcd-keyfile")
-    ]
+    ca = get_tls_setting(etcd, "trusted-ca-file")
+    by_api = [api.get(name, "") for name in ("etcd-cafile", "etcd-certfile", "etcd-keyfile")]
     found = (
         ClientCredential(met.host, by_api[0], by_api[1], by_api[2], API_SERVER_PROGRAM),
         *(
@@ -233,17 +234,14 @@ def list_client_credentials(met: VisitedNode) -> tuple[ClientCredential, ...]:
             for paths in KUBEADM_CREDENTIALS
             if all(path in there for path in paths)
         ),
-        ClientCredential(met.host, ca, cert, key, "etcd itself"),
-        ClientCredential(met.host, ca, peer_cert, peer_key, "etcd's peers"),
+        *(
+            ClientCredential(met.host, ca, get_tls_setting(etcd, cert, side), get_tls_setting(etcd, key, side), user)
+            for side, user in ((CLIENT_SIDE, "etcd itself"), (PEER_SIDE, "etcd's peers"))
+            for cert, key in KEY_PAIR_FLAGS
+        ),
     )
     usable = {each.files: each for each in reversed(found) if all(path.startswith("/") for path in each.files)}
     return tuple(usable.values())[::-1]
-
-
-def get_tls_flag(flags: Mapping[str, str], name: str, side: str = "client") -> str:
-    """Return a TLS flag by its name, or from the section of the configuration file."""
-    flag = f"peer-{name}" if side == "peer" else name
-    return flags.get(flag) or flags.get(f"{side}-transport-security.{name}", "")
 
 
 @dataclass(frozen=True, slots=True)

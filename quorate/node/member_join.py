@@ -41,6 +41,8 @@ PEER_TLS_FLAGS = (
     "crl-file",
     "allowed-cn",
     "allowed-hostname",
+    "client-cert-file",
+    "client-key-file",
 )
 PEER_TLS_SECTION = "peer-transport-security"  # the section with the same settings in a configuration file
 PEER_FLAG_NAMES = {"allowed-cn": "peer-cert-allowed-cn", "allowed-hostname": "peer-cert-allowed-hostname"}
@@ -154,8 +156,8 @@ def build_joining_etcd(
             f"the node of {member.name} has no etcd program ({settings.etcd.process}), neither installed nor in "
             "an image, so it could not join"
         )
-    told = {name: unit.on_host(value) for name, value in unit.flags.items()}
-    return JoiningEtcd(settings.etcd.process, binary, unit.user, tuple(list_join_flags(member, told, others)))
+    flags = tuple(list_join_flags(member, unit.host_flags, others))
+    return JoiningEtcd(settings.etcd.process, binary, unit.user, flags)
 
 
 def list_join_flags(member: Member, told: Mapping[str, str], others: Mapping[str, tuple[str, ...]]) -> Iterator[str]:

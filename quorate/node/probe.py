@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from quorate.node import diagnostics, effective_flags, processes, static_pod_state, text_search
+from quorate.node import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
 from quorate.node.diagnostics import DiagnosticsRequest, NodeDiagnostics
 from quorate.node.flag_values import normalize_path
 from quorate.node.processes import KUBELET_UNIT, NodePrograms, PodManifest
@@ -19,6 +19,7 @@ UNIT_PROPERTIES = (
     "AssertResult,AssertTimestampMonotonic,ExecStart,Result,Job,UnitFileState"
 )
 KNOWN_UNIT_PROPERTIES = frozenset(UNIT_PROPERTIES.split(","))
+PATH_FLAG_ENDINGS = ("-file", "-certfile", "-keyfile", "-cafile", "-dir")
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +128,15 @@ class UnitState:
         return normalize_path(self.on_host(path)) if path.startswith("/") else ""
 
     @property
+    def host_flags(self) -> dict[str, str]:
+        """Flags with every path as it is on the node: relative to no directory, and outside any container."""
+        return {name: self._locate(name, value) for name, value in self.flags.items()}
+
+    def _locate(self, flag: str, value: str) -> str:
+        is_path = value and flag.endswith(PATH_FLAG_ENDINGS) and "$" not in value
+        return (self.directory(value) or value) if is_path else self.on_host(value)
+
+    @property
     def data_dir(self) -> str:
         """Path of the data directory on the node; "" if it is unknown."""
         if "data-dir" not in self.flags and not self.whole:
@@ -170,6 +180,8 @@ class NodeState:
     memory_bytes: int = 0
     habits: tuple[tuple[str, str], ...] = ()  # (file, command) of cron jobs that touch backups
     stored: StoredTool | None = None  # restore tool in the store, for a node that has none
+    runtimes: dict[str, str] = field(default_factory=dict)  # of units that start a container; read with spaces
+    unsupervised: frozenset[str] = frozenset()  # names of members whose etcd runs in no system unit and no pod
 
     @property
     def holder(self) -> str:
@@ -251,6 +263,7 @@ def _build_system_lines(look: Probe) -> Iterator[str]:
         yield from (
             effective_flags.build_flags_script(look.units) if look.units or look.pods else "",
             static_pod_state.build_manifest_script(look.pods),
+            containers.build_runtime_script(look.units),
         )
         yield static_pod_state.IMAGES_SCRIPT if look.pods and not look.programs else ""
 
@@ -289,6 +302,7 @@ def parse_probe_output(output: str) -> NodeState:
     lines = output.splitlines()
     rows = [line.split("\t") for line in lines]
     only = {row[0]: row[1] for row in rows if len(row) == 2}
+    running = ProcessFlags.of(rows)
     return NodeState(
         now=float(only.get("now", 0)),
         machine=only.get("machine", ""),
@@ -299,7 +313,7 @@ def parse_probe_output(output: str) -> NodeState:
         memory_bytes=1024 * int(only.get("memory", "0") or 0),
         habits=diagnostics.parse_cron_backups(rows),
         paths={r[1]: _parse_path(*r[2:]) for r in rows if r[0] == "path" and len(r) == 9},
-        units={**_parse_units(lines, ProcessFlags.of(rows)), **_parse_pods(rows)},
+        units={**_parse_units(lines, running), **_parse_pods(rows)},
         texts={r[1]: r[2].strip() for r in rows if r[0] == "text" and len(r) == 3},
         spaces={r[1]: int(r[3]) for r in rows if r[0] == "space" and len(r) == 4 and r[3].isdigit()},
         devices={r[1]: r[2] for r in rows if r[0] == "space" and len(r) == 4},
@@ -313,6 +327,8 @@ def parse_probe_output(output: str) -> NodeState:
         directories={r[1]: _parse_directory(*r[2:]) for r in rows if r[0] == "directory" and len(r) == 4},
         mentions=text_search.parse_search_results(rows),
         images=frozenset(r[1] for r in rows if r[0] == "image" and len(r) == 2),
+        runtimes=containers.parse_runtimes(rows),
+        unsupervised=running.list_unsupervised(),
     )
 
 
@@ -375,6 +391,15 @@ class ProcessFlags:
         """Return the pid of a unit's etcd: its main process, or one that a wrapper has started."""
         inside = (each for each, cgroup in self.cgroups.items() if processes.parse_service_name(cgroup) == unit)
         return pid if pid in self.argv else next(inside, "")
+
+    def list_unsupervised(self) -> frozenset[str]:
+        """List the member names of the etcd processes that belong to no system unit and no pod."""
+        return frozenset(
+            self.flags(pid).get("name", "default")
+            for pid, cgroup in self.cgroups.items()
+            if pid in self.argv and is_program(self.argv[pid][0], (processes.ETCD_PROGRAM,))
+            if not processes.parse_service_name(cgroup) and "kubepods" not in cgroup
+        )
 
     def of_container(self, container_id: str) -> str:
         """Return the pid of a container's etcd. If cgroups do not show it, take the only etcd that runs."""

@@ -17,13 +17,20 @@ from quorate.node.effective_flags import CONFIG_FILE_FLAG, UNREADABLE_FLAG_KEY
 from quorate.node.free_space import build_copy_space_check
 from quorate.node.probe import DirectoryState, NodeState, Probe, UnitState
 from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
+from quorate.node.tls_files import get_tls_setting
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
 
 CLIENT_PORT, PEER_PORT = 12379, 12380
 POLL_S = 0.2
-CLIENT_TLS_FLAGS = ("cert-file", "key-file", "trusted-ca-file", "client-cert-auth")
-CLIENT_TLS_SECTION = "client-transport-security"  # the section with the same settings in a configuration file
+CLIENT_TLS_FLAGS = (
+    "cert-file",
+    "key-file",
+    "trusted-ca-file",
+    "client-cert-auth",
+    "client-cert-file",
+    "client-key-file",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +190,7 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
             f"{member.name} does not run, and its node has no etcd program ({settings.etcd.process}) to replay "
             "its data; start etcd there, then its data can be streamed even without a quorum"
         )
-    flags = {name: unit.on_host(value) for name, value in unit.flags.items()}
+    flags = unit.host_flags
     return TemporaryEtcd(
         process=unit.unit,
         binary=binary,
@@ -218,5 +225,5 @@ def get_copy_location(data_dir: str, where: DirectoryState | None) -> str:
 
 def list_client_tls_flags(flags: Mapping[str, str]) -> tuple[str, ...]:
     """List the flags with the member's certificate for clients, from its command line or its configuration file."""
-    known = {name: flags.get(name) or flags.get(f"{CLIENT_TLS_SECTION}.{name}", "") for name in CLIENT_TLS_FLAGS}
+    known = {name: get_tls_setting(flags, name) for name in CLIENT_TLS_FLAGS}
     return tuple(f"--{name}={value}" for name, value in known.items() if value) if known["cert-file"] else ()

@@ -5,6 +5,7 @@ from urllib.parse import urlsplit
 
 from quorate.cluster.data_source import MemberSource
 from quorate.cluster.state import ClusterState
+from quorate.cluster.supervision import require_supervised
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.operation import RestoreRequest
 from quorate.etcd.members import build_etcd_target
@@ -32,9 +33,14 @@ def build_node_plan(
     source: MemberSource | None = None,
     gone: tuple[Member, ...] = (),
 ) -> NodePlan:
-    """Plan one node. Owner and mode are those of its data directory, or else follow from its unit."""
+    """Plan one node. Owner and mode are those of its data directory, or else follow from its unit.
+
+    Every plan passes here, so this is the place that refuses an etcd which Quorate cannot stop. A thaw stops none.
+    """
     settings, node = request.settings, whole.nodes.get(member.name)
     seen = node if isinstance(node, NodeState) else NodeState()
+    if not request.operation.startswith("thaw-"):
+        require_supervised(settings, member.name, seen)
     quorum = whole.has_quorum
     unit = seen.units.get(settings.etcd.process, UnitState(settings.etcd.process))
     where = seen.lies(settings.etcd.data_dir)

@@ -183,9 +183,8 @@ def collect_etcd_flags(
         if unit and unit.whole:
             known[name] = record_flags(unit)
         else:
-            reason = (
-                node if isinstance(node, NoAnswer) else "it does not run, and its unit does not contain all of them"
-            )
+            state = "etcd was not found among the processes of its unit" if unit and unit.pid else "it does not run"
+            reason = node if isinstance(node, NoAnswer) else f"{state}, and its unit does not contain all of them"
             notes.append(f"the flags of {name} are not recorded: {reason}")
     return known, tuple(notes)
 

@@ -1,0 +1,26 @@
+"""Whether Quorate can stop and start the etcd of a member: it has to be a process of its unit, or a static pod."""
+
+from quorate.errors import Refusal
+from quorate.inventory.models import Cluster
+from quorate.node.containers import PAGE_COMMAND
+from quorate.node.probe import NodeState, UnitState
+
+
+def explain_unsupervised(settings: Cluster, member: str, node: NodeState) -> str:
+    """Say why the unit of a member does not control its etcd; "" if it does."""
+    unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
+    if runtime := node.runtimes.get(unit.unit):
+        return f"{unit.unit} starts etcd in a container of {runtime}"
+    if unit.pid and member in node.unsupervised:
+        return f"etcd runs outside {unit.unit}, as it does in a container"
+    return ""
+
+
+def require_supervised(settings: Cluster, member: str, node: NodeState) -> None:
+    """Raise Refusal if the unit of a member does not control its etcd."""
+    if reason := explain_unsupervised(settings, member, node):
+        raise Refusal(
+            f"{member}: {reason}. Quorate can stop and start etcd only as a process of a system unit or as a "
+            "static pod; nothing was changed",
+            next=PAGE_COMMAND,
+        )

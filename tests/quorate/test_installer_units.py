@@ -1,0 +1,92 @@
+"""Units as installers write them: paths relative to a directory, and etcd in a container."""
+
+import os
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from quorate.backup.bundle import collect_program_flags, list_flag_paths
+from quorate.cluster.supervision import explain_unsupervised
+from quorate.discovery.node_survey import VisitedNode, find_supervisor, list_client_credentials
+from quorate.errors import Refusal
+from quorate.node.containers import build_runtime_script
+from quorate.node.member_join import build_joining_etcd
+from quorate.node.probe import NodeState, parse_probe_output
+from quorate.node.processes import NodeProcess, NodePrograms
+from quorate.node.temporary_etcd import build_temporary_etcd
+from quorate.node.tls_files import list_certificate_files
+from quorate.restore.node_plans import build_node_plan
+from tests.support.rolling_states import ETCD_UNIT, etcd_node, observe, request, settings
+
+RELATIVE = (
+    *("--trusted-ca-file=ca.crt", "--cert-file=./server.crt", "--key-file=./server.key"),
+    *("--peer-cert-file=../peer.crt", "--peer-key-file=../peer.key"),
+    *("--peer-client-cert-file=ssl/dial.crt", "--peer-client-key-file=ssl/dial.key"),
+)
+CLUSTER = settings()
+
+
+def test_relative_paths_are_those_of_the_working_directory_everywhere() -> None:
+    node, member = etcd_node("a", flags=RELATIVE, folder="/opt/e"), CLUSTER.members[0]
+    assert list_certificate_files(node.units[ETCD_UNIT]) == (
+        "/opt/e/server.crt",
+        "/opt/e/ca.crt",
+        "/opt/peer.crt",
+        "/opt/e/ssl/dial.crt",
+    )
+    joining = build_joining_etcd(CLUSTER, member, node, {}).flags
+    assert {"--peer-cert-file=/opt/peer.crt", "--peer-client-key-file=/opt/e/ssl/dial.key"} <= set(joining)
+    assert "--key-file=/opt/e/server.key" in build_temporary_etcd(CLUSTER, member, node).tls
+    assert "/opt/e/server.key" in list_flag_paths(collect_program_flags(node, ETCD_UNIT))
+    first = list_client_credentials(VisitedNode("a", node))[0]
+    assert first.files == ("/opt/e/ca.crt", "/opt/e/server.crt", "/opt/e/server.key")
+
+
+def test_bundle_takes_the_files_of_the_member_and_not_those_of_a_second_etcd() -> None:
+    events = NodeProcess("etcd", 9, "/", "0::/system.slice/events.service", ("etcd", "--cert-file=/events.crt"))
+    node = replace(etcd_node("a", flags=("--cert-file=/own.crt",)), programs=NodePrograms((events,)))
+    assert collect_program_flags(node, ETCD_UNIT)["etcd"]["cert-file"] == "/own.crt"
+
+
+@pytest.mark.parametrize(
+    ("command", "script", "runtime"),
+    [
+        ("SCRIPT", '/usr/bin/docker run \\\n  --net=host etcd:v3 /usr/local/bin/etcd "$@"', "docker"),
+        ("SCRIPT", 'exec "${PODMAN}" \\\n --log-level=info run etcd', "podman"),
+        ("/usr/bin/nerdctl start -a etcd", "", "nerdctl"),
+        ("/usr/bin/docker compose -f /etc/etcd.yml up", "", "docker"),
+        ("SCRIPT", "# once: docker run etcd\ndocker ps; exec /opt/etcd --name run", None),
+        ("/usr/local/bin/etcd --data-dir /var/lib/docker --name start", "", None),
+    ],
+)
+def test_container_is_recognised_in_command_or_script(tmp_path: Path, command, script, runtime) -> None:
+    (tmp_path / "etcd").write_text(f"#!/bin/bash\n{script}\n")
+    shown = f"{{ path=x ; argv[]={command.replace('SCRIPT', str(tmp_path / 'etcd'))} ; ignore_errors=no }}"
+    (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho '{shown}'\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    printed = subprocess.check_output(("sh", "-c", build_runtime_script((ETCD_UNIT,))), env=environment, text=True)
+    assert parse_probe_output(printed).runtimes.get(ETCD_UNIT) == runtime
+
+
+def test_member_that_runs_outside_its_running_unit_is_recognised() -> None:
+    printed = "argv\t7\tetcd\x1f--name=a\nkeeper\t7\t/bin/etcd\t/\t0::/system.slice/lxc-1.scope \n"
+    node = replace(etcd_node("a"), unsupervised=parse_probe_output(printed).unsupervised)
+    assert explain_unsupervised(CLUSTER, "a", node).startswith("etcd runs outside etcd.service")
+    assert explain_unsupervised(CLUSTER, "b", node) == ""
+
+
+def test_no_node_with_etcd_in_a_container_is_planned_except_for_a_thaw() -> None:
+    seen = observe(nodes={"a": replace(etcd_node("a"), runtimes={ETCD_UNIT: "docker"})})
+    with pytest.raises(Refusal, match=r"a: etcd\.service starts etcd in a container of docker"):
+        build_node_plan(request(CLUSTER), CLUSTER.members[0], seen)
+    assert build_node_plan(replace(request(CLUSTER), operation="thaw-1"), CLUSTER.members[0], seen).member == "a"
+
+
+def test_init_names_the_container_once_and_a_next_step() -> None:
+    process = NodeProcess("etcd", 7, "/", "2:cpu:/docker-1.scope 1:pids:/docker-1.scope 0::/", ("etcd",))
+    with pytest.raises(Refusal, match=r"is run by docker-1\.scope, but") as refusal:
+        find_supervisor(VisitedNode("a", NodeState(programs=NodePrograms((process,)))), "etcd")
+    assert refusal.value.next.startswith("quorate page needs")
