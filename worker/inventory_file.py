@@ -4,11 +4,12 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from activities.user_files import read_user_file
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster, Inventory
-from quorate.inventory.parser import parse_inventory
+from quorate.inventory.parser import parse_with_warnings
 from quorate.inventory.stores import Store
-from quorate.inventory.text_encoding import decode_file_text
+from quorate.text.encoding import decode_file_text
 
 CONFIG_PLACES = ("quorate.yaml", "/etc/quorate/quorate.yaml")
 
@@ -17,6 +18,7 @@ CONFIG_PLACES = ("quorate.yaml", "/etc/quorate/quorate.yaml")
 class Settings:
     path: Path
     inventory: Inventory
+    warnings: tuple[str, ...] = ()  # what is valid but probably not meant, each as `FILE:LINE: field: what`
 
     @property
     def state(self) -> Path:
@@ -51,7 +53,7 @@ def load_settings(option: Path | None) -> Settings:
             next="quorate --config FILE …  # or set QUORATE_CONFIG; `quorate config schema` describes the file",
         )
     try:
-        data = path.read_bytes()
+        data = read_user_file(path)
     except OSError as error:
         raise BadInput(f"{path}: {error.strerror}") from error
-    return Settings(path.resolve(), parse_inventory(decode_file_text(data, str(path)), str(path)))
+    return Settings(path.resolve(), *parse_with_warnings(decode_file_text(data, str(path)), str(path)))

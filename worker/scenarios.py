@@ -2,9 +2,10 @@
 
 from pathlib import Path
 
+from activities.user_files import read_user_file
 from quorate.errors import BadInput
-from quorate.inventory.text_encoding import decode_file_text
 from quorate.scenario.fields import Scenario, parse_scenario
+from quorate.text.encoding import decode_file_text
 
 SCENARIO_SUFFIX = ".yaml"
 
@@ -21,7 +22,7 @@ def list_shipped_scenarios() -> dict[str, Path]:
 def read_scenario(path: Path) -> Scenario:
     """Read a scenario. BadInput lists every mistake with its line."""
     try:
-        data = path.read_bytes()
+        data = read_user_file(path)
     except OSError as error:
         raise BadInput(f"{path} cannot be read: {error.strerror}") from error
     return parse_scenario(decode_file_text(data, str(path)), str(path))
@@ -29,7 +30,7 @@ def read_scenario(path: Path) -> Scenario:
 
 def find_scenario(wanted: str) -> Scenario:
     """Find a scenario by its name, or by the path of its file."""
-    if wanted.endswith(SCENARIO_SUFFIX) or "/" in wanted:
+    if wanted.lower().endswith((SCENARIO_SUFFIX, ".yml", ".json")) or "/" in wanted:
         return read_scenario(Path(wanted))
     known = list_shipped_scenarios()
     if wanted not in known:

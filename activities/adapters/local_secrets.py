@@ -4,8 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
-from quorate.inventory.text_encoding import BYTE_ORDER_MARKS, decode_file_text
+from quorate.text.encoding import BYTE_ORDER_MARKS, decode_file_text
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +21,7 @@ class LocalSecrets:
                 raise Denied(f"{reference}: this variable is not set in the environment of the daemon")
             return self.environment[name].encode()
         try:
-            data = Path(name).read_bytes()
+            data = read_user_file(Path(name))
         except OSError as error:
             raise Denied(f"{reference}: {error.strerror}") from error
         return remove_byte_order_mark(data, reference).removesuffix(b"\n").removesuffix(b"\r")

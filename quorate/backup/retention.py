@@ -65,7 +65,17 @@ def decide_retention(
             *list_evidence_reasons(each, oldest),
         )
 
-    return tuple(RetentionDecision(each, stays(each), ahead.get(each.id, "")) for each in reversed(shelf.manifests))
+    rows = tuple(RetentionDecision(each, stays(each), ahead.get(each.id, "")) for each in reversed(shelf.manifests))
+    return hold_back_removals(rows, f"backup.retention.{policy.doubt}") if policy and policy.doubt else rows
+
+
+def hold_back_removals(rows: tuple[RetentionDecision, ...], reason: str) -> tuple[RetentionDecision, ...]:
+    """Keep every backup that would be removed. One of them reports the reason, since the store now only grows."""
+    first = next((row for row in rows if not row.stays), None)
+    return tuple(
+        row if row.stays else RetentionDecision(row.manifest, (reason,), reason if row is first else "")
+        for row in rows
+    )
 
 
 def find_future_backups(shelf: BackupIndex, now: datetime | None) -> Mapping[str, str]:
@@ -140,5 +150,4 @@ def select_newest_per_period(counting: list[Manifest], period: str) -> list[Mani
 def select_recent_backups(counting: list[Manifest], span_s: float) -> list[Manifest]:
     if not counting or not span_s:
         return []
-    since = counting[0].created_at - timedelta(seconds=span_s)
-    return [each for each in counting if each.created_at >= since]
+    return [each for each in counting if (counting[0].created_at - each.created_at).total_seconds() <= span_s]

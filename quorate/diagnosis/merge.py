@@ -6,8 +6,9 @@ from dataclasses import replace
 
 from quorate.diagnosis.finding import Finding
 from quorate.engine.plan import RecoveryOption
+from quorate.inventory.fields import MEMBER_NAME
 
-MEMBER_PREFIX = re.compile(r"^([a-z0-9][a-z0-9.-]*): (.+)$", re.DOTALL)
+MEMBER_PREFIX = re.compile(rf"^({MEMBER_NAME}): (.+)$", re.DOTALL)
 
 
 def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:

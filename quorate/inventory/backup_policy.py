@@ -6,7 +6,18 @@ from typing import Annotated, Literal, Self
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from quorate.inventory.cron import check_cron, parse_cron
-from quorate.inventory.fields import AbsolutePath, Duration, LockMode, Period, Recipient, Reference, StrictModel
+from quorate.inventory.fields import (
+    AbsolutePath,
+    Duration,
+    LockMode,
+    Period,
+    Recipient,
+    Reference,
+    StrictModel,
+    list_repeated,
+)
+
+RETENTION_S_MIN = 3600.0
 
 
 class Retention(StrictModel):
@@ -31,6 +42,16 @@ class Retention(StrictModel):
         if not any(getattr(self, rule) for rule in rules):
             raise ValueError(f"expected at least one of {', '.join(rules)}")
         return self
+
+    @property
+    def doubt(self) -> str:
+        """Why these rules remove nothing, or "". `keep_within: 90` means days to its author, and `6m` months."""
+        if not self.keep_within or self.keep_within >= RETENTION_S_MIN:
+            return ""
+        return (
+            f"keep_within is {self.keep_within:g} seconds, which is less than an hour, so no backup is removed: "
+            "write it with a unit, such as 90d for days (m is minutes)"
+        )
 
 
 class Lock(StrictModel):
@@ -60,6 +81,13 @@ class Schedule(StrictModel):
     every: Annotated[Period, Field(ge=INTERVAL_S_MIN)] | None = None
     jitter: Annotated[Duration, Field(ge=0)] = 0.0
     time_zone: str = Field(default="UTC", pattern=r"^[A-Za-z][A-Za-z0-9_+-]*(/[A-Za-z0-9_+-]+)*$")
+
+    @model_validator(mode="before")
+    @classmethod
+    def check_mapping(cls, given: object) -> object:
+        if isinstance(given, str):
+            raise ValueError("expected {every: 1h} or {cron: '0 2 * * *'}")  # noqa: TRY004 - pydantic needs ValueError
+        return given
 
     @model_validator(mode="after")
     def check_one(self) -> Self:
@@ -142,13 +170,13 @@ class Backup(StrictModel):
 
     @model_validator(mode="after")
     def check_recipients(self) -> Self:
-        if twice := sorted({each for each in self.recipients if self.recipients.count(each) > 1}):
+        if twice := list_repeated(self.recipients):
             raise ValueError(f"a recipient is listed twice: {', '.join(twice)}")
         if self.recipients and self.bundle and self.bundle.unencrypted:
             raise ValueError(
                 "expected bundle.unencrypted only without recipients: with recipients the bundle is encrypted"
             )
-        if twice := sorted({each for each in self.stores if self.stores.count(each) > 1}):
+        if twice := list_repeated(self.stores):
             raise ValueError(f"a store is listed twice: {', '.join(twice)}")
         return self
 

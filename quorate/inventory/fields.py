@@ -1,6 +1,8 @@
 """Types of single values in an inventory, and how they are written."""
 
 import re
+from collections import Counter
+from collections.abc import Iterable
 from pathlib import PurePosixPath
 from typing import Annotated, Literal
 from urllib.parse import urlsplit
@@ -8,25 +10,38 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
 UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
+NUMBER = r"[0-9]+(?:\.[0-9]+)?"
+DURATION_PART = re.compile(rf"({NUMBER}) ?(ms|[smhdw]) ?")
+# No character of it means anything in a shell word, a path, a label or etcd's --initial-cluster.
+MEMBER_NAME = r"\w[\w.:@-]*"
+NAME_BYTES_MAX = 253
 
 
-def parse_duration_s(value: object) -> object:
-    """Parse `15m`, `30s`, `2h` or `7d` into seconds; a plain number is already in seconds."""
-    if isinstance(value, str) and value[:-1].isdigit() and value[-1:] in UNITS_S:
-        return float(value[:-1]) * UNITS_S[value[-1]]
-    if isinstance(value, int | float) and not isinstance(value, bool):
+def parse_duration_s(value: object) -> float:
+    """Parse `30s`, `1h30m`, `1.5h`, `500ms` or `7d` into seconds; a plain number is already in seconds."""
+    if isinstance(value, str):
+        if re.fullmatch(NUMBER, value):
+            return float(value)
+        if re.fullmatch(f"(?:{DURATION_PART.pattern})+", value):
+            parts = DURATION_PART.findall(value)
+            return sum(float(count) / 1000 if unit == "ms" else float(count) * UNITS_S[unit] for count, unit in parts)
+        if re.fullmatch(rf"{NUMBER} ?(M|mo|months?|[yY]|years?)", value):
+            raise ValueError("expected a duration in days, such as 180d or 365d: months and years are no units")
+    elif isinstance(value, float) or (isinstance(value, int) and not isinstance(value, bool) and abs(value) < 1e300):
         return float(value)
-    raise ValueError("expected a duration such as 30s, 15m, 2h or 7d")
+    raise ValueError("expected a duration such as 30s, 15m, 1h30m or 7d")
 
 
-def check_period(value: object) -> object:
+def check_period(value: object) -> float:
     """Parse a period of minutes or more.
 
-    A small plain number is refused: 15 would be seconds, but minutes or hours are probably meant.
+    A small plain number is refused: 15 would be seconds, but minutes, hours or days are probably meant.
     """
-    if isinstance(value, int) and not isinstance(value, bool) and 0 < value < UNITS_S["m"]:
-        raise ValueError(f"{value} has no unit: write for example {value}m")
-    return parse_duration_s(value)
+    seconds = parse_duration_s(value)
+    is_whole_number = isinstance(value, int) or (isinstance(value, str) and value.isdigit())
+    if is_whole_number and 0 < seconds < UNITS_S["m"]:
+        raise ValueError(f"{value} has no unit: write {value}d for days, {value}h for hours or {value}m for minutes")
+    return seconds
 
 
 def format_setting_duration(seconds_: float) -> str:
@@ -36,9 +51,25 @@ def format_setting_duration(seconds_: float) -> str:
 
 
 def check_url(value: str) -> str:
-    parts = urlsplit(value)
-    if parts.scheme not in {"http", "https"} or not parts.hostname or not parts.port or parts.path.strip("/"):
+    try:
+        parts = urlsplit(value)
+        valid = parts.scheme in {"http", "https"} and parts.hostname and parts.port and not parts.path.strip("/")
+    except ValueError:  # its message quotes the port, which may be a password
+        valid = False
+    if not valid:
         raise ValueError("expected http(s)://host:port")
+    return value
+
+
+def check_member_name(value: str) -> str:
+    if not re.fullmatch(MEMBER_NAME, value) or len(value.encode()) > NAME_BYTES_MAX:
+        raise ValueError("expected letters, digits and _ . - : @, with a letter, a digit or _ first")
+    return value
+
+
+def check_host(value: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9_.:-]{1,253}", value):
+        raise ValueError("expected a host name or an IP address, without brackets, user or scheme")
     return value
 
 
@@ -68,12 +99,18 @@ def check_absolute_path(value: str) -> str:
     return value
 
 
+def list_repeated(values: Iterable[str]) -> list[str]:
+    """List the values that occur more than once, sorted."""
+    return sorted(value for value, count in Counter(values).items() if count > 1)
+
+
 def is_unset(value: object) -> bool:
     """Tell whether a later field is left out of payloads, so that older versions read them and digests stay."""
     return value is None or value == ()
 
 
 ResourceName = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$")]
+MemberName = Annotated[str, AfterValidator(check_member_name)]
 UnitName = Annotated[str, Field(pattern=r"^[A-Za-z0-9@_.-]{1,200}\.service$")]
 AbsolutePath = Annotated[str, AfterValidator(check_absolute_path)]
 Url = Annotated[str, AfterValidator(check_url)]
@@ -100,7 +137,7 @@ Recipient = Annotated[
         description="age1… (a native key or one of a plugin) or an SSH public key (ssh-ed25519 …, ssh-rsa …)",
     ),
 ]
-Host = Annotated[str, Field(pattern=r"^[A-Za-z0-9.:-]{1,253}$")]
+Host = Annotated[str, AfterValidator(check_host)]
 User = Annotated[str, AfterValidator(check_account)]
 Port = Annotated[int, Field(ge=1, le=65535)]
 LockMode = Literal["compliance", "governance"]
@@ -108,4 +145,4 @@ Role = Literal["kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 
 
 class StrictModel(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, coerce_numbers_to_str=True)

@@ -10,9 +10,9 @@ from quorate.inventory.fields import (
     Duration,
     Host,
     Identity,
+    MemberName,
     Port,
     Reference,
-    ResourceName,
     Role,
     StrictModel,
     UnitName,
@@ -111,13 +111,11 @@ class EtcdSettings(StrictModel):
 
 
 class Member(StrictModel):
-    name: ResourceName
+    name: MemberName
     host: Host
     peer_urls: tuple[OriginUrl, ...] = Field(min_length=1)
     client_urls: tuple[OriginUrl, ...] = Field(min_length=1)
-    zone: str | None = Field(
-        default=None, min_length=1, max_length=63, coerce_numbers_to_str=True, exclude_if=is_unset
-    )
+    zone: str | None = Field(default=None, min_length=1, max_length=63, exclude_if=is_unset)
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -134,7 +132,7 @@ class Sandbox(StrictModel):
     Where `api_server` names a kube-apiserver, one is started on that etcd after it, and read through.
     """
 
-    name: ResourceName = "sandbox"
+    name: MemberName = "sandbox"
     host: Host
     ssh: Ssh | None = None
     data_dir: AbsolutePath = "/var/lib/quorate/sandbox/data"
@@ -167,7 +165,7 @@ class ApiServer(Component):
     """An API server on a machine that has no member. It is reached over SSH as the members are."""
 
     role: Literal["kube-apiserver"] = "kube-apiserver"
-    name: ResourceName
+    name: MemberName
     host: Host
 
 

@@ -33,7 +33,7 @@ def remove_members(text: str, cluster: str, names: Collection[str]) -> str:
 def remove_item(text: str, path: tuple[str, ...], index: int) -> str:
     """Remove one item of a list: its lines, or its text and a comma between brackets."""
     try:
-        node: Any = yaml.compose(text, yaml.SafeLoader)
+        node: Any = next(root for root in yaml.compose_all(text, yaml.SafeLoader) if root.value)
         for key in path:
             node = next(value for name, value in node.value if name.value == key)
     except (yaml.YAMLError, StopIteration) as error:

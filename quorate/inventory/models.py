@@ -2,14 +2,14 @@
 
 from typing import Annotated, Literal, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_validator
 
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.daemon_settings import Metrics, Notify, Temporal
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID, DistributionId, describe_distribution_support
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
-from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset
+from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset, list_repeated
 from quorate.inventory.machines import ApiServer, Component, EtcdSettings, Kubernetes, Member, Sandbox, Ssh
 from quorate.inventory.maintenance_policy import Maintenance
 from quorate.inventory.people import Approval, Assigned, Objectives
@@ -84,7 +84,7 @@ class Cluster(StrictModel):
             ("peer URL", [u for m in self.members for u in m.peer_urls]),
             ("client URL", [u for m in self.members for u in m.client_urls]),
         ):
-            if twice := sorted({value for value in values if values.count(value) > 1}):
+            if twice := list_repeated(values):
                 raise ValueError(f"two members have the {what} {', '.join(twice)}")
         if self.control_plane and self.kubernetes is None:
             raise ValueError("a cluster with a control_plane needs kubernetes (kubeconfig, api_urls)")
@@ -94,6 +94,8 @@ class Cluster(StrictModel):
 
 
 class Inventory(StrictModel):
+    model_config = ConfigDict(json_schema_extra={"patternProperties": {"^x-": {}}})  # the parser ignores these
+
     apiVersion: Literal["quorate/v1"]  # noqa: N815 - the field's name in the file
     id: ResourceName | None = None  # needed if several inventories share a Temporal namespace
     state_dir: AbsolutePath
@@ -111,8 +113,8 @@ class Inventory(StrictModel):
 
     @model_validator(mode="after")
     def check_stores(self) -> Self:
+        known = ", ".join(sorted(self.stores))
         for name, cluster in self.clusters.items():
-            known = ", ".join(sorted(self.stores))
             for store in cluster.backup.stores:
                 if store not in self.stores:
                     raise ValueError(

@@ -6,94 +6,53 @@ from typing import Any
 from urllib.parse import urlsplit
 from zoneinfo import available_timezones
 
-import yaml
 from pydantic import ValidationError
-from pydantic_core import ErrorDetails
 
-from quorate.errors import BadInput
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
+from quorate.inventory.fields import list_repeated
+from quorate.inventory.mistakes import (
+    Mistake,
+    format_lines,
+    list_field_mistakes,
+    locate_mistakes,
+    raise_mistakes,
+    read_mapping,
+)
 from quorate.inventory.models import Cluster, Inventory
-
-FieldPath = tuple[str | int, ...]
-# Use libyaml, which PyYAML's wheels contain.
-YAML_LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+from quorate.inventory.same_cluster import apply_stricter_rules
+from quorate.inventory.warnings import list_warnings
 
 
 def parse_inventory(text: str, name: str) -> Inventory:
     """Parse an inventory; BadInput lists every mistake as `name:line: field: what`."""
-    document, lines, mistakes = parse_yaml_document(text, name, "apiVersion, state_dir, stores and clusters")
+    return parse_with_warnings(text, name)[0]
+
+
+def parse_with_warnings(text: str, name: str) -> tuple[Inventory, tuple[str, ...]]:
+    """Parse an inventory, and list what is valid but probably not meant, in the same form as mistakes."""
+    document = read_mapping(text, name, "apiVersion, state_dir, stores and clusters")
     try:
-        inventory = Inventory.model_validate(document)
+        inventory = Inventory.model_validate(document.data)
     except ValidationError as error:
-        mistakes += [
-            describe_mistake(detail, lines) for detail in drop_repeated_errors(error.errors(include_url=False))
-        ]
-        mistakes += [locate_mistake(loc, what, lines) for loc, what in find_cross_field_mistakes(document)]
+        mistakes = list_field_mistakes(error)
+        if between_fields := list(
+            find_cross_field_mistakes(document.data)
+        ):  # these have a line, unlike those of the root
+            mistakes = [*(each for each in mistakes if each[0]), *between_fields]
     else:
-        mistakes += [locate_mistake(loc, what, lines) for loc, what in find_unknown_time_zones(inventory)]
-        mistakes += [locate_mistake(loc, what, lines) for loc, what in find_unattended_mistakes(inventory)]
-    raise_mistakes(name, mistakes)
-    return inventory
+        mistakes = [*find_unknown_time_zones(inventory), *find_unattended_mistakes(inventory)]
+    raise_mistakes(name, document, mistakes)
+    warnings = locate_mistakes(document, list_warnings(inventory, document))
+    return apply_stricter_rules(inventory), format_lines(name, warnings)
 
 
-def parse_yaml_document(
-    text: str, name: str, fields: str
-) -> tuple[object, dict[FieldPath, int], list[tuple[int, str]]]:
-    """Return the document, the line of every field, and duplicate keys; raise BadInput if it is no mapping."""
-    try:
-        loader = YAML_LOADER(text)
-        tree = loader.get_single_node()
-        if not isinstance(tree, yaml.MappingNode):
-            raise BadInput(f"{name}: expected a mapping with {fields}")
-        twice = [(line, f"{'.'.join(map(str, loc))}: appears twice") for loc, line in find_duplicate_keys(tree, ())]
-        lines = dict(index_lines(tree, ()))  # before the document is constructed, which resolves merge keys
-        return loader.construct_document(tree), lines, twice
-    except yaml.YAMLError as error:
-        raise BadInput(f"{name} is not YAML: {' '.join(str(error).split())}") from error
-
-
-def raise_mistakes(name: str, mistakes: list[tuple[int, str]]) -> None:
-    if mistakes:
-        raise BadInput("\n".join(f"{name}:{line}: {what}" for line, what in sorted(set(mistakes))))
-
-
-def describe_mistake(detail: ErrorDetails, lines: dict[FieldPath, int]) -> tuple[int, str]:
-    """Format a pydantic error with line, field, allowed values and the value found."""
-    return locate_mistake(detail["loc"], f"{describe_allowed(detail)}{describe_found(detail)}", lines)
-
-
-def locate_mistake(loc: FieldPath, what: str, lines: dict[FieldPath, int]) -> tuple[int, str]:
-    """Format a mistake at the line of its field, or of the section in which the field is missing."""
-    line = next((lines[loc[:n]] for n in range(len(loc), -1, -1) if loc[:n] in lines), 1)
-    return line, f"{'.'.join(map(str, loc)) or 'inventory'}: {what}"
-
-
-def drop_repeated_errors(details: list[ErrorDetails]) -> list[ErrorDetails]:
-    """Drop errors that only follow from others.
-
-    A list with invalid items is also reported as too short, and `find_cross_field_mistakes` describes wrong
-    references better.
-    """
-    locs = [detail["loc"] for detail in details]
-    return [
-        detail
-        for detail in details
-        if not (detail["type"] == "too_short" and any(is_below(loc, detail["loc"]) for loc in locs))
-        and not (detail["type"] == "value_error" and not detail["loc"])
-    ]
-
-
-def is_below(inner: FieldPath, outer: FieldPath) -> bool:
-    return len(inner) > len(outer) and inner[: len(outer)] == outer
-
-
-def find_cross_field_mistakes(document: object) -> Iterator[tuple[FieldPath, str]]:
+def find_cross_field_mistakes(document: object) -> Iterator[Mistake]:
     """Find mistakes between fields; the models check these only once every single field is valid."""
     stores = get_section(document, "stores")
-    members = {name: set(list_member_hosts(cluster)) for name, cluster in get_section(document, "clusters").items()}
-    for name, cluster in get_section(document, "clusters").items():
+    known, clusters = ", ".join(sorted(stores)) or "none", get_section(document, "clusters")
+    owners = {host: name for name, cluster in reversed(clusters.items()) for host in list_member_hosts(cluster)}
+    for name, cluster in clusters.items():
         store = get_section(cluster, "backup").get("store")
-        known = ", ".join(sorted(map(str, stores))) or "none"
         if isinstance(store, str) and store not in stores:
             yield ("clusters", name, "backup", "store"), f"is {store!r}; stores that exist: {known}"
         for copy in as_list(get_section(cluster, "backup").get("copies")):
@@ -104,7 +63,7 @@ def find_cross_field_mistakes(document: object) -> Iterator[tuple[FieldPath, str
         if get_section(cluster, "backup").get("restore_within") and not get_section(cluster).get("sandbox"):
             yield ("clusters", name, "backup", "restore_within"), "needs a sandbox, where the backup is restored"
         host = get_section(cluster, "sandbox").get("host")
-        if owner := next((each for each, hosts in members.items() if host in hosts), None):
+        if isinstance(host, str) and (owner := owners.get(host)):
             yield (
                 ("clusters", name, "sandbox", "host"),
                 f"{host} belongs to a member of {owner}; a sandbox must not be part of a cluster",
@@ -113,7 +72,7 @@ def find_cross_field_mistakes(document: object) -> Iterator[tuple[FieldPath, str
             yield ("clusters", name), f"two members have the {what} {', '.join(values)}"
 
 
-def find_unknown_time_zones(inventory: Inventory) -> Iterator[tuple[FieldPath, str]]:
+def find_unknown_time_zones(inventory: Inventory) -> Iterator[Mistake]:
     """Find unknown time zones.
 
     The list of zones depends on the machine, so it is checked only for files: the validation of a payload must not
@@ -132,7 +91,7 @@ def find_unknown_time_zones(inventory: Inventory) -> Iterator[tuple[FieldPath, s
             yield ("clusters", name, part, "schedule", "time_zone"), f"{allowed}, found {zone!r}"
 
 
-def find_unattended_mistakes(inventory: Inventory) -> Iterator[tuple[FieldPath, str]]:
+def find_unattended_mistakes(inventory: Inventory) -> Iterator[Mistake]:
     """Find schedules of a maintenance that could never run without a person."""
     for name, cluster in inventory.clusters.items():
         if cluster.maintenance and (why_not := explain_attended_maintenance(name, cluster)):
@@ -156,8 +115,7 @@ def find_shared_addresses(members: object) -> Iterator[tuple[str, list[str]]]:
     """Find values that two members of a cluster share but must not."""
     all_of = [member for member in members if isinstance(member, dict)] if isinstance(members, list) else []
     for key, what in (("name", "name"), ("host", "host"), ("peer_urls", "peer URL"), ("client_urls", "client URL")):
-        values = [str(value) for member in all_of for value in as_list(member.get(key))]
-        if twice := sorted({value for value in values if values.count(value) > 1}):
+        if twice := list_repeated(str(value) for member in all_of for value in as_list(member.get(key))):
             yield what, twice
 
 
@@ -180,70 +138,3 @@ def get_section(value: object, key: str = "") -> dict[str, Any]:
     """Return a mapping, or the one under `key`; {} if it is something else."""
     inner = get_section(value).get(key) if key else value
     return inner if isinstance(inner, dict) else {}
-
-
-def describe_allowed(detail: ErrorDetails) -> str:
-    context: dict[str, Any] = detail.get("ctx", {})
-    pattern = context.get("pattern", "")
-    said = {
-        "extra_forbidden": "unknown field",
-        "missing": "is missing",
-        "string_pattern_mismatch": f"must match {pattern}",
-        "literal_error": f"must be {context.get('expected')}",
-        "value_error": str(context.get("error")),
-    }
-    if "env:" in pattern:
-        return "must be env:NAME or file:/absolute/path, not the secret itself"
-    if "age1" in pattern:
-        return "must be age1… (a native key or one of a plugin) or an SSH public key, not an identity"
-    return said.get(detail["type"], detail["msg"])
-
-
-def describe_found(detail: ErrorDetails) -> str:
-    """Format the value found, unless it is a whole mapping or may be a secret in place of a reference."""
-    value = detail["input"]
-    if detail["type"] in {"missing", "extra_forbidden"} or isinstance(value, dict | list):
-        return ""
-    if "env:" in str(detail.get("ctx", {}).get("pattern", "")) or {"ssh_key", "recipients"} & {*detail["loc"]}:
-        return ", found another value (not shown, since it may be a secret)"
-    return f", found {value!r}"
-
-
-def index_lines(node: yaml.Node, loc: FieldPath, above: tuple[yaml.Node, ...] = ()) -> list[tuple[FieldPath, int]]:
-    """List every path in the document with its line, starting at 1; an alias to a parent node ends the recursion."""
-    here = [(loc, node.start_mark.line + 1)]
-    if any(node is each for each in above):
-        return here
-    if isinstance(node, yaml.MappingNode):
-        for key, value in node.value:
-            inner = (*loc, get_key_name(key))
-            here += [(inner, key.start_mark.line + 1), *index_lines(value, inner, (*above, node))[1:]]
-    if isinstance(node, yaml.SequenceNode):
-        for index, value in enumerate(node.value):
-            here += index_lines(value, (*loc, index), (*above, node))
-    return here
-
-
-def find_duplicate_keys(
-    node: yaml.Node, loc: FieldPath, above: tuple[yaml.Node, ...] = ()
-) -> list[tuple[FieldPath, int]]:
-    """Find keys that occur twice in one mapping: YAML accepts them and uses the last one."""
-    out: list[tuple[FieldPath, int]] = []
-    if any(node is each for each in above):
-        return out
-    if isinstance(node, yaml.MappingNode):
-        seen: set[str] = set()
-        for key, value in node.value:
-            if get_key_name(key) in seen:
-                out.append(((*loc, get_key_name(key)), key.start_mark.line + 1))
-            seen.add(get_key_name(key))
-            out += find_duplicate_keys(value, (*loc, get_key_name(key)), (*above, node))
-    if isinstance(node, yaml.SequenceNode):
-        for index, value in enumerate(node.value):
-            out += find_duplicate_keys(value, (*loc, index), (*above, node))
-    return out
-
-
-def get_key_name(key: yaml.Node) -> str:
-    """Return a key as written; one that is itself a list or a mapping is refused later."""
-    return key.value if isinstance(key, yaml.ScalarNode) else "?"

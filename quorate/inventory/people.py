@@ -4,7 +4,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
-from quorate.inventory.fields import Period, StrictModel
+from quorate.inventory.fields import Period, StrictModel, list_repeated
 from quorate.ssh_signatures import Signer, parse_public_key
 
 
@@ -50,7 +50,8 @@ class Approval(StrictModel):
         keys = [each.ssh_key for each in self.approvers if each.ssh_key]
         if keys and (without := [each.name for each in self.approvers if not each.ssh_key]):
             raise ValueError(f"expected an ssh_key for every approver or for none; missing for {', '.join(without)}")
-        if twice := sorted({each.name for each in self.approvers if each.ssh_key and keys.count(each.ssh_key) > 1}):
+        repeated = set(list_repeated(keys))
+        if twice := sorted({each.name for each in self.approvers if each.ssh_key in repeated}):
             raise ValueError(f"two approvers have the same key: {', '.join(twice)}")
         return self
 

@@ -12,9 +12,10 @@ from quorate.inventory.fields import AbsolutePath, Reference, StrictModel
 def require_scheme(value: str) -> str:
     """Check that a store's address has a scheme: otherwise it is unknown whether to use TLS."""
     if "://" not in value:
-        raise ValueError(f"expected a URL: https://{value}, or http://{value} for a store without TLS")
-    parts = urlsplit(value)
+        host = value if re.fullmatch(r"[a-z0-9.-]+(:[0-9]{1,5})?", value) else "HOST"  # other text may hold a key
+        raise ValueError(f"expected a URL: https://{host}, or http://{host} for a store without TLS")
     try:
+        parts = urlsplit(value)
         known = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
     except ValueError:
         known = False

@@ -5,8 +5,8 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, ValidationError, model_validator
 
 from quorate.engine.recovery_times import ProbeSurface
-from quorate.inventory.fields import Duration, ResourceName, StrictModel
-from quorate.inventory.parser import describe_mistake, drop_repeated_errors, parse_yaml_document, raise_mistakes
+from quorate.inventory.fields import Duration, MemberName, ResourceName, StrictModel
+from quorate.inventory.mistakes import list_field_mistakes, raise_mistakes, read_mapping
 
 SteadyCheck = Literal["quorum", "every-member", "no-alarms", "same-data", "every-apiserver"]
 FaultExpectation = Literal["another-leader", "majority-serves", "minority-refuses"]
@@ -27,7 +27,7 @@ class Fault(StrictModel):
     """
 
     kind: FaultKind
-    at: ResourceName
+    at: MemberName
 
 
 class Mistake(StrictModel):
@@ -141,14 +141,10 @@ class Scenario(StrictModel):
 
 def parse_scenario(text: str, name: str) -> Scenario:
     """Parse a scenario file; BadInput lists every mistake as `name:line: field: what`."""
-    document, lines, mistakes = parse_yaml_document(
-        text, name, "apiVersion, scenario, title, hypothesis, stages and proof"
-    )
+    document, mistakes = read_mapping(text, name, "apiVersion, scenario, title, hypothesis, stages and proof"), []
     try:
-        found = Scenario.model_validate(document)
+        scenario = Scenario.model_validate(document.data)
     except ValidationError as error:
-        mistakes += [
-            describe_mistake(detail, lines) for detail in drop_repeated_errors(error.errors(include_url=False))
-        ]
-    raise_mistakes(name, mistakes)
-    return found
+        mistakes = list_field_mistakes(error)
+    raise_mistakes(name, document, mistakes)
+    return scenario

@@ -54,7 +54,7 @@ def test_newest_backup_in_directory_is_last_taken_despite_wrong_clock(
 ) -> None:
     """One second of the cluster's later, and an hour of the clock's earlier, or the reverse."""
     assert way
-    s3_cluster.policy(store="here", copies=[], retention={"keep_within": "30m", "min_verified": 1})
+    s3_cluster.policy(store="here", copies=[], retention={"keep_within": "1h", "min_verified": 1})
     first = back_up_in_next_second(s3_cluster)
     again(s3_cluster, off_s)
     wrong = back_up_in_next_second(s3_cluster)

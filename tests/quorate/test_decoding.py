@@ -5,7 +5,7 @@ import codecs
 import pytest
 
 from quorate.errors import BadInput
-from quorate.inventory.text_encoding import decode_file_text
+from quorate.text.encoding import decode_file_text
 
 TEXT = "name: Zürich\r\nhost: a\n"
 

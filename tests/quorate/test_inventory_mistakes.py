@@ -133,7 +133,7 @@ def test_wal_directory_must_be_separate_from_data_directory(wal_dir: str) -> Non
 def test_small_duration_without_unit_is_refused(policy: str) -> None:
     (mistake,) = mistakes(GOOD.replace("backup: {", f"backup: {{{policy}, "))
     number = policy.strip("}").rpartition(" ")[2]
-    assert f"{number} has no unit: write for example {number}m" in mistake
+    assert f"{number} has no unit: write {number}d for days, {number}h for hours or {number}m for minutes" in mistake
 
 
 @pytest.mark.parametrize("every", ["900", "15m", "15.0"])

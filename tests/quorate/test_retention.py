@@ -51,6 +51,18 @@ def test_backup_dated_in_future_is_kept_and_expires_nothing() -> None:
     assert [row.manifest.id for row in rows if not row.stays] == [backups[1].id, backups[0].id]
 
 
+@pytest.mark.parametrize("keep_within", ["90", "6m", 3599, -60, float("nan")])
+def test_retention_shorter_than_an_hour_removes_nothing_and_says_why(keep_within: float) -> None:
+    rows = decide_retention(index_of(*hourly(5)), policy(keep_within=keep_within, last=2), NOTHING)
+    (finding,) = [row.finding for row in rows if row.finding]
+    assert "less than an hour, so no backup is removed" in finding
+    assert [row.stays for row in rows[2:]] == [(finding,)] * 3
+
+
+def test_retention_longer_than_the_calendar_keeps_everything() -> None:
+    assert len(kept(index_of(*hourly(3)), policy(keep_within=1e12))) == 3
+
+
 def test_small_clock_difference_is_no_retention_finding() -> None:
     backups = hourly(2)
     around = replace(NOTHING, now=backups[-1].created_at - timedelta(minutes=4))

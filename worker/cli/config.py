@@ -6,7 +6,7 @@ from typing import Any
 
 import typer
 
-from worker.cli.options import OutputForm, OutputOption, cli_context, print_json, print_text
+from worker.cli.options import OutputForm, OutputOption, cli_context, print_json, print_text, print_warning
 
 app = typer.Typer(help="The inventory file.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -15,12 +15,14 @@ URL_PASSWORD = re.compile(r"(?<=://)[^/@\s]+@")
 
 @app.command()
 def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
-    """Report every mistake at once, each with its line; exit 2 if there is one."""
+    """Report every mistake at once, each with its line; exit 2 if there is one. Warnings change no exit code."""
     settings = cli_context(ctx).read()
     clusters = sorted(settings.inventory.clusters)
     if output is OutputForm.JSON:
-        print_json({"config": str(settings.path), "clusters": clusters})
+        print_json({"config": str(settings.path), "clusters": clusters, "warnings": settings.warnings})
     else:
+        for warning in settings.warnings:
+            print_warning(f"warning: {warning}")
         print_text(f"{settings.path} is valid; clusters: {', '.join(clusters)}")
     return 0
 

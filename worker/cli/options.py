@@ -203,7 +203,6 @@ def parse_duration_option(text: str) -> float:
     from quorate.inventory.fields import parse_duration_s
 
     try:
-        value = parse_duration_s(float(text) if text.replace(".", "", 1).isdigit() else text)
+        return parse_duration_s(float(text) if text.replace(".", "", 1).isdigit() else text)
     except ValueError as error:
         raise BadInput(f"{text!r}: {error}") from error
-    return float(str(value))

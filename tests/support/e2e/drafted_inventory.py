@@ -7,11 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from deploy.lab.lab import Lab
-from quorate.inventory.parser import FieldPath, index_lines, parse_inventory
+from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import DECISION_MARK
+from quorate.text.yaml_reader import FieldPath, read_yaml
 from tests.support.fast_command import run_quorate
 
 
@@ -31,23 +30,17 @@ class DraftedInventory:
         Where a lab's daemon serves its figures no cluster can tell, nor that faults may be laid there.
         An `id` is always a new one.
         """
-        marked = self._marked()
         mine, theirs = (load_inventory(path) for path in (self.config, Path(lab.config)))
         return {
             ".".join(map(str, loc))
             for loc in list_differing_fields(mine, theirs)
-            if loc not in {("metrics",), ("id",)}
-            and loc[-1] != "drills"
-            and not any(loc[: len(each)] == each for each in marked)
+            if loc not in {("metrics",), ("id",)} and loc[-1] != "drills" and not self._is_marked(loc)
         }
 
-    def _marked(self) -> list[FieldPath]:
-        lines = {number for number, line in enumerate(self.text.splitlines(), 1) if DECISION_MARK in line}
-        return [
-            loc
-            for loc, line in index_lines(yaml.compose(self.text, Loader=yaml.SafeLoader), ())
-            if line in lines and loc
-        ]
+    def _is_marked(self, loc: FieldPath) -> bool:
+        """Whether the field, or a section around it, is written on a marked line."""
+        document, lines = read_yaml(self.text), self.text.splitlines()
+        return any(DECISION_MARK in lines[document.find_line(loc[:end]) - 1] for end in range(1, len(loc) + 1))
 
 
 def load_inventory(path: Path) -> dict[str, Any]:

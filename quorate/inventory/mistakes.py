@@ -1,0 +1,124 @@
+"""Describe the mistakes in an inventory or a scenario: line, field and what to write. No secret is quoted."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+from pydantic import ValidationError
+from pydantic_core import ErrorDetails
+
+from quorate.errors import BadInput
+from quorate.text.yaml_reader import FieldPath, YamlDocument, YamlError, read_yaml
+
+Mistake = tuple[FieldPath, str]
+
+MISTAKES_MAX = 100
+KEY_FIELDS = frozenset({"ssh_key", "recipients", "trust"})  # a private key is easily put in place of the public one
+PLAIN_KEY = re.compile(r"[\w. \[\]<-]{0,64}")
+PLAIN_VALUE = re.compile(r"[^@\n]{0,100}")
+TOKEN = re.compile(r"[A-Za-z0-9+]{20}")
+URL_PASSWORD = re.compile(r"(?<=://)[^/\s]+@")
+NOT_SHOWN = "another value (not shown, since it may be a secret)"
+MAPPING = "must be a mapping of fields, such as {name: value}, with a space after each colon"
+# A value of the wrong shape is never quoted: it may stand in place of a list or a mapping of secrets.
+SHAPE_BY_ERROR = {
+    "extra_forbidden": "unknown field",
+    "missing": "is missing",
+    "model_type": MAPPING,
+    "dict_type": MAPPING,
+    "tuple_type": "must be a list: write [VALUE] even for a single value, and [] for none",
+    "string_type": "must be text: put it in quotes",
+}
+
+
+def read_mapping(text: str, name: str, fields: str) -> YamlDocument:
+    """Read a file that has to be a mapping with `fields`; BadInput if it is none. Keys `x-…` only hold anchors."""
+    try:
+        document = read_yaml(text)
+    except YamlError as error:
+        raise BadInput(f"{name}:{error.line}: {error}") from None
+    if not isinstance(document.data, dict):
+        raise BadInput(f"{name}: expected a mapping with {fields}")
+    return replace(document, data={key: value for key, value in document.data.items() if not key.startswith("x-")})
+
+
+def raise_mistakes(name: str, document: YamlDocument, mistakes: Iterable[Mistake]) -> None:
+    """Raise BadInput with these mistakes and the repeated keys, if there are any."""
+    repeated = [(line, path, "appears twice") for path, line in document.repeated_keys]
+    if lines := format_lines(name, [*repeated, *locate_mistakes(document, mistakes)]):
+        raise BadInput("\n".join(lines))
+
+
+def locate_mistakes(document: YamlDocument, mistakes: Iterable[Mistake]) -> list[tuple[int, FieldPath, str]]:
+    return [(document.find_line(path), path, message) for path, message in mistakes]
+
+
+def format_lines(name: str, located: Iterable[tuple[int, FieldPath, str]]) -> tuple[str, ...]:
+    """Format each as `name:line: field: message`, in the order of the file."""
+    found = sorted({(line, format_path(path), URL_PASSWORD.sub("***@", message)) for line, path, message in located})
+    more = [f"{name}: and {len(found) - MISTAKES_MAX} more"] if len(found) > MISTAKES_MAX else []
+    return (*(f"{name}:{line}: {path}: {message}" for line, path, message in found[:MISTAKES_MAX]), *more)
+
+
+def format_path(path: FieldPath) -> str:
+    """Join the keys. One that looks like no name is hidden: YAML reads `{password:hunter2}` as a key."""
+    keys = (key if PLAIN_KEY.fullmatch(key) and not TOKEN.search(key) else hide_key(key) for key in map(str, path))
+    return ".".join(keys) or "inventory"
+
+
+def hide_key(key: str) -> str:
+    name, colon, _ = key.partition(":")
+    return f"{name}:…" if colon and name.isidentifier() and not TOKEN.search(name) else "…"
+
+
+def list_field_mistakes(error: ValidationError) -> list[Mistake]:
+    """Describe pydantic's errors. A list with invalid items is not also called too short."""
+    details = error.errors(include_url=False)
+    parents = {detail["loc"][:length] for detail in details for length in range(len(detail["loc"]))}
+    return [
+        (detail["loc"], describe_mistake(detail))
+        for detail in details
+        if not (detail["type"] == "too_short" and detail["loc"] in parents)
+    ]
+
+
+def describe_mistake(detail: ErrorDetails) -> str:
+    kind, value = detail["type"], detail["input"]
+    if value is None and kind not in {"extra_forbidden", "missing"}:
+        return "is empty: give it a value, or remove the line"
+    if kind in SHAPE_BY_ERROR:
+        return SHAPE_BY_ERROR[kind]
+    context: dict[str, Any] = detail.get("ctx", {})
+    if "env:" in context.get("pattern", ""):
+        return describe_reference_mistake(str(value))
+    allowed = describe_allowed(kind, context) or detail["msg"]
+    if isinstance(value, dict | list):
+        return allowed
+    hidden = KEY_FIELDS & {*detail["loc"]} or not PLAIN_VALUE.fullmatch(str(value)) or TOKEN.search(str(value))
+    return f"{allowed}, found {NOT_SHOWN if hidden else repr(value)}"
+
+
+def describe_allowed(kind: str, context: dict[str, Any]) -> str:
+    if "age1" in context.get("pattern", ""):
+        return "must be age1… (a native key or one of a plugin) or an SSH public key, not an identity"
+    whole_number = "must be a whole number"
+    return {
+        "string_pattern_mismatch": f"must match {context.get('pattern')}",
+        "literal_error": f"must be {context.get('expected')}",
+        "value_error": str(context.get("error")),
+        "bool_parsing": "must be true or false",
+        "int_parsing": whole_number,
+        "int_from_float": whole_number,
+    }.get(kind, "")
+
+
+def describe_reference_mistake(value: str) -> str:
+    allowed = "must be env:NAME or file:/absolute/path"
+    if value.startswith(("file:", "~/", "./")):
+        return f"{allowed}: write the path from /, without a space before it; ~ and variables are not expanded"
+    if value.startswith("env:"):
+        return f"{allowed}: write the name of the variable alone, without $ or a space"
+    if value.startswith("/"):
+        return f"{allowed}: write file: before the path"
+    return f"{allowed}, not the secret itself"

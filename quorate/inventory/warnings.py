@@ -1,0 +1,110 @@
+"""Find what is valid in an inventory, but probably not what its author meant."""
+
+import math
+import re
+from collections.abc import Iterator
+from functools import cache
+
+from pydantic import BaseModel
+
+from quorate.inventory.backup_policy import Backup
+from quorate.inventory.fields import format_setting_duration
+from quorate.inventory.mistakes import Mistake
+from quorate.inventory.models import Inventory
+from quorate.inventory.same_cluster import group_same_clusters
+from quorate.ssh_signatures import parse_public_key
+from quorate.text.yaml_reader import FieldPath, YamlDocument
+
+# A fraction, as in `900.0`, is how Quorate itself writes seconds into the inventory of a bundle.
+BARE_NUMBER = re.compile(r"[-+]?(0x[0-9a-fA-F_]+|[0-9_]+(:[0-9]+)*)")
+POSITIVE_DURATIONS = frozenset({"every", "expires", "connect_timeout_s"})
+BECH32_ALPHABET = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
+BECH32_GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
+
+
+def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mistake]:
+    for path, value in list_written_values(inventory, ()):
+        spelling = document.find_spelling(path)
+        if spelling is not None and (warning := judge_number(str(path[-1]), value, spelling)):
+            yield path, warning
+    for name, store in inventory.stores.items():
+        if store.s3 and bool(store.s3.access_key) != bool(store.s3.secret_key):
+            yield ("stores", name, "s3"), "has only one of access_key and secret_key: name both, or neither"
+    for name, cluster in inventory.clusters.items():
+        yield from list_backup_warnings(cluster.backup, ("clusters", name, "backup"), document)
+        for index, approver in enumerate(cluster.approval.approvers):
+            if re.search("[,;]", approver.name):
+                warning = f"{approver.name!r} is one person: list several as [kim, lee], without quotes around both"
+                yield ("clusters", name, "approval", "approvers", index), warning
+    for first, *others in group_same_clusters(inventory.clusters):
+        for name in others:
+            warning = (
+                f"has members of {first}, so they are one cluster, and the stricter environment, approval, drills "
+                "and remedies count for both; `quorate config show` prints them"
+            )
+            yield ("clusters", name, "members"), warning
+
+
+def list_written_values(value: object, path: FieldPath) -> Iterator[tuple[FieldPath, object]]:
+    """List the numbers of the fields that are set, each with its path."""
+    if isinstance(value, BaseModel):
+        value = {name: getattr(value, name) for name in value.model_fields_set}
+    if isinstance(value, dict | tuple):
+        for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from list_written_values(inner, (*path, key))
+    elif isinstance(value, int | float):
+        yield path, value
+
+
+def judge_number(field: str, value: object, spelling: str) -> str:
+    """Return the warning about a count or a duration, or "". Every number with a fraction is a duration."""
+    if type(value) is int and spelling.isalpha():
+        return f"{spelling} is read as {value}: write a number"
+    if not isinstance(value, float):
+        return ""
+    if not math.isfinite(value) or value < 0 or (value == 0 and field in POSITIVE_DURATIONS):
+        return f"{spelling} is no usable duration: write one above 0, such as 30m or 7d"
+    if value and BARE_NUMBER.fullmatch(spelling) and not field.endswith("_s"):
+        return f"{spelling} has no unit and is read as {value:.0f} seconds: add s, m, h, d or w"
+    return ""
+
+
+def list_backup_warnings(backup: Backup, path: FieldPath, document: YamlDocument) -> Iterator[Mistake]:
+    if document.find_spelling((*path, "bundle")) == "":
+        yield (*path, "bundle"), "is empty, which switches the bundle off: write on or off"
+    if (retention := backup.retention) and retention.doubt:
+        yield (*path, "retention", "keep_within"), retention.doubt
+    elif retention and 0 < retention.keep_within < backup.expected_s:
+        warning = (
+            f"is shorter than the {format_setting_duration(backup.expected_s)} between two backups, so this rule "
+            "keeps only the newest: write days, such as 90d"
+        )
+        yield (*path, "retention", "keep_within"), warning
+    for index, recipient in enumerate(backup.recipients):
+        if not is_whole_recipient(recipient):
+            yield (*path, "recipients", index), "this key is cut short or mistyped, so every backup fails"
+
+
+@cache
+def is_whole_recipient(recipient: str) -> bool:
+    if recipient.startswith("age1"):
+        return has_bech32_checksum(recipient)
+    try:
+        parse_public_key(recipient)
+    except ValueError:
+        return False
+    return True
+
+
+def has_bech32_checksum(text: str) -> bool:
+    """Verify the checksum of BIP 173, which the recipients of age and of all its plugins have."""
+    prefix, _, data = text.rpartition("1")
+    if not set(data) <= set(BECH32_ALPHABET):
+        return False
+    checksum = 1
+    high, low = (ord(each) >> 5 for each in prefix), (ord(each) & 31 for each in prefix)
+    for value in (*high, 0, *low, *map(BECH32_ALPHABET.index, data)):
+        overflow, checksum = checksum >> 25, (checksum & 0x1FFFFFF) << 5 ^ value
+        for bit, term in enumerate(BECH32_GENERATOR):
+            checksum ^= term if overflow >> bit & 1 else 0
+    return checksum == 1

@@ -1,0 +1,201 @@
+"""Read the YAML that people write: one document of limited size, with its values as they are written.
+
+No message of this module quotes the text, because any part of it may be a secret.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+import yaml
+
+FieldPath = tuple[str | int, ...]
+
+# The limits count every alias as a copy of what it refers to.
+DEPTH_MAX = 64
+VALUES_MAX = 2_000_000
+CHARACTERS_MAX = 64 << 20
+
+TAG_PREFIX = "tag:yaml.org,2002:"
+LEADING_ZEROS = re.compile(r"[-+]?0[0-9]+")
+SAFE_LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # libyaml, which PyYAML's wheels contain
+
+
+class YamlError(ValueError):
+    """Why a text cannot be read, and the line, starting at 1."""
+
+    def __init__(self, line: int, problem: str) -> None:
+        super().__init__(problem)
+        self.line = line
+
+
+class WrittenNumber:
+    """A number that remembers its spelling, so that a field for text receives `1.10` and not `1.1`."""
+
+    spelling: str
+
+    def __str__(self) -> str:
+        return self.spelling
+
+
+class WrittenInt(WrittenNumber, int):
+    pass
+
+
+class WrittenFloat(WrittenNumber, float):
+    pass
+
+
+class LiteralLoader(SAFE_LOADER):  # type: ignore[misc]
+    """Differs from YAML 1.1 where people do not expect its rules: `014` is fourteen, and a date is text."""
+
+    def construct_number(self, node: yaml.ScalarNode) -> int | float:
+        number: WrittenInt | WrittenFloat
+        if node.tag == f"{TAG_PREFIX}float":
+            number = WrittenFloat(self.construct_yaml_float(node))
+        else:
+            number = WrittenInt(node.value if LEADING_ZEROS.fullmatch(node.value) else self.construct_yaml_int(node))
+        number.spelling = node.value
+        return number
+
+    def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:  # noqa: FBT001, FBT002 - PyYAML's signature
+        try:
+            return super().construct_object(node, deep)
+        except (yaml.constructor.ConstructorError, ValueError, LookupError) as error:
+            if isinstance(error, YamlError):
+                raise
+            raise YamlError(get_line(node), "YAML cannot read this value: put it in quotes") from None
+
+
+for name in ("int", "float"):
+    LiteralLoader.add_constructor(f"{TAG_PREFIX}{name}", LiteralLoader.construct_number)
+for name in ("timestamp", "value"):
+    LiteralLoader.add_constructor(f"{TAG_PREFIX}{name}", LiteralLoader.construct_yaml_str)
+
+
+@dataclass(frozen=True, slots=True)
+class YamlDocument:
+    """The values of a document, and where and how each is written. Keys are always text."""
+
+    data: Any
+    root: yaml.Node | None
+    repeated_keys: tuple[tuple[FieldPath, int], ...]  # with their lines; YAML accepts them and uses the last one
+    _entries: dict[yaml.Node, dict[str | int, tuple[yaml.Node, yaml.Node]]] = field(default_factory=dict)
+
+    def find_line(self, path: FieldPath) -> int:
+        """Return the line of a field, or of the section in which it is missing."""
+        steps = self._follow(path)
+        return get_line(steps[-1][0]) if steps else get_line(self.root) if self.root else 1
+
+    def find_spelling(self, path: FieldPath) -> str | None:
+        """Return a single value as it is written; None if the document has none there."""
+        steps = self._follow(path)
+        node = steps[-1][1] if steps and len(steps) == len(path) else None
+        return node.value if isinstance(node, yaml.ScalarNode) else None
+
+    def _follow(self, path: FieldPath) -> list[tuple[yaml.Node, yaml.Node]]:
+        """Return key and value of each part of the path, as far as it exists."""
+        steps, node = [], self.root
+        for part in path:
+            if not isinstance(node, yaml.CollectionNode):
+                break
+            if node not in self._entries:
+                self._entries[node] = {name: (key, value) for name, key, value in list_entries(node)}
+            if part not in self._entries[node]:
+                break
+            steps.append(self._entries[node][part])
+            node = steps[-1][1]
+        return steps
+
+
+def read_yaml(text: str) -> YamlDocument:
+    """Read the only document of a text; empty documents around it are ignored. Raise YamlError otherwise."""
+    try:
+        check_limits(text)
+        roots = [root for root in yaml.compose_all(text, LiteralLoader) if root.value != ""]
+        if len(roots) > 1:
+            raise YamlError(get_line(roots[1]), "a second document begins here: remove the line `---` above it")
+        if not roots:
+            return YamlDocument(None, None, ())
+        repeated = tuple(settle_keys(roots[0], (), set()))
+        return YamlDocument(LiteralLoader("").construct_document(roots[0]), roots[0], repeated)
+    except yaml.YAMLError as error:
+        raise explain_syntax_error(error, text) from None
+
+
+def check_limits(text: str) -> None:
+    """Refuse a text that is too deep or too large, before anything recurses into it or copies an alias."""
+    values = characters = 0
+    anchors: dict[str, tuple[int, int, int]] = {}  # values, characters and levels of what each refers to
+    opened: list[tuple[str, int, int]] = []  # anchor, and the counts before, of each list or mapping around here
+    deepest = [0]  # the deepest level so far inside each of them
+    for event in yaml.parse(text, SAFE_LOADER):
+        if isinstance(event, yaml.ScalarEvent):
+            values, characters = values + 1, characters + len(event.value)
+            anchors[event.anchor or ""] = (1, len(event.value), 0)
+        elif isinstance(event, yaml.CollectionStartEvent):
+            opened.append((event.anchor or "", values, characters))
+            deepest.append(len(opened))
+            values += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            (anchor, values_before, characters_before), level = opened.pop(), deepest.pop()
+            anchors[anchor] = (values - values_before, characters - characters_before, level - len(opened))
+            deepest[-1] = max(deepest[-1], level)
+        elif isinstance(event, yaml.AliasEvent):
+            if event.anchor not in anchors:
+                problem = "this alias refers to no complete value above it; put text that begins with * in quotes"
+                raise YamlError(get_line(event), problem)
+            more_values, more_characters, levels = anchors[event.anchor]
+            values, characters = values + more_values, characters + more_characters
+            deepest[-1] = max(deepest[-1], len(opened) + levels)
+        if deepest[-1] > DEPTH_MAX:
+            raise YamlError(get_line(event), f"lists and mappings are nested more than {DEPTH_MAX} levels deep")
+        if values > VALUES_MAX or characters > CHARACTERS_MAX:
+            limit = f"{VALUES_MAX:,} values" if values > VALUES_MAX else f"{CHARACTERS_MAX >> 20} MiB"
+            raise YamlError(get_line(event), f"with its aliases written out, the file has more than {limit}")
+
+
+def settle_keys(node: yaml.Node, path: FieldPath, visited: set[yaml.Node]) -> Iterator[tuple[FieldPath, int]]:
+    """Make every key text, so that `2024` and `no` can be names; yield those that a mapping has twice."""
+    visited.add(node)
+    names = set()
+    for name, key, value in list_entries(node):
+        if name in names:
+            yield (*path, name), get_line(key)
+        names.add(name)
+        if isinstance(node, yaml.MappingNode) and key.tag != f"{TAG_PREFIX}merge":
+            key.tag = f"{TAG_PREFIX}str"
+        if isinstance(value, yaml.CollectionNode) and value not in visited:
+            yield from settle_keys(value, (*path, name), visited)
+
+
+def list_entries(node: yaml.Node) -> Iterator[tuple[str | int, yaml.Node, yaml.Node]]:
+    """List name, key and value of a mapping's entries; an item of a list has its index and is its own key."""
+    if isinstance(node, yaml.SequenceNode):
+        yield from ((index, item, item) for index, item in enumerate(node.value))
+    elif isinstance(node, yaml.MappingNode):
+        for key, value in node.value:
+            if not isinstance(key, yaml.ScalarNode):
+                problem = "a list or a mapping stands in place of a key: is a {{ template }} not filled in?"
+                raise YamlError(get_line(key), problem)
+            yield key.value, key, value
+
+
+def explain_syntax_error(error: yaml.YAMLError, text: str) -> YamlError:
+    """Name the line and the cause; the library's own message names no file and may quote the text."""
+    if not isinstance(error, yaml.MarkedYAMLError) or error.problem_mark is None:
+        found = yaml.reader.Reader.NON_PRINTABLE.search(text)
+        line, character = (text.count("\n", 0, found.start()) + 1, f" U+{ord(found[0]):04X}") if found else (1, "")
+        return YamlError(line, f"not YAML: remove the control character{character}")
+    lines, mark = text.splitlines(), error.problem_mark
+    if mark.line < len(lines) and re.match(r"[ -]*\t", lines[mark.line]):
+        return YamlError(mark.line + 1, "not YAML: the line is indented with a tab; use spaces")
+    problem = f"not YAML: {error.problem} (column {mark.column + 1})"
+    if error.context and error.context_mark and error.context_mark.line != mark.line:
+        problem += f", {error.context} that begins in line {error.context_mark.line + 1}"
+    return YamlError(mark.line + 1, problem)
+
+
+def get_line(part: yaml.Node | yaml.Event) -> int:
+    return part.start_mark.line + 1 if part.start_mark else 1
