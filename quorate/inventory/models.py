@@ -6,7 +6,7 @@ from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_v
 
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.backup_policy import Backup
-from quorate.inventory.daemon_settings import Metrics, Notify, Temporal
+from quorate.inventory.daemon_settings import Metrics, Notify, Records, Temporal
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID, DistributionId, describe_distribution_support
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
 from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset, list_repeated
@@ -102,6 +102,7 @@ class Inventory(StrictModel):
     temporal: Temporal = Temporal()
     metrics: Metrics | None = None
     notify: Notify = Notify()
+    records: Records | None = Field(default=None, exclude_if=is_unset)
     stores: dict[ResourceName, Store] = Field(min_length=1)
     clusters: dict[ResourceName, Cluster] = Field(min_length=1)
 
