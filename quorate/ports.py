@@ -475,6 +475,9 @@ class ApiServerClient(Protocol):
     def missing_rights(self) -> tuple[str, ...]:
         """List the permissions that this client needs and its user lacks, such as `create leases in kube-system`."""
 
+    def missing_kubeadm_rights(self) -> tuple[str, ...]:
+        """List the permissions for kubeadm's ClusterConfiguration that its user lacks."""
+
     def unreadable_secrets(self) -> str:
         """Return the server's reason why some Secret cannot be decrypted; "" if all can."""
 

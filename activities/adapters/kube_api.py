@@ -29,6 +29,7 @@ NEEDED_RIGHTS = (  # verb, group, resource, namespace
     ("list", "", "nodes", ""),
     ("list", "", "secrets", ""),
 )
+KUBEADM_RESOURCE = {"group": "", "resource": "configmaps", "namespace": "kube-system", "name": "kubeadm-config"}
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 INTERNAL_ERROR = 500
 REFUSAL_STATUSES = {401: Denied, 403: Forbidden}
@@ -119,6 +120,13 @@ class KubeApi:
             f"{verb} {resource}{f' in {namespace}' if namespace else ''}"
             for verb, group, resource, namespace in NEEDED_RIGHTS
             if not self._may({"verb": verb, "group": group, "resource": resource, "namespace": namespace})
+        )
+
+    def missing_kubeadm_rights(self) -> tuple[str, ...]:
+        return tuple(
+            f"{verb} the ConfigMap kubeadm-config in kube-system"
+            for verb in ("get", "update")
+            if not self._may({"verb": verb, **KUBEADM_RESOURCE})
         )
 
     def _may(self, attributes: dict[str, str]) -> bool:

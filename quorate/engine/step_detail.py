@@ -6,6 +6,7 @@ from quorate.node.api_drain import ApiDrain
 from quorate.node.authority_files import AuthorityPlaces
 from quorate.node.etcd_release import EtcdRelease
 from quorate.node.flag_edit import SettingsEdit
+from quorate.node.kubeadm_settings import JoinSettings
 from quorate.node.member_join import JoiningEtcd
 
 
@@ -32,3 +33,5 @@ class StepDetail:
     authority: AuthorityPlaces | None = None
     urls: tuple[str, ...] = ()  # of members: to dial, or to record for kubeadm
     drains: tuple[ApiDrain, ...] = ()  # API servers that use other members during the step
+    join: JoinSettings | None = None  # of a node that kubeadm joins
+    accepted: tuple[str, ...] = ()  # differences between a new node and the present ones that a person has accepted

@@ -31,6 +31,7 @@ from activities.rolling.kubeadm_steps import KubeadmActivities
 from activities.rolling.member_maintenance import MaintenanceActivities
 from activities.rolling.member_restart import RestartActivities
 from activities.rolling.membership_changes import MembershipActivities
+from activities.rolling.new_node_proof import NewNodeActivities
 from activities.rolling.rolling_cluster import RollingServices
 from activities.rolling.version_change import UpgradeActivities
 from quorate.engine.runbook import Runbook
@@ -124,6 +125,7 @@ def list_rolling_activities(wiring: Wiring) -> Activities:
         restarts,
         MembershipActivities(rolling),
         KubeadmActivities(rolling, apis),
+        NewNodeActivities(rolling, apis),
         UpgradeActivities(rolling, wiring.releases, wiring.disks),
         AuthorityActivities(rolling, leaves, restarts),
     )
