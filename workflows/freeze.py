@@ -22,4 +22,6 @@ class Freeze(Restore):
     def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:
         """Return the result without findings about stopped services, because that is the purpose of a freeze."""
         whole = super().result(plan, outcome, began)
-        return replace(whole, findings=()) if outcome == self.runbook.success else whole
+        if outcome != self.runbook.success:
+            return whole
+        return replace(whole, findings=(), next=f"quorate plan restore {plan.chosen.cluster}")

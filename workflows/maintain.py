@@ -17,6 +17,7 @@ with workflow.unsafe.imports_passed_through():
 @workflow.defn(name=RUNBOOK.name)
 class Maintain(RollingOperation):
     runbook = RUNBOOK
+    is_recovery = True  # from a full quota
     full = ""  # what fills the quota, if etcd still refuses writes
     tight = ""  # what fills most of it
 

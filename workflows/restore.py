@@ -1,6 +1,7 @@
 """Restore a cluster, from a snapshot or from the present data of one member."""
 
 from dataclasses import replace
+from typing import ClassVar
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
@@ -8,6 +9,7 @@ from temporalio.exceptions import ActivityError
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.approval import EmergencyOverride
     from quorate.engine.approved_plan import Step
+    from quorate.engine.before_and_after import LookInput, list_announcements
     from quorate.engine.operation import AdoptedOperation, OperationError, RestoreRequest, RestoreResult
     from quorate.engine.operation_records import RecordFile, encode_plan, encode_result
     from quorate.engine.plan import Plan
@@ -20,12 +22,14 @@ with workflow.unsafe.imports_passed_through():
     from quorate.runbooks.restore import RUNBOOK
     from quorate.runbooks.restore_from_member import decode_snapshot_ref
     from workflows import timeouts
+    from workflows.before_and_after import BeforeAndAfter
     from workflows.planned_operation import PlannedOperation, build_operation_error
 
 
 @workflow.defn(name=RUNBOOK.name)
 class Restore(PlannedOperation):
     runbook = RUNBOOK
+    is_recovery: ClassVar[bool] = True  # its steps do not wait for the look at what works before them
 
     @workflow.init
     def __init__(self, request: RestoreRequest) -> None:
@@ -34,6 +38,11 @@ class Restore(PlannedOperation):
         self.begin(request.operation, request.actor)
         self.taken_over = bool(request.adopted)
         self.approval_s = request.settings.approval.expires
+        self.comparison = BeforeAndAfter()
+
+    def use_request(self, request: RestoreRequest) -> None:
+        """Replace the request by the one that the daemon has admitted."""
+        self.request = request
 
     @workflow.run
     async def run(self, request: RestoreRequest) -> RestoreResult:
@@ -43,6 +52,8 @@ class Restore(PlannedOperation):
     async def recorded(self, request: RestoreRequest) -> RestoreResult:
         result = await self.outcome(request)
         self.phase = "done"
+        if self.plan and result.outcome != Outcome.REFUSED:
+            result = await self.add_comparison(self.plan, result)
         # Their audit records have to be covered by the seal.
         await workflow.wait_condition(workflow.all_handlers_finished)
         name = f"outcome-{request.adopted.turn}.json" if request.adopted else "outcome.json"
@@ -67,9 +78,21 @@ class Restore(PlannedOperation):
             return self.refused(snapshot.id, snapshot.revision, build_not_approved(why_not))
         if self.waited and (trouble := await self.look_again(plan)):
             return self.refused(snapshot.id, snapshot.revision, trouble)
+        if plan.had_quorum and not self.is_recovery:
+            await self.comparison.wait_for_look()
         began = workflow.time()
         outcome = await self.carry_out(self.plan)
         return self.result(self.plan, outcome, began)
+
+    async def add_comparison(self, plan: Plan, result: RestoreResult) -> RestoreResult:
+        """Add what is worse than before. After an undo nothing may be, whatever the plan has announced."""
+        self.title = "Compare with the state before"
+        announced = () if result.outcome == Outcome.UNDONE else tuple(list_announcements(plan))
+        found = await self.comparison.compare(announced, settle=result.outcome != Outcome.HELD)
+        worse = found.worse
+        if result.outcome == Outcome.HELD:  # the nodes stay barred, so nothing is mended by hand
+            worse = tuple(replace(each, next=f"quorate adopt {plan.chosen.cluster}") for each in worse)
+        return replace(result, worse=worse, starting=found.starting, not_compared=found.not_compared)
 
     async def adopted(self, adopted: AdoptedOperation) -> RestoreResult:
         """Continue an operation whose plan was approved when it started."""
@@ -80,6 +103,7 @@ class Restore(PlannedOperation):
         return self.result(adopted.plan, await self.take_over(adopted.plan, adopted), began)
 
     async def planned(self) -> Plan:
+        self.comparison.start_look(LookInput(self.request.cluster, self.request.settings))
         plan: Plan = await workflow.execute_activity(
             f"plan.{self.runbook.name}", self.request, result_type=Plan, **timeouts.build_step_options(60)
         )

@@ -11,6 +11,7 @@ with workflow.unsafe.imports_passed_through():
 @workflow.defn(name=RUNBOOK.name)
 class StartMember(RollingOperation):
     runbook = RUNBOOK
+    is_recovery = True
 
     @workflow.run
     async def run(self, request: RestoreRequest) -> RestoreResult:

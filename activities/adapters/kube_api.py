@@ -19,7 +19,9 @@ from quorate.ports import ApiServerClient, ControllerLease, KubeNode, SecretReso
 NAMESPACES = "/apis/coordination.k8s.io/v1/namespaces"
 LEASES = f"{NAMESPACES}/kube-system/leases"
 SECRETS = "/api/v1/secrets?limit=500"
+ONE_SECRET = "/api/v1/secrets?limit=1"
 KUBEADM_CONFIG, KUBEADM_KEY = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config", "ClusterConfiguration"
+NODES = "/api/v1/nodes"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 ACCESS_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 NEEDED_RIGHTS = (  # verb, group, resource, namespace
@@ -80,15 +82,28 @@ class KubeApi:
         self._call("PUT" if there else "POST", f"{LEASES}/{name}" if there else LEASES, lease)
 
     def nodes(self) -> tuple[KubeNode, ...]:
-        listed = (self._call("GET", "/api/v1/nodes") or {}).get("items", [])
+        listed = (self._call("GET", NODES) or {}).get("items", [])
         return tuple(
             KubeNode(
                 each["metadata"]["name"],
                 tuple(found["address"] for found in each.get("status", {}).get("addresses", [])),
                 each["metadata"].get("labels", {}).get(ZONE_LABEL, ""),
+                each["metadata"].get("labels", {}),
+                tuple(map(format_taint, each.get("spec", {}).get("taints", []))),
             )
             for each in listed
         )
+
+    def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...]) -> None:
+        """Replace the Node. Its resource version makes this fail if the kubelet has written it meanwhile."""
+        path = f"{NODES}/{quote(name)}"
+        node = self._call("GET", path) or {}
+        node["metadata"]["labels"] = {**node["metadata"].get("labels", {}), **labels}
+        present = node.setdefault("spec", {}).get("taints", [])
+        taken = {(each["key"], each["effect"]) for each in present}
+        added = (each for each in map(parse_taint, taints) if (each["key"], each["effect"]) not in taken)
+        node["spec"]["taints"] = [*present, *added]
+        self._call("PUT", path, node)
 
     def lease(self, name: str) -> ControllerLease | None:
         there = self._get(name)
@@ -137,6 +152,10 @@ class KubeApi:
         }
         return bool((self._call("POST", ACCESS_REVIEWS, asked) or {}).get("status", {}).get("allowed"))
 
+    def read_secret(self) -> None:
+        """Request only the metadata: the server decrypts all the same, but sends no value."""
+        self._understood("GET", ONE_SECRET, *self._ask("GET", ONE_SECRET, accept=METADATA_ONLY))
+
     def unreadable_secrets(self) -> str:
         """Check that the server can decrypt Secrets.
 
@@ -164,7 +183,8 @@ class KubeApi:
         try:
             answer = self.pool.request(method, self.dialled + path, body=data, headers=headers)
         except (urllib3.exceptions.HTTPError, OSError) as error:
-            raise Unreachable(f"{self.url} does not answer: {error}") from error
+            late = isinstance(error, urllib3.exceptions.ReadTimeoutError)
+            raise Unreachable(f"{self.url} does not answer: {error}", late=late) from error
         return answer.status, answer.data.decode(errors="replace")
 
     def _understood(self, method: str, path: str, status: int, said: str) -> dict[str, Any]:
@@ -180,6 +200,17 @@ def build_lease_path(name: str) -> str:
     """Return the path of NAME in kube-system, or of NAMESPACE/NAME."""
     namespace, slash, rest = name.partition("/")
     return f"{NAMESPACES}/{namespace}/leases/{rest}" if slash else f"{LEASES}/{name}"
+
+
+def format_taint(taint: Mapping[str, str]) -> str:
+    value = f"={taint['value']}" if taint.get("value") else ""
+    return f"{taint['key']}{value}:{taint['effect']}"
+
+
+def parse_taint(text: str) -> dict[str, str]:
+    pair, _, effect = text.rpartition(":")
+    key, _, value = pair.partition("=")
+    return {"key": key, "value": value, "effect": effect}
 
 
 def format_lease_time() -> str:

@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass, field
 
 from quorate.backup.request import BackupRequest
+from quorate.comparison.descriptions import Regression
 from quorate.engine.approved_plan import ApprovedPlan
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.etcd.key_differences import KeyDifference
@@ -177,6 +178,9 @@ class RestoreResult:
     member: str = ""  # the replaced member
     approved_at: float | None = None  # when enough people had approved
     next: str = ""  # the next command, if a success leaves something to do
+    worse: tuple[Regression, ...] = ()  # than before the operation, and not announced by its plan
+    starting: tuple[Regression, ...] = ()  # what ran before, and had not started again at its end
+    not_compared: tuple[str, ...] = ()  # what could not be seen before or afterwards, and why
 
 
 def find_resolution_refusal(resolution: HoldResolution, hold: Hold | None) -> str:

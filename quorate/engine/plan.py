@@ -1,10 +1,11 @@
 """The plan of an operation: a value that is chosen, printed, approved by its digest and carried out step by step."""
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from quorate.cluster.data_source import MemberSource
+from quorate.comparison.announcements import Announcement
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef, Step
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
@@ -79,6 +80,14 @@ class Plan:
     size_bytes: int = 0  # of the database that a joining member receives from the others; measured
     recent_backup: str = ""  # so young that the step `backup` takes no other; measured
     changes: tuple[str, ...] = ()  # what is different afterwards, for the person who approves
+    announced: tuple[Announcement, ...] = ()  # what will be worse afterwards, and is then not reported
+    retired: tuple[str, ...] = ()  # names and addresses of machines that the snapshot knows and that are no members
+
+    def announce(self, announcements: Iterable[Announcement]) -> "Plan":
+        """Return the plan with these changes among its losses. The comparison at its end accepts them."""
+        added = tuple(announcements)
+        losses = (*self.losses, *(each.loss for each in added if each.loss))
+        return replace(self, announced=(*self.announced, *added), losses=losses)
 
     @property
     def snapshot(self) -> SnapshotRef:
@@ -236,4 +245,5 @@ class Plan:
             member=step.member,
             members=step.detail.serving if step.detail else self.members,
             detail=step.detail or StepDetail(),
+            retired=self.retired,
         )

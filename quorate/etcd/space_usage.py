@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from quorate.etcd.key_differences import KeyRecord, get_resource_kind
 
+DEFAULT_QUOTA_BYTES = 2 * 1024**3  # etcd's default without the flag
 SAMPLES = 32  # values that are read of each kind
 KINDS_NAMED = 3
 

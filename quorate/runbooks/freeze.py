@@ -10,6 +10,8 @@ from quorate.cluster.control_plane import (
 )
 from quorate.cluster.history import find_cluster_id, find_impostor_evidence
 from quorate.cluster.state import ClusterState
+from quorate.comparison.announcements import Announcement
+from quorate.comparison.observations import OBJECT_KINDS, Kind
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import RestoreRequest, RestoreResult
 from quorate.engine.plan import Gate, Plan, split_gates
@@ -21,7 +23,15 @@ from quorate.node.probe import NodeState
 from quorate.node.static_pod import FROZEN_STATE
 from quorate.restore.environment_gates import check_crictl
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
-from quorate.runbooks.restore import BAR_STEP, CLAIM_STEP, FENCE_API_STEP, FENCE_STEP, RELEASE_STEP, describe_members
+from quorate.runbooks.restore import (
+    BAR_STEP,
+    CLAIM_STEP,
+    FENCE_API_STEP,
+    FENCE_STEP,
+    RELEASE_STEP,
+    describe_members,
+    list_processes,
+)
 
 FREEZE_GATES = ("quorum-healthy", "node-unreachable")
 FREEZE_STEPS = (
@@ -60,7 +70,14 @@ def plan_freeze(request: RestoreRequest, seen: ClusterState, notes: NodeNotes) -
         refusals=refusals,
         overridden=overridden,
         losses=("no data; the cluster serves no client until it is thawed",),
+        announced=tuple(announce_stops(request.settings)),
     )
+
+
+def announce_stops(settings: Cluster) -> Iterator[Announcement]:
+    """Announce that etcd and the control plane stop, and that no pod and no API server works without them."""
+    yield from (Announcement(Kind.UNIT, name=each) for each in list_processes(settings))
+    yield from (Announcement(kind) for kind in (Kind.STATIC_POD, Kind.POD, Kind.API_SERVER, *OBJECT_KINDS))
 
 
 def build_fence_plan(

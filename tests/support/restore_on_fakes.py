@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import itertools
+import threading
 import time
 import uuid
 from collections.abc import AsyncIterator, Iterator
@@ -17,10 +18,12 @@ from temporalio.client import Client, WorkflowHandle
 from temporalio.worker import Worker
 
 from activities.adapters.audit_files import FileJournals
+from activities.cluster.before_and_after import ComparisonActivities
 from activities.engine.approvals import ApprovalActivities
 from activities.engine.error_mapping import ErrorInterceptor
 from activities.restore.lost_node_files import LostFilesActivities
 from activities.restore.node_activities import ACTIVITY_METHODS, NodeActivities
+from quorate.comparison.observations import Look
 from quorate.converge import Receipt
 from quorate.engine.operation import (
     AwaitedApproval,
@@ -39,6 +42,7 @@ from quorate.inventory.stores import Store as StoreSettings
 from quorate.runbooks.restore_from_member import SNAPSHOT_FACT, SNAPSHOT_REF_ADAPTER
 from quorate.ssh_signatures import Signer
 from tests.fakes.machine import FakeHosts, Machine, Unit
+from tests.support.clock import ManualClock
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, LIVE, inventory
 from tests.support.demo_plans import plan, plan_from_member, snapshot_ref
 from tests.support.queues import STEPS_QUEUE
@@ -79,6 +83,8 @@ CLUSTER_ACTIVITIES = (
     "members.differ",
     "kubernetes.verify",
     "kubernetes.ready",
+    "kubernetes.correct_record",
+    "kubernetes.restore_roles",
     "members.weigh",
     "members.remove",
     "members.add",
@@ -141,11 +147,32 @@ class ClusterActivities:
 
 
 @dataclass
+class FakeComparison:
+    """What the looks before and after an operation see. The first look ends only when `may_end` is set."""
+
+    before: Look = field(default_factory=Look)
+    after: Look = field(default_factory=Look)
+    may_end: threading.Event | None = None
+
+    def activities(self) -> list[Any]:
+        comparison = ComparisonActivities(self, ManualClock())  # type: ignore[arg-type]
+        return [comparison.look, comparison.compare]
+
+    def look(self, *_: object, within_s: float) -> Look:
+        assert self.may_end is None or self.may_end.wait(within_s)
+        return self.before
+
+    def look_again(self, *_: object, within_s: float) -> Look:
+        return self.after
+
+
+@dataclass
 class RestoreOnFakes:
     client: Client
     root: Path
     machines: dict[str, Machine] = field(default_factory=lambda: {name: healthy_machine(name) for name in "abc"})
     cluster: ClusterActivities = field(default_factory=ClusterActivities)
+    comparison: FakeComparison = field(default_factory=FakeComparison)
     patience_s: float = 8.0
     people: int = 1
     approvers: tuple[str, ...] = ()
@@ -243,6 +270,7 @@ class RestoreOnFakes:
             laying.settle,
             *self.cluster.activities(),
             *self.ledger(),
+            *self.comparison.activities(),
             approvals.check,
             approvals.break_glass,
         ]

@@ -81,6 +81,7 @@ def typed_by_hand(line: str) -> bool:
 def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
     helpers = {
         "planned-operation",
+        "before-and-after",
         "linear",
         "rolling-operation",
         "timeouts",

@@ -1,5 +1,6 @@
 """Outcomes of operations: one object for scripts, a few lines for people, one exit code for both."""
 
+from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 from quorate.runbooks import get_exit_code, get_result_runbook
@@ -83,6 +84,9 @@ def restore_json(result: "RestoreResult", here: CliContext) -> dict[str, Any]:
         data = {key: value for key, value in data.items() if key not in DATA_FIELDS or key in promised}
     if not data["member"]:
         del data["member"]
+    for each in (*data["worse"], *data["starting"]):
+        each["next"] = here.command(each["next"])
+        del each["detail"]
     if following := data.pop("next"):
         data["next"] = here.command(following)
     if result.error:
@@ -117,6 +121,7 @@ def render_restore_result(result: "RestoreResult", here: CliContext) -> str:
     lines = [f"{colour.state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
     if not is_restore(result.operation):
         lines = [f"{colour.state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
+    lines += format_regressions(result, here)
     if result.served_revision is not None:
         lines.append(f"  revision     {result.revision} restored, now at {result.served_revision}")
     for label, value in (
@@ -130,11 +135,21 @@ def render_restore_result(result: "RestoreResult", here: CliContext) -> str:
         lines.append(f"  cluster id   {result.cluster_id}, before {result.previous_cluster_id}")
     lines += format_differences(result)
     lines += [f"  finding      {each}" for each in result.findings]
+    lines += [f"  starting     {each.message}" for each in result.starting]
+    lines += [f"  not compared {each}" for each in result.not_compared]
     lines += [f"  decided      {each}" for each in result.decisions]
     lines += [f"  data         {each}" for each in result.where]
     lines.append(f"  {explain_outcome(result)}")
     lines.append(f"  on record    {here.command(f'quorate audit show {result.operation}')}")
     return "\n".join(lines)
+
+
+def format_regressions(result: "RestoreResult", here: CliContext) -> "Iterator[str]":
+    """Yield what is worse than before. Lines that have the same command share it."""
+    colour = get_colours()
+    for command, same in groupby(result.worse, key=lambda each: each.next):
+        yield from (f"  {colour('WORSE', 'red')}        {each.message}" for each in same)
+        yield f"               next: {colour(here.command(command), 'bold')}"
 
 
 def format_differences(result: "RestoreResult") -> "Iterator[str]":
@@ -151,9 +166,10 @@ def format_differences(result: "RestoreResult") -> "Iterator[str]":
 
 
 def explain_outcome(result: "RestoreResult") -> str:
-    if result.outcome == "undone" and result.findings:
+    if result.outcome == "undone" and (result.findings or result.worse):
         return "Data, claims and bars are as before, except for the findings above."
-    return get_result_runbook(result).ending(result.outcome).sentence
+    sentence = get_result_runbook(result).ending(result.outcome).sentence
+    return f"{sentence} But see what is WORSE, above." if result.worse and not result.error else sentence
 
 
 def render_backup_result(result: "BackupResult") -> str:

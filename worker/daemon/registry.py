@@ -9,6 +9,8 @@ from activities.backup.bundle_upload import BundleActivities
 from activities.backup.preflight import PreflightActivities
 from activities.backup.snapshot_copy import CopyActivities
 from activities.backup.snapshot_upload import SnapshotActivities
+from activities.cluster.before_and_after import ComparisonActivities
+from activities.cluster.cluster_observer import ClusterObserver
 from activities.cluster.tunnels import ForwardedApis
 from activities.drill.availability_probe import ProbeActivities
 from activities.drill.damaged_backup import DamagedBackupActivities
@@ -66,7 +68,9 @@ def list_step_activities(wiring: Wiring) -> Activities:
     replacing = MemberReplacementActivities(services)
     taking = MemberSnapshotActivities(services, wiring.hosts, snapshots)
     listings = KeyListActivities(services)
-    kubernetes = ControlPlaneActivities(services, ForwardedApis(wiring.kube_apis, wiring.hosts))
+    apis = ForwardedApis(wiring.kube_apis, wiring.hosts)
+    kubernetes = ControlPlaneActivities(services, apis)
+    comparison = ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificates))
     approvals = ApprovalActivities(services)
     prompt = (wiring.prompt_etcds, ForwardedApis(wiring.prompt_apis, wiring.hosts))
     drilling = DrillActivities(services, *prompt, wiring.ticks)
@@ -74,6 +78,8 @@ def list_step_activities(wiring: Wiring) -> Activities:
     mistakes = MistakenDeletionActivities(services)
     return [
         *(wiring.planning.make_activity(each) for each in list_runbooks() if each.changes_nodes),
+        comparison.look,
+        comparison.compare,
         approvals.check,
         approvals.break_glass,
         *(getattr(nodes, verb) for verb in ACTIVITY_METHODS),

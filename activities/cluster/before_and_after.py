@@ -1,0 +1,48 @@
+"""Look at what works in a cluster before an operation, and compare at its end. Nothing is changed."""
+
+import time
+from dataclasses import dataclass
+
+from temporalio import activity
+
+from activities.cluster.cluster_observer import ClusterObserver
+from activities.streams.pipeline import run_with_heartbeat
+from quorate.comparison.descriptions import Comparison, describe_differences
+from quorate.comparison.observations import Kind, Look
+from quorate.comparison.regressions import Verdict, compare_looks, list_unknown_reasons
+from quorate.converge import Clock, Heartbeat
+from quorate.engine.before_and_after import LOOK_S, LookInput
+
+POLL_S = 2.0
+PASSING_KINDS = (Kind.UNIT, Kind.STATIC_POD, Kind.API_SERVER, Kind.LABEL)  # may recover by themselves
+
+
+@dataclass(frozen=True)
+class ComparisonActivities:
+    observer: ClusterObserver
+    clock: Clock = time
+
+    @activity.defn(name="comparison.look", no_thread_cancel_exception=True)
+    def look(self, task: LookInput) -> Look:
+        return run_with_heartbeat(
+            lambda _tick: self.observer.look(task.cluster, task.settings, within_s=LOOK_S), activity.heartbeat
+        )
+
+    @activity.defn(name="comparison.compare", no_thread_cancel_exception=True)
+    def compare(self, task: LookInput) -> Comparison:
+        return run_with_heartbeat(lambda tick: self.compare_until_settled(task, tick), activity.heartbeat)
+
+    def compare_until_settled(self, task: LookInput, tick: Heartbeat) -> Comparison:
+        """Look again while something seems worse: an API server needs a moment to find a restarted etcd."""
+        before, deadline = task.before or Look(), self.clock.monotonic() + task.settle_s
+        accepted = [each for each in task.announced if not each.new]
+        compared = [each for each in before.observations if not any(one.covers(each) for one in accepted)]
+        while True:
+            after = self.observer.look_again(task.cluster, task.settings, tuple(compared), within_s=LOOK_S)
+            differences = compare_looks(before, after, task.announced)
+            worse = describe_differences(task.cluster, task.settings, differences, Verdict.WORSE)
+            if self.clock.monotonic() >= deadline or not any(each.kind in PASSING_KINDS for each in worse):
+                starting = describe_differences(task.cluster, task.settings, differences, Verdict.STARTING)
+                return Comparison(worse, starting, tuple(list_unknown_reasons(before, after, differences)))
+            tick(worse[0].message)
+            self.clock.sleep(POLL_S)

@@ -1,0 +1,166 @@
+"""Observe what works in a cluster: on every machine and through every API server, all at the same time."""
+
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import TypeVar
+
+from activities.cluster.queries import ask_all
+from activities.cluster.tunnels import ForwardedApis
+from quorate.comparison import kubernetes_observations as kubernetes
+from quorate.comparison import node_observations as on_node
+from quorate.comparison.observations import (
+    NODE_KINDS,
+    NOT_READY,
+    OBJECT_KINDS,
+    READY,
+    SERVING,
+    Gap,
+    Kind,
+    Look,
+    Observation,
+    merge_looks,
+)
+from quorate.errors import NoAnswer, QuorateError, Unreachable
+from quorate.inventory.models import Cluster
+from quorate.node.file_users import build_user_listing, parse_file_users
+from quorate.node.probe import NodeState
+from quorate.node.running_services import build_service_listing, parse_service_listing
+from quorate.ports import ApiServerClient, Certificates, RemoteNodes
+from quorate.remote.command import Command, Node, build_node
+
+T = TypeVar("T")
+OBJECTS_S = 10.0  # for an API server that has just answered
+Earlier = tuple[Observation, ...] | None  # the observations to look for again; None for a first look
+
+
+@dataclass(frozen=True)
+class ClusterObserver:
+    hosts: RemoteNodes
+    apis: ForwardedApis
+    certificates: Certificates
+
+    def look(self, cluster: str, settings: Cluster, *, within_s: float) -> Look:
+        """Observe everything. What fails, or does not answer in time, becomes a gap."""
+        return self._look(cluster, settings, None, within_s)
+
+    def look_again(
+        self, cluster: str, settings: Cluster, earlier: tuple[Observation, ...], *, within_s: float
+    ) -> Look:
+        """Ask only those that the earlier observations came from, so that a machine which was dead costs no time."""
+        return self._look(cluster, settings, earlier, within_s)
+
+    def _look(self, cluster: str, settings: Cluster, earlier: Earlier, within_s: float) -> Look:
+        nodes = {
+            each.name: build_node(cluster, settings, each) for each in (*settings.members, *settings.api_servers)
+        }
+        names = select_sources(nodes, earlier, lambda each: each.node if each.kind in NODE_KINDS else "")
+        with ThreadPoolExecutor(1) as pool:
+            api_look = pool.submit(self._observe_api_servers, settings, tuple(nodes.values()), earlier, within_s)
+            answers = ask_all(names, lambda name: self._observe_node(settings, nodes[name], earlier), within_s)
+        seen = [each for each in answers.values() if not isinstance(each, NoAnswer)]
+        gaps = (Gap(NODE_KINDS, name, each.reason) for name, each in answers.items() if isinstance(each, NoAnswer))
+        urls = [each.name for each in api_look.result().observations if each.value != NOT_READY]
+        objects = self._observe_objects(settings, tuple(nodes.values()), urls, [state for state, _ in seen], earlier)
+        return merge_looks((*(look for _, look in seen), Look(gaps=tuple(gaps)), api_look.result(), objects))
+
+    def _observe_node(self, settings: Cluster, node: Node, earlier: Earlier) -> tuple[NodeState, Look]:
+        state = self.hosts.survey(node, on_node.build_node_probe(settings, node.name))
+        certificates = {
+            path: tuple(filter(None, map(self.certificates.read, pems))) for path, pems in state.signs.pems.items()
+        }
+        uses = on_node.list_known_uses(earlier or (), node.name)
+        if earlier is None and (files := on_node.list_replaceable_files(settings, state)):
+            users = parse_file_users(self._read(node, build_user_listing(files)))
+            uses = on_node.select_file_uses(users, certificates)
+        running = parse_service_listing(self._read(node, build_service_listing(uses)))
+        settings_look = Look(
+            (
+                *on_node.observe_certificates(node.name, state, certificates),
+                *on_node.observe_quota(settings, node.name, state),
+            )
+        )
+        return state, merge_looks((on_node.observe_services(settings, node.name, running, uses), settings_look))
+
+    def _read(self, node: Node, command: Command) -> str:
+        return b"".join(self.hosts.read(node, command)).decode(errors="replace")
+
+    def _observe_api_servers(
+        self, settings: Cluster, nodes: tuple[Node, ...], earlier: Earlier, within_s: float
+    ) -> Look:
+        if settings.kubernetes is None:
+            return Look()
+        urls = select_sources(
+            settings.kubernetes.api_urls, earlier, lambda each: each.name if each.value != NOT_READY else ""
+        )
+        if not urls and any(each.kind in OBJECT_KINDS for each in earlier or ()):
+            urls = list(settings.kubernetes.api_urls)
+        answers = ask_all(urls, lambda url: self._ask_api(settings, nodes, url, check_api_server), within_s)
+        return Look(
+            tuple(
+                Observation(Kind.API_SERVER, kubernetes.find_url_machine(settings, url), url, *each)
+                for url, each in answers.items()
+                if not isinstance(each, NoAnswer)
+            ),
+            tuple(
+                Gap((Kind.API_SERVER,), "", each.reason, url)
+                for url, each in answers.items()
+                if isinstance(each, NoAnswer)
+            ),
+        )
+
+    def _observe_objects(
+        self,
+        settings: Cluster,
+        nodes: tuple[Node, ...],
+        ready_urls: list[str],
+        states: list[NodeState],
+        earlier: Earlier,
+    ) -> Look:
+        """Read the Nodes and kubeadm's record through the first API server that is ready."""
+        if settings.kubernetes is None:
+            return Look()
+        if not ready_urls:
+            return Look(gaps=(Gap(OBJECT_KINDS, "", "no API server was ready to show Nodes and kubeadm's record"),))
+        images = kubernetes.find_running_images(states)
+        readers: dict[str, Callable[[ApiServerClient], Look]] = {
+            "the list of Nodes": lambda api: kubernetes.observe_node_marks(settings, api.nodes(), earlier or ()),
+            "kubeadm's record": lambda api: Look(
+                tuple(kubernetes.observe_kubeadm_record(api.read_kubeadm_config(), images))
+            ),
+        }
+        answers = ask_all(
+            readers,
+            lambda what: self._ask_api(settings, nodes, ready_urls[0], readers[what]),
+            OBJECTS_S,
+        )
+        kinds = ((Kind.LABEL, Kind.TAINTS), (Kind.KUBEADM,))
+        return merge_looks(
+            Look(gaps=(Gap(missed, "", each.reason),)) if isinstance(each, NoAnswer) else each
+            for each, missed in zip(answers.values(), kinds, strict=True)
+        )
+
+    def _ask_api(
+        self, settings: Cluster, nodes: tuple[Node, ...], url: str, ask: Callable[[ApiServerClient], T]
+    ) -> T:
+        assert settings.kubernetes
+        with self.apis.at(settings.kubernetes.kubeconfig, url, nodes) as api:
+            return ask(api)
+
+
+def select_sources(sources: Iterable[str], earlier: Earlier, get_source: Callable[[Observation], str]) -> list[str]:
+    """Select the machines or URLs that earlier observations came from; all for a first look."""
+    known = {get_source(each) for each in earlier or ()}
+    return [each for each in sources if earlier is None or each in known]
+
+
+def check_api_server(api: ApiServerClient) -> tuple[str, str]:
+    """Return the state of an API server, and its error. A time-out is raised, since it shows no state."""
+    for check, state in ((api.ready, NOT_READY), (api.read_secret, READY)):
+        try:
+            check()
+        except QuorateError as error:
+            if isinstance(error, Unreachable) and error.late:
+                raise
+            return state, " ".join(str(error).split())
+    return SERVING, ""

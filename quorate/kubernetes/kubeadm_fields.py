@@ -1,0 +1,86 @@
+"""Compare kubeadm's record, its ClusterConfiguration, with what runs, and correct it after a restore."""
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+import yaml
+
+from quorate.kubernetes.kubeadm_config import has_local_etcd, parse_config, set_etcd_image
+from quorate.kubernetes.kubeadm_record import read_etcd_servers, set_etcd_servers
+
+VERSION_FIELD = "kubernetesVersion"
+TAG_FIELD, REPOSITORY_FIELD = "etcd.local.imageTag", "etcd.local.imageRepository"
+SERVER_LIST_FIELDS = ("etcd.external.endpoints", "apiServer.extraArgs.etcd-servers")
+
+
+@dataclass(frozen=True, slots=True)
+class RunningImages:
+    """The images in the manifests of static pods; "" if there is no such pod, or if the nodes differ."""
+
+    etcd: str = ""
+    api_server: str = ""
+
+    def get_true_value(self, field: str) -> str:
+        """Return the value that a field must have for kubeadm to start these images; "" if that is unknown."""
+        return get_image_tag({TAG_FIELD: self.etcd, VERSION_FIELD: self.api_server}.get(field, ""))
+
+
+def choose_common_image(images: Iterable[str]) -> str:
+    different = set(images)
+    return different.pop() if len(different) == 1 else ""
+
+
+def get_image_tag(image: str) -> str:
+    """Return the tag. kubeadm writes `_` for the `+` of a version, which a tag may not contain."""
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[2].replace("_", "+")
+
+
+def list_record_fields(text: str) -> dict[str, str]:
+    """Return every value by the path of its field. The tag of a local etcd is "" if kubeadm takes its default."""
+    fields = dict(_flatten("", parse_config(text)))
+    fields.pop("apiVersion", None)
+    return {TAG_FIELD: "", **fields} if has_local_etcd(text) else fields
+
+
+def _flatten(path: str, value: Any) -> Iterator[tuple[str, str]]:
+    """Name the entries of a list of arguments or volumes, so that both of kubeadm's forms give the same fields."""
+    if isinstance(value, list) and all(isinstance(each, dict) and "name" in each for each in value):
+        value = {each["name"]: each.get("value", each) for each in value}
+    if isinstance(value, dict):
+        for key, each in value.items():
+            yield from _flatten(f"{path}.{key}" if path else str(key), each)
+    elif isinstance(value, list):
+        yield path, ",".join(sorted(map(str, value)))
+    elif value is not None:
+        yield path, str(value)
+
+
+def correct_versions(text: str, running: RunningImages, snapshot_version: str) -> str:
+    """Record the versions that run, where a restore has brought back older ones.
+
+    A record without a tag stands for the etcd of its Kubernetes version. It gets one only if etcd alone has changed
+    since the snapshot, because a tag keeps later runs of `kubeadm upgrade` from upgrading etcd.
+    """
+    fields = list_record_fields(text)
+    version, tag = running.get_true_value(VERSION_FIELD), running.get_true_value(TAG_FIELD)
+    upgraded = bool(fields and version) and fields.get(VERSION_FIELD) != version
+    if upgraded:
+        text = yaml.safe_dump({**parse_config(text), VERSION_FIELD: version})
+    if not tag or TAG_FIELD not in fields:
+        return text
+    tagged = re.match(r"v?(\d+\.\d+\.\d+)", tag)
+    other_etcd = tagged is not None and snapshot_version not in {"", tagged[1]}
+    outdated = fields[TAG_FIELD] != tag if fields[TAG_FIELD] else other_etcd and not upgraded
+    return set_etcd_image(text, running.etcd) if outdated else text
+
+
+def correct_server_list(text: str, member_urls: tuple[str, ...], retired_hosts: Collection[str]) -> str:
+    """Record the present members in the list for API servers. One that names no member's machine stays as it is."""
+    recorded = read_etcd_servers(text)
+    hosts = {*retired_hosts, *(urlsplit(url).hostname for url in member_urls)}
+    direct = any(urlsplit(url).hostname in hosts for url in recorded)
+    outdated = member_urls and direct and set(recorded) != set(member_urls)
+    return set_etcd_servers(text, member_urls) if outdated else text
