@@ -1,7 +1,7 @@
 """Describe what is worse after an operation, each with the command that mends it."""
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from quorate.comparison.node_observations import list_cluster_processes
@@ -13,6 +13,9 @@ from quorate.remote.command import format_root_ssh, list_machines, quote_script
 
 MIB = 1 << 20
 EDIT_RECORD = "kubectl -n kube-system edit configmap kubeadm-config"
+PROCESS_KINDS = (Kind.UNIT, Kind.STATIC_POD, Kind.POD, Kind.FILE_USER)
+
+Description = tuple[str, str]  # the message, and the command; "" stands for `quorate inspect`
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,59 +56,84 @@ def describe_differences(
 
 def describe_difference(cluster: str, settings: Cluster, difference: Difference) -> Regression:
     old, new = difference.before, difference.after
-    absent = STOPPED if old.kind in {Kind.UNIT, Kind.STATIC_POD} else MISSING
-    message = f"{old.node}: {format_message(old, new)}" if old.node else format_message(old, new)
-    command = format_command(cluster, settings, old, new)
-    value = new.value if new else absent
-    return Regression(old.kind, old.node, old.name, old.value, value, message, command, old.path, old.detail)
+    if old.kind in PROCESS_KINDS:
+        message, command = describe_process(old, new), format_node_command(cluster, settings, old, new)
+    else:
+        message, command = DESCRIBERS[old.kind](old, new)
+    return Regression(
+        kind=old.kind,
+        node=old.node,
+        name=old.name,
+        old=old.value,
+        new=new.value if new else STOPPED if old.kind in PROCESS_KINDS else MISSING,
+        message=f"{old.node}: {message}" if old.node else message,
+        next=command or f"quorate inspect {cluster}",
+        path=old.path,
+        detail=old.detail,
+    )
 
 
-def format_message(old: Observation, new: Observation | None) -> str:
-    value = new.value if new else ""
-    match old.kind:
-        case Kind.UNIT | Kind.STATIC_POD | Kind.POD:
-            process = old.name if old.kind is Kind.UNIT else f"pod {old.name}"
-            message = f"{process} ran before, and {'has not started again yet' if new else 'is stopped'}"
-        case Kind.FILE_USER:
-            message = f"{old.name} has not been restarted since {old.path} was replaced, which it uses"
-        case Kind.API_SERVER:
-            message = f"the API server {old.name} worked before, and is {value}: {new.detail if new else ''}"
-        case Kind.CERTIFICATE if value == MISSING:
-            message = f"the certificate {old.name} is missing"
-        case Kind.CERTIFICATE:
-            message = f"the certificate {old.name} ends on {value}; the one before ended on {old.value}"
-        case Kind.QUOTA:
-            message = f"etcd's quota is {int(value) // MIB} MiB; it was {int(old.value) // MIB} MiB"
-        case Kind.LABEL:
-            message = f"its Node has lost the label {old.name}={old.value}" + (f"; it is now {value!r}" * bool(new))
-        case Kind.TAINTS if new is None:
-            message = f"its Node {old.name} is not registered"
-        case Kind.TAINTS:
-            message = f"its Node has the taints: {value or 'none'}; it had: {old.value or 'none'}"
-        case Kind.KUBEADM:
-            instead = f"{new.detail} runs" if new and new.detail else f"it was {old.value or 'not set'}"
-            message = f"in kubeadm's record {old.name} is {value or 'not set'}, but {instead}"
-    return message
+def describe_process(old: Observation, new: Observation | None) -> str:
+    if old.kind is Kind.FILE_USER:
+        return f"{old.name} uses {old.path}, and has not been restarted since that file was replaced"
+    process = old.name if old.kind is Kind.UNIT else f"pod {old.name}"
+    return f"{process} ran before, and {'has not started again yet' if new else 'is stopped'}"
 
 
-def format_command(cluster: str, settings: Cluster, old: Observation, new: Observation | None) -> str:
-    """Format the command that mends a difference, or else the one that shows its cause."""
-    inspect = f"quorate inspect {cluster}"
-    match old.kind:
-        case Kind.UNIT | Kind.STATIC_POD | Kind.POD | Kind.FILE_USER if not is_cluster_process(settings, old):
-            shell = next(format_root_ssh(each) for each in list_machines(cluster, settings) if each.name == old.node)
-            return f"{shell} {format_process_command(old, starting=new is not None)}"
-        case Kind.CERTIFICATE if new and new.value != MISSING:
-            return "quorate page rotate-certificates"
-        case Kind.QUOTA:
-            return f"quorate page EtcdQuotaLow  # set quota-backend-bytes to {old.value} in {old.name}"
-        case Kind.LABEL:
-            return shlex.join(("kubectl", "label", "--overwrite", "node", old.detail, f"{old.name}={old.value}"))
-        case Kind.TAINTS if new:
-            return shlex.join(("kubectl", "taint", "--overwrite", "node", old.name, *list_taint_edits(old, new)))
-        case Kind.KUBEADM:
-            return f"{EDIT_RECORD}  # set {old.name} to {(new and new.detail) or old.value}"
-    return inspect
+def describe_api_server(old: Observation, new: Observation | None) -> Description:
+    assert new, "one that is not asked again is not worse"
+    return f"the API server {old.name} worked before, and is {new.value}: {new.detail}", ""
+
+
+def describe_certificate(old: Observation, new: Observation | None) -> Description:
+    if new is None or new.value == MISSING:
+        return f"the certificate {old.name} is missing", ""
+    message = f"the certificate {old.name} ends on {new.value}; the one before ended on {old.value}"
+    return message, "quorate page rotate-certificates"
+
+
+def describe_quota(old: Observation, new: Observation | None) -> Description:
+    assert new, "an unknown quota is not worse"
+    message = f"etcd's quota is {int(new.value) // MIB} MiB; it was {int(old.value) // MIB} MiB"
+    return message, f"quorate page EtcdQuotaLow  # set quota-backend-bytes to {old.value} in {old.name}"
+
+
+def describe_label(old: Observation, new: Observation | None) -> Description:
+    label = f"{old.name}={old.value}"
+    message = f"its Node has lost the label {label}" + (f"; the value is now {new.value!r}" if new else "")
+    return message, shlex.join(("kubectl", "label", "--overwrite", "node", old.detail, label))
+
+
+def describe_taints(old: Observation, new: Observation | None) -> Description:
+    if new is None:
+        return f"its kubelet has not registered the Node {old.name} again", ""
+    message = f"the taints of its Node are {new.value or 'none'}; they were {old.value or 'none'}"
+    return message, shlex.join(("kubectl", "taint", "--overwrite", "node", old.name, *list_taint_edits(old, new)))
+
+
+def describe_kubeadm_field(old: Observation, new: Observation | None) -> Description:
+    recorded, running = (new.value, new.detail) if new else ("", "")
+    instead = f"{running} runs" if running else f"it was {old.value}"
+    message = f"in kubeadm's record {old.name} is {recorded or 'not set'}, but {instead}"
+    return message, f"{EDIT_RECORD}  # set {old.name} to {running or old.value}"
+
+
+DESCRIBERS: dict[Kind, Callable[[Observation, Observation | None], Description]] = {
+    Kind.API_SERVER: describe_api_server,
+    Kind.CERTIFICATE: describe_certificate,
+    Kind.QUOTA: describe_quota,
+    Kind.LABEL: describe_label,
+    Kind.TAINTS: describe_taints,
+    Kind.KUBEADM: describe_kubeadm_field,
+}
+
+
+def format_node_command(cluster: str, settings: Cluster, old: Observation, new: Observation | None) -> str:
+    """Format the command that starts or restarts a process, or else the one that shows why it does not run."""
+    if is_cluster_process(settings, old):
+        return ""
+    shell = next(format_root_ssh(each) for each in list_machines(cluster, settings) if each.name == old.node)
+    return f"{shell} {format_process_command(old, starting=new is not None)}"
 
 
 def is_cluster_process(settings: Cluster, old: Observation) -> bool:
@@ -119,10 +147,9 @@ def is_cluster_process(settings: Cluster, old: Observation) -> bool:
 
 def format_process_command(old: Observation, *, starting: bool) -> str:
     if old.kind is Kind.UNIT:
-        unit = shlex.quote(old.name)
-        return quote_script(f"journalctl -n 50 -u {unit}" if starting else f"systemctl start {unit}")
+        return f"{'journalctl -n 50 -u' if starting else 'systemctl start'} {quote_remote_word(old.name)}"
     if old.kind is Kind.FILE_USER and not old.name.startswith("pod "):
-        return quote_script(f"systemctl restart {shlex.quote(old.name)}")
+        return f"systemctl restart {quote_remote_word(old.name)}"
     namespace, _, name = old.name.removeprefix("pod ").rpartition("/")
     pod = shlex.join(("--label", f"{NAMESPACE_LABEL}={namespace}", "--label", f"{POD_NAME_LABEL}={name}"))
     if old.kind is Kind.FILE_USER:
@@ -130,6 +157,11 @@ def format_process_command(old: Observation, *, starting: bool) -> str:
     if starting:
         return quote_script(f"crictl ps -a -q {pod} | head -n 1 | xargs crictl logs --tail 50")
     return "journalctl -n 50 -u kubelet"
+
+
+def quote_remote_word(word: str) -> str:
+    """Quote twice, because the shell of the node parses what ssh has joined."""
+    return shlex.quote(shlex.quote(word))
 
 
 def list_taint_edits(old: Observation, new: Observation) -> tuple[str, ...]:
