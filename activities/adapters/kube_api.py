@@ -19,7 +19,7 @@ from quorate.ports import ApiServerClient, ControllerLease, KubeNode, SecretReso
 NAMESPACES = "/apis/coordination.k8s.io/v1/namespaces"
 LEASES = f"{NAMESPACES}/kube-system/leases"
 SECRETS = "/api/v1/secrets?limit=500"
-FIRST_SECRET_PATH = "/api/v1/secrets?limit=1"
+SECRETS_FIRST_PAGE = "/api/v1/secrets?limit=1"
 KUBEADM_CONFIG, KUBEADM_KEY = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config", "ClusterConfiguration"
 NODES = "/api/v1/nodes"
 ZONE_LABEL = "topology.kubernetes.io/zone"
@@ -154,7 +154,7 @@ class KubeApi:
 
     def read_secret(self) -> None:
         """Request only the metadata: the server decrypts all the same, but sends no value."""
-        self._understood("GET", FIRST_SECRET_PATH, *self._ask("GET", FIRST_SECRET_PATH, accept=METADATA_ONLY))
+        self._understood("GET", SECRETS_FIRST_PAGE, *self._ask("GET", SECRETS_FIRST_PAGE, accept=METADATA_ONLY))
 
     def unreadable_secrets(self) -> str:
         """Check that the server can decrypt Secrets.
