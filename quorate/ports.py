@@ -435,6 +435,8 @@ class KubeNode:
     name: str
     addresses: tuple[str, ...]
     zone: str = ""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    taints: tuple[str, ...] = ()  # as `kubectl taint` takes them: KEY[=VALUE]:EFFECT
 
 
 @dataclass(frozen=True, slots=True)
@@ -460,6 +462,9 @@ class ApiServerClient(Protocol):
     def nodes(self) -> tuple[KubeNode, ...]:
         """Return every registered node."""
 
+    def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...]) -> None:
+        """Set these labels on a Node, and add those of the taints that it lacks."""
+
     def lease(self, name: str) -> ControllerLease | None:
         """Return a Lease in kube-system, or None."""
 
@@ -477,6 +482,9 @@ class ApiServerClient(Protocol):
 
     def missing_kubeadm_rights(self) -> tuple[str, ...]:
         """List the permissions for kubeadm's ClusterConfiguration that its user lacks."""
+
+    def read_secret(self) -> None:
+        """Let the server decrypt one Secret, if the cluster has any; Unreachable if it cannot."""
 
     def unreadable_secrets(self) -> str:
         """Return the server's reason why some Secret cannot be decrypted; "" if all can."""

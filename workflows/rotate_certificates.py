@@ -14,6 +14,7 @@ with workflow.unsafe.imports_passed_through():
 @workflow.defn(name=RUNBOOK.name)
 class RotateCertificates(Restore):
     runbook = RUNBOOK
+    is_recovery = False
 
     @workflow.run
     async def run(self, request: RestoreRequest) -> RestoreResult:

@@ -14,6 +14,7 @@ from quorate.cluster.control_plane import (
 from quorate.cluster.data_source import MemberHoldings, RestoreOrigin
 from quorate.cluster.outage_causes import list_control_plane_certificates, list_etcd_certificates
 from quorate.cluster.state import ClusterState
+from quorate.etcd.space_usage import DEFAULT_QUOTA_BYTES
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.certificates import Certificate, normalize_address
@@ -31,7 +32,6 @@ CERTIFICATE_DAYS_MIN = 7.0
 RESTORE_CERTIFICATE_DAYS_MIN = 0.5  # time for a restore and for renewing the certificate afterwards
 CLOCK_SKEW_S_MAX = 30.0
 QUOTA_PART_MAX = 0.8
-DEFAULT_QUOTA_BYTES = 2 * 1024**3  # etcd's default without the flag
 ENCRYPTION_FLAG = "encryption-provider-config"
 
 
