@@ -19,6 +19,7 @@ from quorate.etcd.defragmentation import (
     QUOTA_PART_TIGHT,
     estimate_defragmentation_s,
     has_free_pages,
+    is_use_near_quota,
     list_members_above,
     list_nospace_members,
     needs_drain,
@@ -65,22 +66,26 @@ class MaintenanceActivities:
         return self.rolling.run(task, self._compared)
 
     def _compacted(self, cluster: RollingCluster) -> dict[str, str]:
-        seen = cluster.statuses()
+        readings = cluster.look()
+        seen = get_statuses(readings)
         if not seen:
             raise Unreachable("no member answers")
         nospace = bool(list_nospace_members(seen))
-        revision = self._choose_revision(cluster, seen, nospace=nospace)
+        near_quota = is_use_near_quota(seen, get_quotas(readings))
+        revision = self._choose_revision(cluster, seen, nospace=nospace, near_quota=near_quota)
         if nospace:
             preload_databases(cluster)
         if revision:
             with cluster.member(find_leader(seen)) as etcd:
-                # etcd counts the freed pages only with the next write, and under NOSPACE no client writes.
-                for each in (revision - 1, revision) if nospace else (revision,):
+                # etcd counts the freed pages only with the next write, and perhaps no client writes.
+                for each in (revision - 1, revision) if nospace or near_quota else (revision,):
                     etcd.compact(each)
         cluster.settle(AGAIN_S, cluster.task.patience_s)
         return {"compacted": str(revision)}
 
-    def _choose_revision(self, cluster: RollingCluster, seen: dict[str, EtcdStatus], *, nospace: bool) -> int:
+    def _choose_revision(
+        self, cluster: RollingCluster, seen: dict[str, EtcdStatus], *, nospace: bool, near_quota: bool
+    ) -> int:
         now, id_ = self.rolling.services.clock.time(), seen[find_leader(seen)].cluster_id
         samples = self.samples.since(cluster.task.cluster, now - 2 * KEPT_S)
         with cluster.member(find_leader(seen)) as etcd:
@@ -90,6 +95,7 @@ class MaintenanceActivities:
                 etcd.read(KUBERNETES_KEY),
                 now,
                 nospace=nospace,
+                near_quota=near_quota,
             )
 
     def _defragmented(self, cluster: RollingCluster) -> dict[str, str]:

@@ -10,11 +10,18 @@ KEPT_S = 600.0  # of history, for clients that lag
 
 
 def choose_compaction(
-    newest: int, samples: Iterable[RevisionSample], kubernetes: KeyValue | None, now: float, *, nospace: bool
+    newest: int,
+    samples: Iterable[RevisionSample],
+    kubernetes: KeyValue | None,
+    now: float,
+    *,
+    nospace: bool,
+    near_quota: bool = False,
 ) -> int:
     """Choose the revision; 0 if Kubernetes compacts by itself.
 
     Under the alarm NOSPACE it is the newest: nobody can write, so no client lags.
+    Near the quota it is the newest too: the revisions of the last minutes may be those that fill it.
     `samples` are those of this cluster id, the oldest first.
     """
     if nospace:
@@ -24,4 +31,4 @@ def choose_compaction(
     kept = (old or known)[-1 if old else 0].revision if known else 0
     if kubernetes and kubernetes.revision > kept:
         return 0
-    return kept or newest
+    return newest if near_quota else kept or newest

@@ -70,6 +70,11 @@ def is_defragmentation_worthwhile(seen: EtcdStatus) -> bool:
     return seen.db_bytes >= SIZE_BYTES_WORTHWHILE and free >= FREE_PART_WORTHWHILE * seen.db_bytes
 
 
+def is_use_near_quota(seen: Mapping[str, EtcdStatus], quotas: Mapping[str, int]) -> bool:
+    """Tell whether keys and their old revisions nearly fill a quota, so that only a compaction can free space."""
+    return any(0 < QUOTA_PART_DATA * quotas.get(name, 0) < each.db_in_use_bytes for name, each in seen.items())
+
+
 def estimate_defragmentation_s(seen: EtcdStatus) -> float:
     """Estimate how long a member answers nothing, at most."""
     return seen.db_in_use_bytes / DEFRAGMENTED_BYTES_S

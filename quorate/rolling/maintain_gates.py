@@ -3,10 +3,11 @@
 from collections.abc import Iterator
 
 from quorate.engine.plan import Gate
-from quorate.etcd.defragmentation import estimate_defragmentation_s, is_defragmentation_worthwhile
+from quorate.etcd.defragmentation import estimate_defragmentation_s, is_defragmentation_worthwhile, list_members_above
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.etcd.readiness import LAG_MAX
 from quorate.node.free_space import format_mib
+from quorate.restore.environment_gates import QUOTA_PART_MAX, get_quota_bytes
 from quorate.rolling.rolling_gates import ROLLING_GATES, RollingCheck, RollingContext
 
 COPY_FACTOR = 1.1  # of the data: etcd writes it into a second file, and goes on writing meanwhile
@@ -65,13 +66,20 @@ def check_liveness_probes(case: RollingContext) -> str:
 
 
 def check_benefit(case: RollingContext) -> str:
-    if case.nospace or any(is_defragmentation_worthwhile(each) for each in case.up.values()):
+    """Refuse if little is free, unless the quota is near: etcd counts old revisions as in use."""
+    if case.nospace or is_near_quota(case) or any(is_defragmentation_worthwhile(each) for each in case.up.values()):
         return ""
     sizes = ", ".join(
         f"{name} uses {format_mib(each.db_in_use_bytes)} of {format_mib(each.db_bytes)}"
         for name, each in case.up.items()
     )
-    return f"there is little to free: {sizes}"
+    return f"there is little to free: {sizes}; what old revisions take of that is unknown"
+
+
+def is_near_quota(case: RollingContext) -> bool:
+    """Tell whether a database is so full that `quorate inspect` advises a maintenance."""
+    quotas = {name: get_quota_bytes(case.settings, case.seen, name, case.get_node(name)) for name in case.up}
+    return bool(list_members_above(case.up, quotas, QUOTA_PART_MAX))
 
 
 def check_other_members(case: RollingContext) -> str:

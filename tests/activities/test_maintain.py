@@ -98,6 +98,10 @@ class TestGates:
     def test_it_refuses(self, world: OperationsOnFakes, changes: dict[str, Any], gate: str) -> None:
         assert refusals(planned(world, survey(world, **changes))) == [gate]
 
+    def test_database_near_its_quota_is_maintained_although_little_is_free(self, world: OperationsOnFakes) -> None:
+        seen = survey(world, db_bytes=105 * MIB, db_in_use_bytes=102 * MIB, quota_bytes=128 * MIB)
+        assert refusals(planned(world, seen)) == []
+
     def test_members_that_differ_are_not_touched(self, world: OperationsOnFakes) -> None:
         made = planned(world, survey(world), hashes={**ALIKE, "c": HashKV(8, 41, 3)})
         assert refusals(made) == ["members-differ"]
