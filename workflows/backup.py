@@ -21,6 +21,7 @@ with workflow.unsafe.imports_passed_through():
         StreamedSnapshot,
     )
     from workflows.linear import LinearOperation
+    from workflows.timeouts import describe_failure
 
 BUNDLE_PATCH = "bundle-beside-read-back"
 READ_BACK_STEP = next(number for number, step in enumerate(BACKUP_STEPS, 1) if step.key == "read-back")
@@ -90,7 +91,7 @@ class Backup(LinearOperation):
         except ActivityError as error:
             if not isinstance(error.cause, ApplicationError | TimedOut):
                 raise
-            return StoredBundle(findings=(f"no bundle was stored: {error.cause.message}",))
+            return StoredBundle(findings=(f"no bundle was stored: {describe_failure(error.cause)}",))
 
     @workflow.query
     def progress(self) -> BackupProgress:

@@ -10,6 +10,8 @@ from typing import Any
 
 from temporalio import workflow
 from temporalio.common import RetryPolicy
+from temporalio.exceptions import TimeoutError as TimedOut
+from temporalio.exceptions import TimeoutType
 from temporalio.workflow import ActivityCancellationType
 
 from quorate.engine.step_budget import UNATTENDED_TIME
@@ -19,6 +21,24 @@ HEARTBEAT = timedelta(seconds=5)  # activities send one every second
 PLACE_HEARTBEAT = timedelta(minutes=1)  # a shorter one would let a busy machine lose its place to another backup
 CHECK_S = 10.0  # to verify a signature and record the result
 GRACE = timedelta(seconds=30)  # until a worker that was killed late in a step is back
+
+
+def describe_timeout(kind: TimeoutType | None, last_error: str = "") -> str:
+    """Say why the server has ended an attempt. `last_error` is that of the attempt before it."""
+    if kind is TimeoutType.HEARTBEAT:
+        reason = "the step reported no progress in time: its node or the daemon is busy, or the daemon has stopped"
+    elif kind is TimeoutType.SCHEDULE_TO_START:
+        reason = "no daemon began the step in time"
+    else:
+        reason = "the step did not end in time"
+    return f"{reason}; before that: {last_error}" if last_error else reason
+
+
+def describe_failure(error: BaseException | None) -> str:
+    """Return the message of a step's failure, in Quorate's words if it is a time-out of the server."""
+    if isinstance(error, TimedOut):
+        return describe_timeout(error.type)
+    return getattr(error, "message", str(error))
 
 
 def get_server_names() -> ServerNames:

@@ -47,8 +47,10 @@ async def test_unforeseen_error_after_point_of_no_return_holds_after_three_attem
         assert (await handle.result()).outcome == Outcome.RESTORED
 
 
-async def test_retried_step_shows_attempt_error_and_next_try(fakes: RestoreOnFakes) -> None:
-    fakes.cluster.wrong["members.verify"] = Unreachable("b does not answer")
+@pytest.mark.parametrize("cause_chars", [0, 20_000], ids=["small", "above the server's size limit"])
+async def test_retried_step_shows_attempt_error_and_next_try(fakes: RestoreOnFakes, cause_chars: int) -> None:
+    fakes.cluster.wrong["members.verify"] = error = Unreachable("b does not answer")
+    error.__cause__ = OSError("x" * cause_chars)
     async with fakes.worker():
         handle = await fakes.begin()
         async with asyncio.timeout(30):

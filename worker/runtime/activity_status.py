@@ -4,9 +4,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from temporalio.api.common.v1 import Payloads
+from temporalio.api.failure.v1 import Failure
 from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.client import WorkflowExecutionDescription
 from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.exceptions import TimeoutType
+
+from workflows.timeouts import describe_timeout
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationProgress
@@ -37,18 +41,33 @@ async def read_activities(
 
 
 async def read_activity(place: str, pending: PendingActivityInfo) -> ActivityStatus:
-    failed, again = pending.HasField("last_failure"), pending.HasField("next_attempt_schedule_time")
+    failure, again = unwrap_failure(pending.last_failure), pending.HasField("next_attempt_schedule_time")
     beaten = pending.HasField("last_heartbeat_time")
     return ActivityStatus(
         place=place,
         text=await read_heartbeat_text(pending.heartbeat_details),
         attempt=pending.attempt,
         at=pending.last_heartbeat_time.seconds if beaten else None,
-        failure=pending.last_failure.message if failed else "",
-        kind=pending.last_failure.application_failure_info.type if failed else "",
+        failure=describe_last_failure(failure),
+        kind=failure.application_failure_info.type,
         next_at=pending.next_attempt_schedule_time.seconds if again else None,
         since=pending.last_started_time.seconds if pending.HasField("last_started_time") and not again else None,
     )
+
+
+def unwrap_failure(failure: Failure) -> Failure:
+    """Return the step's own failure. The server shortens a large one, and wraps it in a message about its size."""
+    wrapped = failure.HasField("server_failure_info") and failure.HasField("cause")
+    return failure.cause if wrapped else failure
+
+
+def describe_last_failure(failure: Failure) -> str:
+    """Return why the last attempt failed, in Quorate's words; "" if none has failed."""
+    if not failure.HasField("timeout_failure_info"):
+        return failure.message
+    kind, before = failure.timeout_failure_info.timeout_type, unwrap_failure(failure.cause)
+    last_error = before.message if before.HasField("application_failure_info") else ""
+    return describe_timeout(TimeoutType(kind) if kind else None, last_error)
 
 
 async def read_heartbeat_text(details: Payloads) -> str:
