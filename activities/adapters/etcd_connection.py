@@ -57,6 +57,8 @@ REFUSED_MESSAGES = (
 )
 # grpc's messages if TLS may be the reason. A connection that ends early looks the same.
 TLS_ERROR = re.compile(r"handshake|TSI_|SSL", re.IGNORECASE)
+# etcd's own time limit of a request, and grpc's for a connection and for its keepalive.
+TIMEOUT_ERROR = re.compile(r"timed out|timeout|deadline exceeded", re.IGNORECASE)
 
 
 def map_grpc_error(error: Exception, what: str) -> QuorateError:
@@ -68,7 +70,9 @@ def map_grpc_error(error: Exception, what: str) -> QuorateError:
     if said.startswith("failed to connect to all addresses"):
         said = said.rpartition(": ")[2]  # "Connection refused (111)", after the list of all attempts
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
-        said = "it did not answer in time"
+        return Unreachable(f"{what}: it did not answer in time", late=True)
+    if ERROR_KINDS.get(code) is Unreachable and TIMEOUT_ERROR.search(said):
+        return Unreachable(f"{what}: {said}", late=True)
     return ERROR_KINDS.get(code, Unreachable)(f"{what}: {said}")
 
 

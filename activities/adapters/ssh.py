@@ -26,6 +26,7 @@ from quorate.remote.output_markers import SHELL_DID_NOT_RUN, OutputMarkers
 
 CHUNK_BYTES = 256 * 1024  # measured: 32 MiB slices are five times slower
 TAIL_BYTES = 4096
+QUOTED_COMMAND_MAX = 160  # characters
 
 
 # Tested in the directory in which a restore stores its tool, because that may forbid programs to run.
@@ -59,11 +60,13 @@ class SshHosts(SshConnections):
         """Yield a command's standard output on the bulk connection. Its standard error is for the error message."""
         marks, quote = OutputMarkers(), self._quoting(node)
         with map_ssh_errors(node):
-            channel = self.transport(node, "bulk").open_session(timeout=node.ssh.connect_timeout_s)
+            channel = self.transport(node, "bulk").open_session(timeout=self.get_answer_timeout_s(node))
             try:
-                channel.settimeout(max(node.ssh.connect_timeout_s, command.silence_s))
+                channel.settimeout(max(self.get_answer_timeout_s(node), command.silence_s))
                 channel.exec_command(quote(add_sudo(node, marks.enclose(str(command), with_errors=False))))
-                yield from marks.filter(read_output(channel, marks, f"{node.name}: `{command}`"))
+                yield from marks.filter(read_output(channel, marks, f"{node.name}: {describe_command(command)}"))
+            except TimeoutError as error:
+                raise Unreachable(f"{describe_command(command)} did not answer in time", late=True) from error
             finally:
                 channel.close()
 
@@ -111,7 +114,7 @@ class SshHosts(SshConnections):
         """
         with map_ssh_errors(node):
             transport = self.transport(node, purpose)
-            channel = transport.open_session(timeout=node.ssh.connect_timeout_s)
+            channel = transport.open_session(timeout=self.get_answer_timeout_s(node))
             try:
                 channel.settimeout(1.0)
                 channel.exec_command(line if chunks else f"{line} </dev/null")
@@ -155,7 +158,7 @@ class SshHosts(SshConnections):
             if not transport.is_active():
                 raise Unreachable("the connection broke")
             if time.monotonic() > deadline:
-                raise Unreachable("no answer before the deadline; the command may still run there")
+                raise Unreachable("no answer before the deadline; the command may still run there", late=True)
             if pulse:
                 pulse.feel()
 
@@ -292,6 +295,11 @@ def send_input(
                 told = time.monotonic()
                 tick(f"{sent} bytes sent")
     return True
+
+
+def describe_command(command: Command) -> str:
+    """Quote a command for an error message. A long script would hide the error."""
+    return f"`{command}`" if len(str(command)) <= QUOTED_COMMAND_MAX else "a script"
 
 
 def add_sudo(node: Node, line: str) -> str:

@@ -35,6 +35,7 @@ WEAK_ALGORITHMS = {
     "macs": ["hmac-sha1", "hmac-md5", "hmac-sha1-96", "hmac-md5-96"],
 }
 SILENT_MACHINE_ERRORS = ("Error reading SSH protocol banner", "No existing session")
+CHANNEL_TIMEOUT_ERROR = "Timeout opening channel"
 
 
 @dataclass(slots=True)
@@ -43,6 +44,7 @@ class SshConnections:
 
     secrets: SecretResolver
     agent: str = ""  # the socket of an SSH agent
+    timeout_s: float = 0.0  # the least wait for each answer of a machine that has accepted the connection
     pool: dict[ConnectionKey, paramiko.Transport] = field(default_factory=dict)
     lock: threading.Lock = field(default_factory=threading.Lock)
     locks: dict[ConnectionKey, threading.Lock] = field(default_factory=dict)
@@ -73,6 +75,14 @@ class SshConnections:
         with map_ssh_errors(node):
             self.transport(node, "jump" if node.name.startswith(JUMP_HOST_PREFIX) else "commands")
         return format_ssh_address(node)
+
+    def is_logged_in(self, node: Node) -> bool:
+        """Tell whether a login has succeeded and its connection is still open. Nothing is sent."""
+        transport = self.pool.get((node.host, node.ssh, "commands"))
+        return transport is not None and transport.is_active()
+
+    def get_answer_timeout_s(self, node: Node) -> float:
+        return max(node.ssh.connect_timeout_s, self.timeout_s)
 
     def close(self) -> None:
         for transport in self.pool.values():
@@ -135,12 +145,17 @@ class SshConnections:
         """Connect, and verify the host key against pinned keys and authorities. There is no login yet."""
         settings, known = node.ssh, read_pins(node)
         transport = self._begun(node.host, settings.port, get_jump_host(node), settings.connect_timeout_s)
+        began, timeout_s = time.monotonic(), self.get_answer_timeout_s(node)
         try:
             prefer_pinned_types(transport, known)
-            transport.start_client(timeout=settings.connect_timeout_s)
+            transport.start_client(timeout=timeout_s)
             return transport, check_host_key(node, known, transport.get_remote_server_key())
-        except BaseException:
+        except BaseException as error:
             transport.close()
+            # Paramiko has the same errors for a time-out and for a connection that the machine has closed.
+            if isinstance(error, paramiko.SSHException | EOFError) and time.monotonic() - began >= timeout_s:
+                silence = f"it accepts the connection but sends nothing within {timeout_s:g} s"
+                raise Unreachable(f"{describe_node(node)} does not answer: {silence}", late=True) from error
             raise
 
     def _begun(self, host: str, port: int, jump: Node | None, timeout_s: float) -> paramiko.Transport:
@@ -154,7 +169,9 @@ class SshConnections:
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 15_000)
             transport = paramiko.Transport(raw, disabled_algorithms=WEAK_ALGORITHMS)
-        transport.banner_timeout = transport.auth_timeout = transport.channel_timeout = timeout_s
+        answer_s = max(timeout_s, self.timeout_s)
+        transport.banner_timeout = transport.auth_timeout = transport.channel_timeout = answer_s
+        transport.handshake_timeout = max(transport.handshake_timeout, answer_s)
         options = transport.get_security_options()  # the quickest of the authenticated ciphers
         options.ciphers = tuple(sorted(options.ciphers, key=lambda cipher: "gcm" not in cipher))
         transport.packetizer.REKEY_BYTES = NEVER_REKEY_BYTES
@@ -213,16 +230,22 @@ def map_ssh_errors(node: Node) -> Iterator[None]:
         yield
     except QuorateError as error:
         if type(error) is Unreachable and not re.match(rf"{re.escape(node.name)}\b", str(error)):
-            raise Unreachable(f"{node.name}: {error}") from error
+            raise Unreachable(f"{node.name}: {error}", late=error.late) from error
         raise
     except paramiko.BadHostKeyException as error:
         raise HostKeyChanged(f"{node.name}: {error}") from error
     except paramiko.AuthenticationException as error:
         raise Denied(f"{node.name} refuses {node.ssh.user} with {node.ssh.identity}: {error}") from error
     except (paramiko.SSHException, OSError, EOFError) as error:
-        behind = f" behind {jump.name}" if (jump := get_jump_host(node)) else ""
-        where = f"{node.name} ({node.host}:{node.ssh.port}){behind}"
-        raise Unreachable(f"{where} does not answer: {explain_ssh_error(error)}") from error
+        if str(error).startswith(CHANNEL_TIMEOUT_ERROR):
+            late = f"{describe_node(node)} accepted the login, but did not open a session in time"
+            raise Unreachable(late, late=True) from error
+        raise Unreachable(f"{describe_node(node)} does not answer: {explain_ssh_error(error)}") from error
+
+
+def describe_node(node: Node) -> str:
+    behind = f" behind {jump.name}" if (jump := get_jump_host(node)) else ""
+    return f"{node.name} ({node.host}:{node.ssh.port}){behind}"
 
 
 def explain_ssh_error(error: Exception) -> str:

@@ -9,10 +9,11 @@ from paramiko.common import MSG_USERAUTH_INFO_REQUEST, cMSG_USERAUTH_REQUEST
 from paramiko.message import Message
 
 from activities.adapters.ssh_identity import AGENT_S, fingerprint_key
-from quorate.errors import Denied
+from quorate.errors import Denied, Unreachable
 from quorate.remote.command import Node
 
 PK_OK = MSG_USERAUTH_INFO_REQUEST  # one number with a different meaning for each method (RFC 4252, 7; RFC 4256, 3.2)
+LOGIN_TIMEOUT_ERROR = "Authentication timeout"  # paramiko raises it as a refusal
 
 
 class KeyQueryHandler(AuthHandler):
@@ -66,6 +67,8 @@ def log_in(transport: paramiko.Transport, node: Node, keys: tuple[paramiko.PKey,
         except paramiko.BadAuthenticationType:
             raise
         except paramiko.AuthenticationException as error:
+            if str(error).startswith(LOGIN_TIMEOUT_ERROR):
+                raise Unreachable(f"{node.name} answers, but the login did not end in time", late=True) from error
             said = error
             if transport.is_active():
                 continue

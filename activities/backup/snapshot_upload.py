@@ -14,7 +14,7 @@ from activities.backup.stream_check import StreamCheck, require_steady_leader
 from activities.backup.throttle import BackupThrottle, find_defragmenting, note_unwatched_disk, read_disks
 from activities.backup.tool_upload import RestoreToolUpload
 from activities.backup.upload_cleanup import clean_up_uploads
-from activities.cluster.queries import ask_all
+from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.checksums import StreamChecksum, drain_stream
@@ -38,9 +38,9 @@ from quorate.database.page_reader import decode_page_usage, encode_page_usage
 from quorate.database.snapshot_check import SnapshotProperties, join_blobs
 from quorate.errors import AlreadyThere, Corrupt, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.hash_comparison import order_hash_requests
-from quorate.etcd.members import EtcdStatus
+from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.inventory.backup_policy import Lock
-from quorate.ports import DiskStatsReader, EtcdClient, KeySigner, ObjectStore, UploadRegistry
+from quorate.ports import DiskStatsReader, EtcdClient, EtcdClients, KeySigner, ObjectStore, UploadRegistry
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import (
     BackupResult,
@@ -52,6 +52,7 @@ from quorate.runbooks.backup import (
     build_manifest,
     list_backup_notes,
 )
+from quorate.runbooks.backup_quorum_check import explain_failed_reads, require_timely_answer
 from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_baseline
 
 CHUNKS_AHEAD = 1  # buffered chunk between the threads that read, check and compress; a second one gains nothing
@@ -75,15 +76,14 @@ class SnapshotActivities:
     signing: KeySigner
     uploads: UploadRegistry
     disks: DiskStatsReader | None = None  # not needed for an import, or if the cluster is down
+    patient_etcds: EtcdClients | None = None  # they wait longer for each answer; for attempts after the first
 
     @activity.defn(name="backup.choose", no_thread_cancel_exception=True)
     def choose(self, task: BackupStepInput) -> BackupSource:
         """Choose the source. Retry for a while, because an election or a short lag is no reason to fail."""
         ticket = build_ticket(task)
-        choice = run_with_heartbeat(lambda tick: self._choose(task, ticket, tick), self.services.tick)
-        with self.services.etcds.at(choice.target, ticket) as etcd:
-            auth = bool(choice.target.user) if choice.alone else etcd.auth_enabled()  # the query needs a quorum
-        return replace(choice, auth=auth)
+        steps = self._for_attempt(ticket)
+        return run_with_heartbeat(lambda tick: steps.choose_source(task, ticket, tick), self.services.tick)
 
     @activity.defn(name="snapshots.stream", no_thread_cancel_exception=True)
     def stream(self, task: BackupStepInput) -> StreamedSnapshot:
@@ -97,7 +97,8 @@ class SnapshotActivities:
 
         def sent(tick: Heartbeat) -> tuple[StreamedSnapshot, BackupBaseline | None]:
             return run_both(
-                lambda: self._stream(task, ticket, tick), lambda: find_backup_baseline(store, cluster, cluster_id)
+                lambda: self._for_attempt(ticket).upload(task, ticket, tick),
+                lambda: find_backup_baseline(store, cluster, cluster_id),
             )
 
         put, before = run_with_heartbeat(sent, self.services.tick)
@@ -126,7 +127,7 @@ class SnapshotActivities:
 
     def taken(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> Manifest:
         """Stream, read back and publish in one step, for a member that is already chosen."""
-        return self._proved(task, lambda: self._stream(task, ticket, tick), self._proof, ticket, tick)
+        return self._proved(task, lambda: self.upload(task, ticket, tick), self._proof, ticket, tick)
 
     def imported(self, task: BackupStepInput, source: SnapshotToImport, ticket: Ticket, tick: Heartbeat) -> Manifest:
         """Stream, read back and publish a snapshot that another program has saved."""
@@ -151,6 +152,19 @@ class SnapshotActivities:
         self._publish(task, ticket, tick)
         return build_manifest(task)
 
+    def _for_attempt(self, ticket: Ticket) -> "SnapshotActivities":
+        """Wait longer for members in a repeated attempt: the first one may have failed because they are slow."""
+        if self.patient_etcds is None or ticket.attempt == 1:
+            return self
+        etcds = replace(self.services.etcds, etcds=self.patient_etcds)
+        return replace(self, services=replace(self.services, etcds=etcds), patient_etcds=None)
+
+    def choose_source(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupSource:
+        choice = self._choose(task, ticket, tick)
+        with self.services.etcds.at(choice.target, ticket) as etcd:
+            auth = bool(choice.target.user) if choice.alone else etcd.auth_enabled()  # the query needs a quorum
+        return replace(choice, auth=auth)
+
     def _choose(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupSource:
         limit = self.services.clock.monotonic() + SETTLE_S
         sick = task.request.when_sick == "degraded"
@@ -160,9 +174,12 @@ class SnapshotActivities:
                     lambda: (self._linearizable_revision(task, ticket), self._look(task, ticket)),
                     lambda: read_disks(self.disks, task.request.targets),
                 )
+                require_timely_answer(task.request.cluster, seen, task.request.member)
                 name = choose_backup_member(seen, revision, task.request.member, find_defragmenting(disks))
                 return replace(build_choice(task, name, seen, revision), notes=note_unwatched_disk(disks, name))
             except (Refusal, Unreachable) as error:
+                if isinstance(error, Unreachable) and error.late and self.patient_etcds:
+                    raise  # the next attempt waits longer
                 if self.services.clock.monotonic() >= limit and sick:
                     return self._sick(task, ticket, str(error))
                 if self.services.clock.monotonic() >= limit or (isinstance(error, Unreachable) and not sick):
@@ -190,20 +207,19 @@ class SnapshotActivities:
 
     def _linearizable_revision(self, task: BackupStepInput, ticket: Ticket) -> int:
         """Return the revision from the first member that can do a linearizable read; Unreachable if none can."""
-        reasons = []
-        for target in task.request.targets:
-            try:
-                with self.services.etcds.at(target, ticket) as etcd:
-                    return etcd.linearizable_revision()
-            except QuorateError as error:
-                reasons.append(f"{target.name}: {error}")
-        raise Unreachable(
-            f"no member of {task.request.cluster} answers a linearizable read, so it has no quorum:"
-            f" {'; '.join(reasons)}",
-            next=f"quorate inspect {task.request.cluster}",
-        )
 
-    def _stream(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> StreamedSnapshot:
+        def read(target: EtcdTarget) -> int:
+            with self.services.etcds.at(target, ticket) as etcd:
+                return etcd.linearizable_revision()
+
+        failed = {}
+        for target in task.request.targets:
+            if not isinstance(answer := try_asking(read, target), NoAnswer):
+                return answer
+            failed[target.name] = answer
+        raise explain_failed_reads(task.request.cluster, failed, self._look(task, ticket))
+
+    def upload(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> StreamedSnapshot:
         request, choice = task.request, get_choice(task)
         with self.services.etcds.at(choice.target, ticket) as etcd:
             easing = BackupThrottle(self.disks, choice.target, self.services.clock)

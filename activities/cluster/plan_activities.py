@@ -36,6 +36,7 @@ from quorate.node.leftovers import (
 from quorate.ports import RemoteNodes, SecretResolver
 from quorate.remote.command import Command, Node, build_node
 from quorate.runbooks import freeze, lay, maintain, replace_member, rotate_certificates, thaw, tidy
+from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.runbooks.tidy import LeftoverDecision
 
 Planner = Callable[[RestoreRequest, ClusterState, dict[str, str]], Plan]
@@ -120,10 +121,8 @@ class PlanActivities:
         plan = replace_member.plan_replace_member(request, seen, read_hashes(self.surveyor.etcds, request, seen))
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         member = plan.chosen.replaced.member if plan.chosen.replaced else ""
-        return replace(
-            plan,
-            ways=tuple(way for way in find_recovery_options(exclude_left_out_nodes(case)) if way.member == member),
-        )
+        ways = find_recovery_options(exclude_left_out_nodes(case))
+        return replace(plan, ways=tuple(way for way in ways if way.member == member or way.id == LONGER_LOOK_OPTION))
 
     def maintain(self, request: RestoreRequest) -> Plan:
         """Plan the maintenance. Under NOSPACE the members are compared only afterwards.

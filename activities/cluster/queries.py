@@ -44,7 +44,7 @@ def try_asking(ask: Callable[..., T], *about: object) -> T | NoAnswer:
     try:
         return ask(*about)
     except QuorateError as error:
-        return NoAnswer(str(error), error.kind)
+        return NoAnswer(str(error), error.kind, late=isinstance(error, Unreachable) and error.late)
 
 
 def ask_any_member(

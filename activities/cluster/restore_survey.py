@@ -13,6 +13,7 @@ from activities.cluster.survey import ClusterSurveyor
 from quorate.backup.catalogue import Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.cluster.control_plane import is_kubelet_starting
+from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
@@ -114,8 +115,9 @@ class RestoreSurveyor(ClusterSurveyor):
     def _settled(self, request: RestoreRequest) -> ClusterState:
         """Survey again while a kubelet, a majority, or the source member is starting."""
         until = time.monotonic() + self.patience.settle_s
+        gone = {*request.without, *parse_power_claims(request.powered_off)}
         while True:
-            seen = self.survey(request.cluster, request.settings, request.store)
+            seen = self.survey(request.cluster, request.settings, request.store, gone)
             awaited = [each for each in request.settings.members if each.name == request.from_member]
             starting = any(is_member_starting(request.settings, each, seen) for each in awaited)
             starting = starting or is_kubelet_starting(seen) or may_soon_serve(request.settings, seen)

@@ -2,7 +2,7 @@
 
 import socket
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -18,6 +18,7 @@ from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.restore_tools import ToolManifest
 from quorate.backup.restore_tools import find_stored_tool as find_tool
 from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
+from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.database.last_revision import build_file_part_command, find_last_revision
@@ -59,6 +60,11 @@ def no_left_out_members(_cluster: str) -> Mapping[str, LeftOutMember]:
     return {}
 
 
+def assume_no_login(_node: Node) -> bool:
+    """Report no login: the connections are not known."""
+    return False
+
+
 MANIFESTS_READ = 200  # backups; of thousands a survey needs only the newest that count
 
 
@@ -82,6 +88,22 @@ class SurveyTimeouts:
     store_s: float | None = None  # the store, if the cache already has its older contents
     closer_s: float | None = None  # the second survey for details
     settle_s: float = 30.0  # wait for members and kubelets that are starting, before a restore is planned
+    timeout_s: float = 0.0  # of a longer look; its connections wait as long for each answer
+
+    def extend(self, timeout_s: float) -> "SurveyTimeouts":
+        """Return the limits of a longer look. A read without a leader keeps its limit, since it waits in vain."""
+        node_s, store_s, closer_s = (
+            each and max(each, timeout_s) for each in (self.node_s, self.store_s, self.closer_s)
+        )
+        return replace(self, node_s=node_s, store_s=store_s, closer_s=closer_s, timeout_s=timeout_s)
+
+
+@dataclass(frozen=True, slots=True)
+class PatientClients:
+    """Connections that wait `LONGER_LOOK_S` for each answer."""
+
+    hosts: RemoteNodes
+    etcds: EtcdClients
 
 
 @dataclass(frozen=True)
@@ -100,12 +122,24 @@ class ClusterSurveyor:
     within_s: float = 0.0  # highest age of cached store contents; 0 always reads the store
     patience: SurveyTimeouts = SurveyTimeouts()
     tell: Callable[[str], None] = ignore_message  # receives messages about slow parts
+    patient: PatientClients | None = None  # to take a longer look by itself after a time-out
+    is_logged_in: Callable[[Node], bool] = assume_no_login
 
-    def survey(self, name: str, cluster: Cluster, store: StoreSettings) -> ClusterState:
-        """Query everything in parallel. A part that does not answer hides no other answer."""
+    def survey(self, name: str, cluster: Cluster, store: StoreSettings, gone: Collection[str] = ()) -> ClusterState:
+        """Query everything in parallel. A part that does not answer hides no other answer.
+
+        No longer look is taken for the nodes in `gone`, which a person has given up.
+        """
         asked: dict[str, Future[Any]] = {}
         with report_late_answers(asked, self.tell):
-            return self._survey(name, cluster, store, asked)
+            seen = self._survey(name, cluster, store, asked)
+        late = [each for each in list_undecided(cluster, seen) if each not in {*gone, *seen.left_out_by}]
+        if not late or self.patient is None:
+            return seen
+        self.tell(f"{', '.join(late)} did not answer in time; asking again and waiting up to {LONGER_LOOK_S:g} s")
+        patience = self.patience.extend(LONGER_LOOK_S)
+        longer = replace(self, hosts=self.patient.hosts, etcds=self.patient.etcds, patience=patience)
+        return longer.survey(name, cluster, store)
 
     def _survey(
         self, name: str, cluster: Cluster, store: StoreSettings, asked: dict[str, "Future[Any]"]
@@ -122,7 +156,7 @@ class ClusterSurveyor:
         stored = pool.submit(try_asking, self._stored, name, cluster, store)
         asked |= nodes | {f"etcd on {member}": each for member, each in etcd.items()} | {STORE_NAME: stored}
         heard = collect_answers(etcd, began, self.patience.node_s)
-        seen = collect_answers(nodes, began, self.patience.node_s)
+        seen = self._note_logins(name, cluster, collect_answers(nodes, began, self.patience.node_s))
         if has_too_few_running(cluster, seen, heard):
             read = collect_answers(reads, began, 0.0, "too few members run for a quorum")
         else:
@@ -142,6 +176,8 @@ class ClusterSurveyor:
             etcd=heard,
             reads={member: each for member, each in read.items() if isinstance(each, int)},
             unread={member: each.reason for member, each in read.items() if isinstance(each, NoAnswer)},
+            late_reads=list_late(read),
+            timeout_s=self.patience.timeout_s,
             manifests=stock.shelf.manifests,
             doubted=dict(stock.doubted),
             quarantined=dict(stock.shelf.quarantined),
@@ -163,6 +199,18 @@ class ClusterSurveyor:
         if may_be_electing(whole, read):
             whole = self._elected(cluster, whole)
         return self._tooled(cluster, store, self._closer(name, cluster, whole))
+
+    def _note_logins(
+        self, name: str, cluster: Cluster, nodes: dict[str, NodeState | NoAnswer]
+    ) -> dict[str, NodeState | NoAnswer]:
+        """Add to a time-out that the login has succeeded, which shows that the machine runs."""
+        return nodes | {
+            member.name: replace(answer, reason=f"{answer.reason} (logged in, but the inspection did not end)")
+            for member in cluster.members
+            if isinstance(answer := nodes[member.name], NoAnswer)
+            and answer.late
+            and self.is_logged_in(build_node(name, cluster, member))
+        }
 
     def _tooled(self, cluster: Cluster, store: StoreSettings, seen: ClusterState) -> ClusterState:
         """Add the store's restore tools for nodes that have none."""
@@ -278,6 +326,10 @@ class ClusterSurveyor:
     def _doubted(self, catalogued: CachedBackupIndex, shelf: BackupIndex, cluster: Cluster) -> Mapping[str, str]:
         trust = cluster.trust
         return catalogued.doubted(shelf, trust, lambda each: find_signature_problem(each, trust, self.signatures))
+
+
+def list_late(answers: Mapping[str, object]) -> frozenset[str]:
+    return frozenset(name for name, each in answers.items() if isinstance(each, NoAnswer) and each.late)
 
 
 def has_too_few_running(

@@ -7,8 +7,9 @@ from typing import Protocol, TypeVar
 from urllib.parse import urlsplit
 
 from quorate.errors import NotForwarded, QuorateError
+from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.members import EtcdTarget
-from quorate.ports import ApiServerClient, ApiServerClients, EtcdClient, EtcdClients
+from quorate.ports import ApiServerClient, ApiServerClients, DiskStatsReader, EtcdClient, EtcdClients
 from quorate.remote.command import Node
 
 T = TypeVar("T")
@@ -74,6 +75,15 @@ class ForwardedEtcds:
             return
         with tunnel_to_member(self.tunnels, target.through, target) as dialled, self.etcds.at(dialled) as etcd:
             yield etcd
+
+
+@dataclass(frozen=True, slots=True)
+class ForwardedDisks:
+    disks: DiskStatsReader
+    tunnels: Tunnels
+
+    def read(self, target: EtcdTarget) -> DiskStats:
+        return read_metrics(self.tunnels, target, self.disks.read)
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ def needs_connection_tests(seen: ClusterState) -> bool:
 
     Each test leaves a line in a member's log, so none is made while reads work.
     """
-    return bool(seen.reachable) and (not seen.has_quorum or len(seen.unreachable) >= seen.quorum)
+    return bool(seen.reachable) and (not seen.has_quorum or seen.hides_majority)
 
 
 def list_member_ports(member: Member) -> tuple[tuple[str, int], ...]:

@@ -19,8 +19,7 @@ def parse_power_claims(said: tuple[str, ...]) -> dict[str, str]:
 
 def find_power_doubts(cluster: Cluster, seen: ClusterState) -> tuple[str, ...]:
     """Return why an unreachable majority may still run, or why a node claimed to be off is not."""
-    majority = len(seen.unreachable) >= seen.quorum
-    return (*find_power_contradictions(seen), *(find_unconfirmed_nodes(cluster, seen) if majority else ()))
+    return (*find_power_contradictions(seen), *(find_unconfirmed_nodes(cluster, seen) if seen.hides_majority else ()))
 
 
 def find_power_contradictions(seen: ClusterState) -> Iterator[str]:

@@ -7,7 +7,8 @@ from quorate.backup.catalogue import Manifest
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
 from quorate.etcd.latencies import ClusterVitals
-from quorate.etcd.members import EtcdStatus, compute_quorum
+from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
+from quorate.etcd.membership import get_member_list
 from quorate.node.certificates import Certificate
 from quorate.node.probe import NodeState
 
@@ -60,6 +61,8 @@ class ClusterState:
     vitals: ClusterVitals = field(default_factory=ClusterVitals)  # read only for a person's survey
     left_out: tuple[str, ...] = ()  # members that the plan leaves out, because they are gone for good
     left_out_by: dict[str, str] = field(default_factory=dict)  # by name, the restore that left a member out
+    late_reads: frozenset[str] = frozenset()  # members whose linearizable read timed out
+    timeout_s: float = 0.0  # how long the survey waited for each answer; 0 for the usual short limits
 
     @property
     def answering(self) -> dict[str, EtcdStatus]:
@@ -96,8 +99,26 @@ class ClusterState:
         return self.cluster_ids[0] if len(self.cluster_ids) == 1 else ""
 
     @property
+    def listed_voters(self) -> tuple[ListedMember, ...]:
+        """The voters of etcd's own list; none if no member answers, or one of another cluster does."""
+        if not self.cluster_id or any(each.cluster_id not in self.related() for each in self.counting[-1:]):
+            return ()
+        return tuple(row for row in get_member_list(self.answering) if not row.learner)
+
+    @property
+    def voters(self) -> int:
+        """The number of voters by etcd's own list, else by the inventory."""
+        return len(self.listed_voters) or len(self.etcd)
+
+    @property
     def quorum(self) -> int:
-        return compute_quorum(len(self.etcd))
+        return compute_quorum(self.voters)
+
+    @property
+    def hides_majority(self) -> bool:
+        """Whether the nodes that cannot be inspected are a majority, of the inventory or of etcd's own list."""
+        listed = sum(row.name in self.unreachable for row in self.listed_voters)
+        return len(self.unreachable) >= compute_quorum(len(self.etcd)) or listed >= self.quorum
 
     @property
     def counting(self) -> tuple[Manifest, ...]:

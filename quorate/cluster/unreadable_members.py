@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
+from quorate.cluster.late_answers import explain_timed_out_reads, is_quorum_undecided
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.errors import CredentialUnreadable, LoginRefused, NoAnswer, TlsRefused
@@ -73,6 +74,8 @@ def describe_unreadable_members(
     settings: Cluster, seen: ClusterState, refusals: frozenset[str] = REFUSAL_KINDS
 ) -> str:
     """Describe all unreadable members, grouped by reason."""
+    if is_quorum_undecided(settings, seen):
+        return explain_timed_out_reads(settings, seen)
     by_reason = dict[str, list[str]]()
     for name, reason in find_unreadable_members(settings, seen, refusals).items():
         by_reason.setdefault(reason.rpartition("): ")[2], []).append(name)

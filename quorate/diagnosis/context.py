@@ -42,6 +42,11 @@ class DiagnosisContext:
         }
 
     @property
+    def unstarted_voters(self) -> tuple[str, ...]:
+        """The peer URLs of voters that were added and never started. etcd lists them without a name."""
+        return tuple(",".join(row.peer_urls) or row.id for row in self.seen.listed_voters if not row.name)
+
+    @property
     def claim(self) -> str:
         """The operation that claims the nodes, or ""."""
         return next((node.holder for node in self.seen.reachable.values() if node.holder), "")

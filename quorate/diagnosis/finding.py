@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Literal
 
 from quorate.engine.plan import RecoveryOption
@@ -18,6 +19,8 @@ class Remedy:
     mode: str  # propose | act
     command: str
     steps: tuple[str, ...]
+    earliest_at: datetime | None = None  # when the daemon may start it; None if no daemon has seen the fault
+    waits_for: str = ""  # the guards or gates that kept the daemon from starting it at its last look
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,11 +2,14 @@
 
 from collections.abc import Iterator
 
-from quorate.cluster import history, unreadable_members
+from quorate.cluster import history, late_answers, unreadable_members
 from quorate.cluster.outage_causes import format_rotation_command
+from quorate.cluster.state import ClusterState
+from quorate.diagnosis import timeouts
 from quorate.diagnosis.context import DiagnosisContext, format_log_command
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_recovery_options, find_thaw_problem
+from quorate.etcd.membership import find_member_row
 from quorate.node.static_pod import FROZEN_STATE
 
 
@@ -17,8 +20,8 @@ def get_quorum_state(case: DiagnosisContext) -> str:
         return "impostor"
     if seen.has_quorum:
         return "holds" if len(seen.cluster_ids) <= 1 or find_majority_cluster_id(seen) else "unknown"
-    hidden = len(seen.unreachable) >= seen.quorum or unreadable_members.find_unreadable_members(case.settings, seen)
-    return "unknown" if hidden else "lost"
+    hidden = seen.hides_majority or unreadable_members.find_unreadable_members(case.settings, seen)
+    return "unknown" if hidden or late_answers.is_quorum_undecided(case.settings, seen) else "lost"
 
 
 def diagnose_outage_causes(case: DiagnosisContext) -> Iterator[Finding]:
@@ -101,9 +104,10 @@ def diagnose_claimed(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
     """Report a lost quorum: a majority may serve unseen, a start may be enough, or a restore is needed."""
-    seen, voters = case.seen, len(case.seen.etcd)
+    seen, undecided = case.seen, timeouts.is_state_undecided(case)
     if (
         seen.has_quorum
+        or (undecided and not timeouts.is_majority_silent(case))
         or (len(find_corrupt_members(case)) == 1 and has_agreed_leader(case))
         or (case.frozen and find_thaw_problem(case))
     ):
@@ -117,21 +121,43 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         remedy = format_rotation_command(case.name) if renews else f"quorate doctor {case.name}"
         yield Finding("unreadable", "FAIL", message, evidence, remedy)
         return
-    evidence = "; ".join(case.gone.values()) or "every member answers, but none serves a linearizable read"
-    answer = f"{len(seen.answering)} of {voters} members answer, {seen.quorum} are needed"
-    if len(seen.unreachable) >= seen.quorum:
+    missing = (*case.gone.values(), *describe_unknown_voters(case))
+    evidence = "; ".join(missing) or "every member answers, but none serves a linearizable read"
+    answer = f"{count_answering_voters(seen)} of {seen.voters} members answer, {seen.quorum} are needed"
+    if seen.hides_majority:
         message = (
             "the state of the cluster is unknown: a majority does not answer over SSH "
             f"({', '.join(sorted(seen.unreachable))})"
         )
         warning = "do NOT restore before you know that these machines are off: they may be serving clients"
-        yield Finding(
-            "majority-unreachable", "FAIL", message, f"{evidence}; {warning}", f"quorate doctor {case.name}"
-        )
+        command = timeouts.format_longer_inspection(case) if undecided else f"quorate doctor {case.name}"
+        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", command)
         return
     message, found = f"quorum is lost: {answer}", find_recovery_options(case)
     aid = found[0].command if found else f"quorate doctor {case.name}"
     yield Finding("quorum-lost", "FAIL", message, evidence, aid, found)
+
+
+def count_answering_voters(seen: ClusterState) -> int:
+    return sum(not each.learner for each in seen.answering.values())
+
+
+def describe_unknown_voters(case: DiagnosisContext) -> Iterator[str]:
+    """Name the voters of etcd's own list that never started, or that the inventory does not have."""
+    yield from (f"the voter at {urls} was added and never started" for urls in case.unstarted_voters)
+    rows = case.seen.listed_voters
+    if len(rows) > len(case.settings.members):
+        known = {find_member_row(rows, each.name, each.peer_urls) for each in case.settings.members}
+        yield from (f"the voter {row.name} is not in the inventory" for row in rows if row.name and row not in known)
+
+
+def diagnose_unknown_voters(case: DiagnosisContext) -> Iterator[Finding]:
+    """Report voters that count towards the quorum, although no survey asks them."""
+    seen = case.seen
+    if seen.has_quorum and not case.claim and seen.voters > len(seen.etcd):
+        message = f"the cluster has {seen.voters} voters and needs {seen.quorum}, the inventory has {len(seen.etcd)}"
+        command = f"quorate scale {case.name} --dry-run  # or add the missing member to the inventory"
+        yield Finding("voter-unknown", "WARN", message, "; ".join(describe_unknown_voters(case)), command)
 
 
 def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
@@ -142,7 +168,10 @@ def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
     ):
         return
     by_member = {way.member: way for way in find_recovery_options(case)}
+    slow = timeouts.list_slow_members(case)
     for name, instead in case.gone.items():
+        if name in slow:
+            continue
         evidence = (
             f"{instead}. The other members serve: do NOT restore, that would discard the data of a working cluster"
         )

@@ -26,6 +26,7 @@ from quorate.diagnosis.context import (
 from quorate.diagnosis.lost_files import format_lay_command
 from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem
 from quorate.diagnosis.startup import START_WAIT_S, format_wait_command, is_member_starting, list_restarting_members
+from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.plan import NO_LOSS, RecoveryOption
 from quorate.errors import BadInput, NoAnswer
 from quorate.restore.outage import format_age
@@ -40,7 +41,9 @@ def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     foreign = find_impostor_evidence(seen)
     if seen.has_quorum and not foreign:
         return tuple(offer_member_repair(case))
-    if len(seen.unreachable) >= seen.quorum or find_unreadable_members(case.settings, seen):
+    if is_state_undecided(case):
+        return (offer_longer_look(case),)
+    if seen.hides_majority or find_unreadable_members(case.settings, seen):
         return ()
     return (*offer_file_restore(case), *(() if foreign else offer_lossless(case)), *offer_restores(case))
 
@@ -72,8 +75,9 @@ def find_stray_members(seen: ClusterState) -> dict[str, str]:
 
 def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     """Offer a repair for each lost member. While the quorum holds, a restore is never offered."""
-    apart = find_stray_members(case.seen)
-    for name in sorted({*case.gone, *apart}):
+    apart, slow = find_stray_members(case.seen), list_slow_members(case)
+    yield from (offer_longer_look(case, name) for name in slow)
+    for name in sorted({*case.gone, *apart} - set(slow)):
         if name in case.seen.unreachable:
             yield RecoveryOption(
                 "reach", f"find out why {name} does not answer", NO_LOSS, f"quorate doctor {case.name}", name
@@ -107,6 +111,7 @@ def offer_lossless(case: DiagnosisContext) -> Iterator[RecoveryOption]:
         )
     for cause in case.causes:
         yield RecoveryOption("remove-cause", f"remove the cause: {cause}", NO_LOSS, cause.remedy, cause.member)
+    yield from offer_unstarted_voters(case)
     if names := find_startable_members(case):
         yield offer_start(case, names)
     elif names := list_restarting_members(case):
@@ -115,6 +120,15 @@ def offer_lossless(case: DiagnosisContext) -> Iterator[RecoveryOption]:
         what = f"restart {', '.join(names)}, whose etcd runs but does not answer"
         command = f"{case.at(names[0])} {format_restart_command(case.unit(case.seen.reachable[names[0]]))}"
         yield RecoveryOption("restart", what, NO_LOSS, command, names[0])
+
+
+def offer_unstarted_voters(case: DiagnosisContext) -> Iterator[RecoveryOption]:
+    """Offer to start voters that were added and never started, if they and the answering ones would be a quorum."""
+    urls = case.unstarted_voters
+    if urls and len(urls) + len(list_serving_members(case.seen)) >= case.seen.quorum:
+        what = f"start the member at {', '.join(urls)}, which was added as a voter and never started"
+        how = f"after you started etcd at {urls[0]} with --initial-cluster-state=existing"
+        yield RecoveryOption("start-added", what, NO_LOSS, f"quorate inspect {case.name}  # {how}")
 
 
 def find_hanging_members(case: DiagnosisContext) -> tuple[str, ...]:
@@ -167,7 +181,7 @@ def offer_start(case: DiagnosisContext, names: tuple[str, ...]) -> RecoveryOptio
 
 
 def offer_waiting(case: DiagnosisContext, names: tuple[str, ...]) -> RecoveryOption:
-    what = f"wait up to {START_WAIT_S / 60:.0f} minutes: etcd is being started on {', '.join(names)}, with its data"
+    what = f"wait up to {START_WAIT_S / 60:.0f} minutes: etcd is being started on {', '.join(names)}"
     return RecoveryOption("wait", what, NO_LOSS, format_wait_command(case), names[0])
 
 

@@ -58,8 +58,13 @@ def is_confirmed(sighting: Sighting, now: float, least_s: float = SEEN_MIN_S) ->
     return sighting.count >= SIGHTINGS_MIN and now - sighting.since >= least_s
 
 
+def get_least_wait_s(fault: FaultKind) -> float:
+    """Return how long a fault has to last before the daemon mends it."""
+    return LONGER_WAITS_S.get(fault, SEEN_MIN_S)
+
+
 def check_sightings(at: RemedyContext) -> str:
-    least_s = LONGER_WAITS_S.get(at.remedy.fault, SEEN_MIN_S)
+    least_s = get_least_wait_s(at.remedy.fault)
     return "" if is_confirmed(at.sighting, at.now, least_s) else f"it has to last for {least_s / 60:.0f} minutes"
 
 

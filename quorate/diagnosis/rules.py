@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Literal
 
+from quorate.cluster.late_answers import list_undecided
 from quorate.cluster.outage_causes import format_space_command, list_etcd_certificates
 from quorate.diagnosis import (
     certificate_expiry,
@@ -13,6 +14,7 @@ from quorate.diagnosis import (
     left_out_nodes,
     membership,
     quorum,
+    timeouts,
     versions,
 )
 from quorate.diagnosis.context import DiagnosisContext
@@ -23,7 +25,12 @@ from quorate.diagnosis.remedies import attach_remedies
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.probe import NodeState
 from quorate.node.static_pod import FROZEN_STATE
-from quorate.restore.environment_gates import QUOTA_PART_MAX, check_clock_skew, find_certificate_problems
+from quorate.restore.environment_gates import (
+    QUOTA_PART_MAX,
+    check_clock_skew,
+    find_certificate_problems,
+    get_quota_bytes,
+)
 
 FIRST_FINDINGS = ("claimed", FROZEN_STATE)
 STOPPED_FINDINGS = ("quorum-lost", "member-lost", "control-plane")
@@ -66,22 +73,25 @@ def get_member_name(case: DiagnosisContext, member_id: str) -> str:
 
 def diagnose_silent_nodes(case: DiagnosisContext) -> Iterator[Finding]:
     """Report unreachable nodes whose member answers. They could not be fenced."""
+    undecided = list_undecided(case.settings, case.seen)
     for name, silence in sorted(case.seen.unreachable.items()):
-        if name not in case.gone:
+        if name not in case.gone and name not in undecided:
             message = f"{name} cannot be inspected, although its etcd answers"
             yield Finding("node-unreachable", "WARN", message, silence.reason, f"quorate doctor {case.name}")
 
 
 def diagnose_quota(case: DiagnosisContext) -> Iterator[Finding]:
     for name, etcd in sorted(case.seen.answering.items()):
-        if etcd.quota_bytes and etcd.db_bytes > QUOTA_PART_MAX * etcd.quota_bytes:
-            part = round(100 * etcd.db_bytes / etcd.quota_bytes)
-            used, size, limit = (each / MIB for each in (etcd.db_in_use_bytes, etcd.db_bytes, etcd.quota_bytes))
-            evidence = f"{size:.1f} of {limit:.1f} MiB; {used:.1f} MiB hold data, a defragmentation frees the rest"
-            aid = format_space_command(case.settings, case.name)
-            level: Literal["FAIL", "WARN"] = (
-                "FAIL" if etcd.db_bytes > QUOTA_PART_CRITICAL * etcd.quota_bytes else "WARN"
+        quota_bytes = get_quota_bytes(case.settings, case.seen, name, case.seen.reachable.get(name, NodeState()))
+        if quota_bytes and etcd.db_bytes > QUOTA_PART_MAX * quota_bytes:
+            part = round(100 * etcd.db_bytes / quota_bytes)
+            used, size, limit = (each / MIB for each in (etcd.db_in_use_bytes, etcd.db_bytes, quota_bytes))
+            evidence = (
+                f"{size:.1f} of {limit:.1f} MiB; {used:.1f} MiB hold data and its old revisions. A compaction "
+                "removes the old revisions, and a defragmentation then frees the space"
             )
+            aid = format_space_command(case.settings, case.name)
+            level: Literal["FAIL", "WARN"] = "FAIL" if etcd.db_bytes > QUOTA_PART_CRITICAL * quota_bytes else "WARN"
             yield Finding("quota", level, f"the database of {name} fills {part} % of its quota", evidence, aid)
 
 
@@ -154,6 +164,7 @@ def diagnose_restore_proofs(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
+    timeouts.diagnose_timeouts,
     quorum.diagnose_outage_causes,
     quorum.diagnose_impostor,
     quorum.diagnose_mixed_cluster_ids,
@@ -166,6 +177,7 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     diagnose_alarms,
     diagnose_silent_nodes,
     membership.diagnose_learners,
+    quorum.diagnose_unknown_voters,
     diagnose_quota,
     cluster_size.diagnose_disk_space,
     cluster_size.diagnose_lagging_members,

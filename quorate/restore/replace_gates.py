@@ -7,6 +7,7 @@ from quorate.cluster import history
 from quorate.cluster.control_plane import describe_duplicate_manifests as manifests_told
 from quorate.cluster.control_plane import find_duplicate_manifests
 from quorate.cluster.deleted_data import find_ending_members, is_data_deleted
+from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import RestoreRequest
@@ -121,7 +122,7 @@ def check_quorum(aim: ReplaceContext) -> str:
     now, corrupt = count_votes(aim.rows, aim.others), any(kind == "CORRUPT" for _, kind in list_alarms(aim))
     if any(name in aim.seen.reads for name in aim.others) or (corrupt and now.holds):
         return ""
-    return (
+    return explain_timed_out_reads(aim.settings, aim.seen) or (
         "none of the other members serves a linearizable read: without a quorum no member can be removed or "
         f"added; `quorate plan restore {aim.request.cluster}` shows the ways to recover"
     )

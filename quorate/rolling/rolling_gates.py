@@ -6,6 +6,7 @@ from typing import TypeVar
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster import history
+from quorate.cluster.late_answers import explain_timed_out_reads, list_late_members
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Gate
@@ -99,6 +100,8 @@ def omit_gates(table: GateTable[C], *keys: str) -> GateTable[C]:
 def check_quorum(case: RollingContext) -> str:
     if case.seen.has_quorum:
         return ""
+    if timed_out := explain_timed_out_reads(case.settings, case.seen):
+        return timed_out
     command = f"quorate plan restore {case.request.cluster}"
     return f"no member serves a linearizable read; `{command}` shows the ways to recover"
 
@@ -135,9 +138,10 @@ def check_voters_up(case: RollingContext) -> str:
     """Refuse while a voter is down: to block another one could cost the quorum."""
     up = {each.member_id for each in case.up.values()}
     down = sorted(row.name or row.id for row in get_member_list(case.up) if not row.learner and row.id not in up)
-    return (
-        f"{', '.join(down)} is down: while another member is blocked the cluster may lose its quorum" if down else ""
-    )
+    late = set(down) <= set(list_late_members(case.settings, case.seen))
+    state = "did not answer in time" if late else "is down"
+    risk = "while another member is blocked the cluster may lose its quorum"
+    return f"{', '.join(down)} {state}: {risk}" if down else ""
 
 
 def check_nodes_reachable(case: RollingContext) -> str:

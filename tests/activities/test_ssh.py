@@ -101,8 +101,17 @@ def test_silent_ssh_port_is_described_as_silent(hosts: SshHosts, tmp_path: Path)
         at = replace(at, ssh=at.ssh.model_copy(update={"connect_timeout_s": 0.5}))
         with pytest.raises(
             Unreachable, match=r"a \(.*\) does not answer: it accepts the connection but sends nothing"
-        ):
+        ) as caught:
             hosts.survey(at, Probe())
+    assert caught.value.late
+
+
+def test_refused_connection_is_no_timeout(hosts: SshHosts, tmp_path: Path) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        with pytest.raises(Unreachable, match="refused") as caught:
+            hosts.survey(node(tmp_path, Sshd([], closed.getsockname()[1]), ECDSA), Probe())
+    assert not caught.value.late
 
 
 @pytest.mark.slow

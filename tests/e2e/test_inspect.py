@@ -41,7 +41,9 @@ def advice(said: dict[str, Any]) -> dict[str, dict[str, Any]]:
 def test_inspect_shows_other_nodes_when_one_hangs(whole: QuorateCli) -> None:
     name = whole.lab.nodes[2].name
     with hanging(whole.lab, 2):
-        answer = whole.json("inspect", whole.cluster, exit_code=3)
+        (late,) = whole.json("inspect", whole.cluster, exit_code=3)["findings"]
+        answer = whole.json("--timeout", "30s", "inspect", whole.cluster, exit_code=3)
+    assert (late["id"], late["message"]) == ("timed-out", f"{name} did not answer in time, the quorum holds")
     assert answer["quorum"]["holds"]
     assert {each["name"] for each in answer["members"] if "error" in each} == {name}
     assert not next(each for each in answer["members"] if each["name"] == name)["node"]["reachable"]

@@ -12,6 +12,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.quorum import get_quorum_state
+from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
@@ -20,6 +21,7 @@ from quorate.etcd.readiness import SETTLED_S
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.monitoring.metrics import estimate_snapshot_loss
 from worker.daemon.operation_history import read_drill_coverage
+from worker.state.remedy_waits import read_remedy_waits
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -61,7 +63,7 @@ class ClusterHealth:
         case = select_members(self.case)
         state = get_quorum_state(case)
         said = "LOST" if state == "lost" else state
-        return f"{said}, {len(case.seen.answering)} of {len(case.seen.etcd)} answer"
+        return f"{said}, {len(case.seen.answering)} of {max(case.seen.voters, len(case.seen.etcd))} answer"
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +115,7 @@ def read_detailed_health(wiring: "Wiring", name: str, *, waited: bool = False) -
 
 
 def survey_cluster(wiring: "Wiring", name: str, cluster: "Cluster") -> ClusterState:
-    patience = SurveyTimeouts(cluster.ssh.connect_timeout_s, ANSWER_S, ANSWER_S, CLOSER_S)
+    patience = SurveyTimeouts(cluster.ssh.connect_timeout_s, ANSWER_S, ANSWER_S, CLOSER_S).extend(wiring.timeout_s)
     surveyor = replace(wiring.surveyor, within_s=FRESH_S, patience=patience)
     return surveyor.survey(name, cluster, wiring.settings.store(name))
 
@@ -134,9 +136,9 @@ def build_cluster_health(
 ) -> ClusterHealth:
     case = DiagnosisContext(name, wiring.settings.cluster(name), seen, datetime.now(UTC), waited)
     held = tuple(each for each in every if each.cluster == name)
-    return ClusterHealth(
-        case, (*collect_findings(case), *find_due_drills(held)), estimate_current_loss(wiring, case), drills=held
-    )
+    waits = read_remedy_waits(wiring.settings.state, name, case.now.timestamp())
+    findings = (*(add_remedy_wait(each, waits) for each in collect_findings(case)), *find_due_drills(held))
+    return ClusterHealth(case, findings, estimate_current_loss(wiring, case), drills=held)
 
 
 def find_due_drills(held: "Iterable[DrillCoverage]") -> "Iterator[Finding]":

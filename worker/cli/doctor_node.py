@@ -46,7 +46,7 @@ def check_node(
             next=""
             if ssh
             else broken
-            or (f"quorate hosts ls {at.cluster}" if there.kind in KEY_KINDS else format_reach_command(at)),
+            or (f"quorate hosts ls {at.cluster}" if there.kind in KEY_KINDS else format_reach_command(at, seen)),
             unreachable=not ssh,
         )
         if ssh:
@@ -208,14 +208,24 @@ def check_node_disk_space(cluster: "Cluster", name: str, seen: "ClusterState") -
         yield DoctorCheck("space", name, ok=ok, said=said, next="" if ok else make_room)
 
 
-def format_reach_command(at: "Node") -> str:
+def format_reach_command(at: "Node", seen: "ClusterState") -> str:
+    """Format the next command for a node that does not answer over SSH: after a time-out, a longer look."""
+    from quorate.cluster.late_answers import format_longer_look, has_waited_long
     from quorate.remote.command import format_ssh_command
 
+    late = seen.unreachable[at.name].late
+    if late and not has_waited_long(seen):
+        return format_longer_look(f"doctor {at.cluster}")
+    if late:
+        return f"{format_ssh_command(at)} uptime  # the machine accepts connections: is it overloaded, or paused?"
+    if at.name in seen.answering:
+        return f"{format_ssh_command(at)}  # its etcd answers: does sshd run there, and does it accept this login?"
     return f"{format_ssh_command(at)}  # is the machine switched on and connected to the network?"
 
 
 def check_etcd(cluster: "Cluster", at: "Node", seen: "ClusterState", broken: str = "") -> DoctorCheck:
     """Check the etcd of a node. If the node itself is silent, the state of its etcd is unknown."""
+    from quorate.cluster.late_answers import format_longer_look, has_waited_long, list_late_members
     from quorate.errors import NoAnswer
 
     name, there = at.name, seen.etcd[at.name]
@@ -223,6 +233,8 @@ def check_etcd(cluster: "Cluster", at: "Node", seen: "ClusterState", broken: str
     if isinstance(there, NoAnswer):
         remedy = f"quorate inspect {at.cluster}  # shows the state of the cluster"
         if name in seen.unreachable:
-            remedy = broken or format_reach_command(at)
+            remedy = broken or format_reach_command(at, seen)
+        elif name in list_late_members(cluster, seen) and not has_waited_long(seen):
+            remedy = format_longer_look(f"doctor {at.cluster}")
         return DoctorCheck("etcd", name, ok=False, said=there.reason, next=remedy, unreachable=True)
     return DoctorCheck("etcd", name, ok=True, said=f"{there.version} answers {how}")

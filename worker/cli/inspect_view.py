@@ -103,7 +103,7 @@ def build_member_row(looked: "ClusterHealth", name: str, colour: "TextColours") 
     """Build the row of a member; `-` stands for an unknown value."""
     etcd = looked.seen.etcd[name]
     if isinstance(etcd, NoAnswer):
-        return [name, "-", colour.state("silent"), *["-"] * 7]
+        return [name, "-", colour.state(describe_silence(etcd)), *["-"] * 7]
     alarms = sorted({kind for member, kind in etcd.alarms if member == etcd.member_id})
     return [
         name,
@@ -126,7 +126,7 @@ def build_node_row(looked: "ClusterHealth", name: str, colour: "TextColours") ->
     node, took = looked.seen.nodes.get(name), get_fsync_p99_s(looked, name)
     fsync = "-" if took is None else format_short_duration(took)
     if node is None or isinstance(node, NoAnswer):
-        return [name, colour.state("silent"), "-", "-", fsync, "-"]
+        return [name, colour.state(describe_silence(node)), "-", "-", fsync, "-"]
     free = node.spaces.get(looked.case.settings.etcd.data_dir)
     first = find_ending_certificate(looked, name)
     return [
@@ -137,6 +137,10 @@ def build_node_row(looked: "ClusterHealth", name: str, colour: "TextColours") ->
         fsync,
         f"{first['days_left']:.0f} d  {first['path'].rpartition('/')[2]}" if first else "-",
     ]
+
+
+def describe_silence(answer: NoAnswer | None) -> str:
+    return "timed out" if answer and answer.late else "silent"
 
 
 def get_member_role(looked: "ClusterHealth", name: str) -> str:

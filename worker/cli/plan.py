@@ -146,7 +146,16 @@ def restore(
         if not plan.refusals:
             following = here.typed(*list_source_options(plan), verb="restore", without=(*SOURCE_PARAMETERS, "output"))
             print_text(f"\nnext: {here.command(following)}")
+        elif following := get_longer_look_command(plan):
+            print_text(f"\nnext: {here.command(following)}")
     return REFUSED_EXIT if plan.refusals else 0
+
+
+def get_longer_look_command(plan: "Plan") -> str:
+    """Return the command that waits longer, if time-outs may be the reason for a refusal."""
+    from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
+
+    return next((way.command for way in plan.ways[:1] if way.id == LONGER_LOOK_OPTION), "")
 
 
 def build_restore_request(

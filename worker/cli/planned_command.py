@@ -23,7 +23,7 @@ from worker.cli.options import (
     print_text,
     print_warning,
 )
-from worker.cli.plan import REFUSED_EXIT, gate_json, plan_json, use_other_store
+from worker.cli.plan import REFUSED_EXIT, gate_json, get_longer_look_command, plan_json, use_other_store
 from worker.cli.plan_view import render_plan
 from worker.cli.results import print_result
 from worker.cli.server_query import ask_server_or_none
@@ -80,7 +80,8 @@ def run_planned_command(
         fields |= {field: value for field, value in list_planned_fields(plan) if field in fields}
         if plan.refusals:
             plan = use_other_store(plan, store)
-            return print_refusal(here, output, fields, plan, after_refusal(plan, here))
+            following = here.command(get_longer_look_command(plan)) or after_refusal(plan, here)
+            return print_refusal(here, output, fields, plan, following)
         if dry_run:
             return print_dry_run(here, output, fields, plan)
         if output is OutputForm.TABLE:

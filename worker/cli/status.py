@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from quorate.backup.catalogue import Manifest
-    from quorate.diagnosis.finding import Finding
+    from quorate.diagnosis.finding import Finding, Remedy
     from quorate.engine.plan import RecoveryOption
     from worker.cli.cluster_health import ClusterHealth
     from worker.cli.format import TextColours
@@ -155,11 +155,22 @@ def render_remedy(finding: "Finding", here: CliContext, columns: int) -> list[st
 
     if (remedy := finding.remedy) is None:
         return []
-    who = "the daemon starts it once its guards allow" if remedy.mode == "act" else "it asks first"
+    who = describe_remedy_start(remedy) if remedy.mode == "act" else "it asks first"
     words, _, condition = remedy.command.partition("  # ")
     command = [] if remedy.command == finding.next else [f"     {here.command(words)}"]
     title = f"remedy, {condition}" if condition else "remedy"
     return [wrap_text(f"   {title}: {remedy.runbook}, {len(remedy.steps)} steps; {who}", columns), *command]
+
+
+def describe_remedy_start(remedy: "Remedy") -> str:
+    """Say when the daemon starts a remedy by itself, and what keeps it from doing so."""
+    from quorate.diagnosis.remedy_guards import get_least_wait_s
+
+    if remedy.earliest_at is None:
+        minutes = get_least_wait_s(remedy.fault) / 60
+        return f"the daemon starts it after it has seen the fault for {minutes:.0f} minutes, at the earliest"
+    obstacles = f"; it waits because of {remedy.waits_for}" if remedy.waits_for else ""
+    return f"the daemon starts it at {remedy.earliest_at:%H:%M} UTC at the earliest{obstacles}"
 
 
 def render_finding(
@@ -280,7 +291,7 @@ def quorum_json(looked: "ClusterHealth") -> dict[str, Any]:
         "holds": seen.has_quorum,
         "answering": len(seen.answering),
         "needed": seen.quorum,
-        "voters": len(seen.etcd),
+        "voters": seen.voters,
     }
 
 

@@ -3,7 +3,7 @@
 import math
 import secrets
 import time
-from collections.abc import Callable, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -24,8 +24,10 @@ from quorate.diagnosis.remedy_guards import (
     RemedyContext,
     RemedyRun,
     Sighting,
+    get_least_wait_s,
     is_confirmed,
 )
+from quorate.diagnosis.remedy_wait import RemedyWait
 from quorate.engine.operation import RestoreRequest
 from quorate.engine.runbook import Lock
 from quorate.errors import NoAnswer
@@ -42,6 +44,7 @@ from quorate.runbooks import get_runbook
 from worker.daemon.schedule_status import survey_schedules
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import OPERATION_TIMEOUTS, Wiring
+from worker.state.remedy_waits import write_remedy_waits
 
 LOOK_S = 20.0
 SURVEY_S = 55.0  # while something is wrong
@@ -92,6 +95,7 @@ class RemedyWatch:
     sightings: dict[Remedy, Sighting] = field(default_factory=dict)
     proposals: dict[Remedy, Notification] = field(default_factory=dict)
     planned: dict[Remedy, float] = field(default_factory=dict)
+    obstacles: dict[Remedy, str] = field(default_factory=dict)  # why each proposed remedy was not started
     started: tuple[Notification, ...] = ()
 
     @property
@@ -125,10 +129,18 @@ class RemedyWatch:
         before = {each: self.sightings.get(each, Sighting(now, 0)) for each in find_remedies(case)}
         self.sightings = {each: replace(seen, count=seen.count + 1) for each, seen in before.items()}
         self.proposals = {each: notice for each, notice in self.proposals.items() if each in self.sightings}
+        self.obstacles = {each: why for each, why in self.obstacles.items() if each in self.sightings}
         for remedy, sighting in self.sightings.items():
             if is_confirmed(sighting, now) and self._mend(case, remedy):
                 self.sightings, self.proposals = {}, {}
-                return
+                break
+        write_remedy_waits(self.wiring.settings.state, self.name, self._list_waits(now))
+
+    def _list_waits(self, now: float) -> Iterator[RemedyWait]:
+        for remedy, sighting in self.sightings.items():
+            if remedy.mode == "act":
+                earliest = sighting.since + get_least_wait_s(remedy.fault)
+                yield RemedyWait(remedy.fault, remedy.member, now, earliest, self.obstacles.get(remedy, ""))
 
     def _choose_interval_s(self) -> float:
         statuses = self.statuses().values()
@@ -185,6 +197,7 @@ class RemedyWatch:
         day = datetime.fromtimestamp(self.now(), UTC).date()
         why = f"{remedy.fault} {remedy.member}".strip() + f"; steps: {', '.join(remedy.steps)}"
         why += f"; not started by itself, because {why_not}" if why_not else ""
+        self.obstacles[remedy] = why_not
         if remedy not in self.proposals:
             log.warning("remedy proposed", cluster=self.name, command=remedy.command, why=why)
         id_ = f"{self.name}/{remedy.fault}/{remedy.member}/{day}"

@@ -1,0 +1,72 @@
+"""What commands print about time-outs and waits: `--timeout`, failed attempts, and remedies that wait."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from temporalio.api.enums.v1 import TimeoutType
+from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure, ServerFailureInfo, TimeoutFailureInfo
+from temporalio.api.workflow.v1 import PendingActivityInfo
+
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.remedy_wait import RemedyWait, add_remedy_wait
+from quorate.diagnosis.rules import collect_findings
+from quorate.errors import NoAnswer
+from quorate.inventory.remedy_policy import FaultKind
+from quorate.remote.command import build_node
+from tests.support.manifests import BACKUP_TIME
+from tests.support.rolling_states import etcd_node, observe, settings
+from worker.cli.doctor_node import format_reach_command
+from worker.cli.options import CliContext
+from worker.cli.status import render_remedy
+from worker.runtime.activity_status import read_activity
+from worker.state.remedy_waits import FRESH_S, read_remedy_waits, write_remedy_waits
+
+OWN_FAILURE = Failure(message="a is slow", application_failure_info=ApplicationFailureInfo(type="unreachable"))
+
+
+@pytest.mark.parametrize("command", ["quorate doctor demo", "quorate --timeout 60s doctor demo"])
+def test_next_commands_wait_as_long_as_this_one(command: str) -> None:
+    here = CliContext(Path("/etc/q.yaml"), timeout_s=60)
+    assert here.command(here.command(command)) == "quorate --config /etc/q.yaml --timeout 60s doctor demo"
+
+
+@pytest.mark.parametrize(
+    ("late", "timeout_s", "advice"),
+    [(True, 0, "quorate --timeout 60s doctor demo"), (True, 60, "overloaded"), (False, 0, "does sshd run")],
+)
+def test_doctor_does_not_ask_whether_a_running_machine_is_on(late: bool, timeout_s: float, advice: str) -> None:
+    seen, cluster = replace(observe(nodes={"a": NoAnswer("silent", late=late)}), timeout_s=timeout_s), settings()
+    assert advice in format_reach_command(build_node("demo", cluster, cluster.members[0]), seen)
+
+
+async def test_failure_that_the_server_has_shortened_shows_its_own_message() -> None:
+    wrapped = Failure(
+        message="Failure exceeds size limit.", server_failure_info=ServerFailureInfo(), cause=OWN_FAILURE
+    )
+    status = await read_activity("a", PendingActivityInfo(last_failure=wrapped))
+    assert (status.failure, status.kind) == ("a is slow", "unreachable")
+
+
+async def test_missed_heartbeat_is_explained_with_the_error_before_it() -> None:
+    missed = TimeoutFailureInfo(timeout_type=TimeoutType.TIMEOUT_TYPE_HEARTBEAT)
+    failure = Failure(message="activity Heartbeat timeout", timeout_failure_info=missed, cause=OWN_FAILURE)
+    status = await read_activity("a", PendingActivityInfo(last_failure=failure))
+    assert status.failure.startswith("the step reported no progress in time")
+    assert status.failure.endswith("before that: a is slow")
+
+
+@pytest.mark.parametrize(
+    ("age_s", "ending"),
+    [
+        (0, "starts it at 11:15 UTC at the earliest; it waits because of budget: it has run within the hour"),
+        (FRESH_S + 1, "starts it after it has seen the fault for 30 minutes, at the earliest"),
+    ],
+)
+def test_remedy_says_when_the_daemon_starts_it(tmp_path: Path, age_s: float, ending: str) -> None:
+    seen, now = observe(down="c", nodes={"c": etcd_node("c", "failed", data=False)}), BACKUP_TIME.timestamp()
+    (lost,) = collect_findings(DiagnosisContext("demo", settings(remedies={"data_lost": "act"}), seen, BACKUP_TIME))
+    wait = RemedyWait(FaultKind.DATA_LOST, "c", now, now + 1800, "budget: it has run within the hour")
+    write_remedy_waits(tmp_path, "demo", [wait])
+    finding = add_remedy_wait(lost, read_remedy_waits(tmp_path, "demo", now + age_s))
+    assert render_remedy(finding, CliContext(), 0)[0].endswith(ending)

@@ -1,0 +1,36 @@
+"""What the daemon's remedies wait for. The daemon writes it after each survey, and `quorate` shows it."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from pydantic import TypeAdapter, ValidationError
+
+from quorate.diagnosis.remedy_wait import RemedyWait
+
+FRESH_S = 900.0  # while a fault lasts, a daemon that runs writes at least every 5 minutes
+WAITS = TypeAdapter(tuple[RemedyWait, ...])
+
+
+def get_waits_path(state: Path, cluster: str) -> Path:
+    return state / f"remedies-{cluster}.json"
+
+
+def write_remedy_waits(state: Path, cluster: str, waits: Iterable[RemedyWait]) -> None:
+    """Replace the file, or remove it if nothing waits. A full disk must not keep a remedy from starting."""
+    path, listed = get_waits_path(state, cluster), tuple(waits)
+    with suppress(OSError):
+        if listed:
+            path.with_suffix(".part").write_bytes(WAITS.dump_json(listed))
+            path.with_suffix(".part").replace(path)
+        else:
+            path.unlink(missing_ok=True)
+
+
+def read_remedy_waits(state: Path, cluster: str, now: float) -> tuple[RemedyWait, ...]:
+    """Return the waits; none if no daemon has written them lately."""
+    try:
+        waits = WAITS.validate_json(get_waits_path(state, cluster).read_bytes())
+    except (OSError, ValidationError):
+        return ()
+    return tuple(each for each in waits if now - each.surveyed <= FRESH_S)
