@@ -402,4 +402,4 @@ def build_operation_error(place: str, error: FailureError) -> OperationError:
         return OperationError(cause.type or "internal", message, str(details[1] or ""), int(details[0]))
     if is_cancelled_exception(error):
         return OperationError("cancelled", f"{place}: cancelled")
-    return OperationError("timeout", f"{place}: {cause}")
+    return OperationError("timeout", f"{place}: {timeouts.describe_failure(cause)}")

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from quorate.cluster.history import find_impostor_evidence
+from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Gate
@@ -103,7 +104,9 @@ def check_clocks(case: RotationContext) -> str:
 def check_quorum(case: RotationContext) -> str:
     if case.expired or case.seen.has_quorum:
         return ""
-    return "no member serves a linearizable read, and no certificate has expired: something else is wrong"
+    return explain_timed_out_reads(case.request.settings, case.seen) or (
+        "no member serves a linearizable read, and no certificate has expired: something else is wrong"
+    )
 
 
 def check_members_up(case: RotationContext) -> str:

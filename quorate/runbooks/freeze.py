@@ -23,6 +23,7 @@ from quorate.node.probe import NodeState
 from quorate.node.static_pod import FROZEN_STATE
 from quorate.restore.environment_gates import check_crictl
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
+from quorate.runbooks.longer_look import list_ways_after_timeouts
 from quorate.runbooks.restore import (
     BAR_STEP,
     CLAIM_STEP,
@@ -113,6 +114,7 @@ def build_fence_plan(
         chosen,
         seen=tuple(describe_members(seen)),
         had_quorum=seen.has_quorum,
+        ways=list_ways_after_timeouts(request, seen),
         incident=request.incident,
         reason=request.reason,
     )

@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.errors import BadInput
 from worker.cli import (
     adopt,
     approve,
@@ -45,7 +46,7 @@ from worker.cli import (
     upgrade,
     watch,
 )
-from worker.cli.options import OutputForm, OutputOption, cli_context, print_text
+from worker.cli.options import OutputForm, OutputOption, cli_context, parse_duration_option, print_text
 
 app = typer.Typer(
     name="quorate",
@@ -59,6 +60,7 @@ app = typer.Typer(
 )
 
 
+TIMEOUT_S_MAX = 120.0  # a node that needs longer fails the steps of every operation
 OUTPUT_PARAMETERS = ("output", "form")  # names of the parameters that select a command's output format
 
 
@@ -82,16 +84,27 @@ def quorate(
         typer.Option("--config", "-c", metavar="FILE", help="The inventory file; default: QUORATE_CONFIG."),
     ] = None,
     output: OutputOption = OutputForm.TABLE,
+    timeout: Annotated[
+        str, typer.Option("--timeout", metavar="DURATION", help="Wait this long for slow nodes and members: 60s.")
+    ] = "",
     version: Annotated[  # noqa: ARG001 - its callback has printed it
         bool, typer.Option("--version", callback=print_version, is_eager=True, help="Print the version and exit.")
     ] = False,
 ) -> int:
     cli_context(ctx).config = config
+    cli_context(ctx).timeout_s = parse_timeout_option(timeout)
     if ctx.invoked_subcommand is None:
         return status.show_status(ctx, output)
     if output is not OutputForm.TABLE:
         ctx.default_map = build_defaults(ctx.command, output)
     return 0
+
+
+def parse_timeout_option(text: str) -> float:
+    timeout_s = parse_duration_option(text) if text else 0.0
+    if timeout_s > TIMEOUT_S_MAX:
+        raise BadInput(f"--timeout is {text}, but at most {TIMEOUT_S_MAX:g}s are allowed")
+    return timeout_s
 
 
 def build_defaults(command: Any, output: OutputForm) -> dict[str, Any]:

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.wiring import Wiring
 
+ROOT_OPTION_PREFIXES = ("quorate --config ", "quorate --timeout ")
+
 
 class OutputForm(StrEnum):
     TABLE = "table"
@@ -74,6 +76,7 @@ class CliContext:
 
     config: Path | None = None
     context: typer.Context | None = None
+    timeout_s: float = 0.0  # of `--timeout`
 
     def settings(self) -> "Settings":
         """The settings, for commands that use the state directory. Denied if another account owns it."""
@@ -93,11 +96,15 @@ class CliContext:
         from worker.runtime.wiring import Wiring
 
         if begins_operation:
-            return Wiring(self.settings(), chain="cli", begins_operation=True, tell=print_warning)
-        return Wiring(self.settings(), chain="cli")
+            return Wiring(
+                self.settings(), chain="cli", begins_operation=True, timeout_s=self.timeout_s, tell=print_warning
+            )
+        return Wiring(self.settings(), chain="cli", timeout_s=self.timeout_s)
 
     def command(self, text: str) -> str:
-        """Return a command to run next, with the same inventory as this one."""
+        """Return a command to run next, with the same inventory and the same `--timeout` as this one."""
+        if self.timeout_s and text.startswith("quorate ") and not text.startswith(ROOT_OPTION_PREFIXES):
+            text = f"quorate --timeout {self.timeout_s:g}s {text.removeprefix('quorate ')}"
         if self.config is None or not text.startswith("quorate ") or text.startswith("quorate --config "):
             return text
         where = f"quorate --config {shlex.quote(str(self.config.resolve()))} "

@@ -11,7 +11,7 @@ from activities.backup.snapshot_copy import CopyActivities
 from activities.backup.snapshot_upload import SnapshotActivities
 from activities.cluster.before_and_after import ComparisonActivities
 from activities.cluster.cluster_observer import ClusterObserver
-from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.tunnels import ForwardedApis, ForwardedDisks
 from activities.drill.availability_probe import ProbeActivities
 from activities.drill.damaged_backup import DamagedBackupActivities
 from activities.drill.drill_activities import DrillActivities
@@ -142,7 +142,8 @@ def list_rolling_activities(wiring: Wiring) -> Activities:
 def list_stream_activities(wiring: Wiring) -> Activities:
     """List the activities of the queues for bulk streams."""
     services = wiring.services
-    snapshots = SnapshotActivities(services, wiring.signing, wiring.uploads, wiring.disks)
+    disks = ForwardedDisks(wiring.disks, wiring.hosts)
+    snapshots = SnapshotActivities(services, wiring.signing, wiring.uploads, disks, wiring.patient_clients.etcds)
     sandbox = SandboxActivities(services)
     serving = ApiServerActivities(services)
     spoiling = DamagedBackupActivities(services, wiring.signing)

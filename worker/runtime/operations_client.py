@@ -62,6 +62,7 @@ from worker.runtime.temporal_connection import (
 )
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
 from worker.state import state_disk
+from workflows.timeouts import describe_failure
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress
@@ -549,7 +550,7 @@ def convert_backup_progress(seen: "BackupProgress") -> "OperationProgress":
 def build_failure(found: OperationRun, cause: BaseException | None) -> QuorateError:
     """Rebuild the error of Quorate that the activity raised."""
     if not isinstance(cause, ApplicationError):
-        return Failed(f"{found.operation}: {cause}")
+        return Failed(f"{found.operation}: {describe_failure(cause)}")
     by_kind = {kind.kind: kind for kind in list_error_kinds()}
     following = str(cause.details[1]) if len(cause.details) > 1 else ""
     return by_kind.get(cause.type or "", Failed)(cause.message, next=following)

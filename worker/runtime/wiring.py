@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, TypeVar
 from activities.adapters.age import PyrageCipher
 from activities.adapters.audit_files import FileJournals
 from activities.adapters.directory_store import DirectoryStore
-from activities.adapters.etcd_client import GrpcEtcds
+from activities.adapters.etcd_client import LOOK_S, GrpcEtcds
+from activities.adapters.etcd_connection import CALL_S
 from activities.adapters.local_secrets import LocalSecrets
 from activities.adapters.signature_check import SshSignatures
 from activities.adapters.signing_key import Ed25519SigningKey, load_signing_key
@@ -22,12 +23,13 @@ from activities.adapters.upload_files import FileUploads
 from activities.adapters.x509 import X509Reader
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.restore_survey import RestoreSurveyor
-from activities.cluster.survey import SurveyTimeouts, ignore_message
+from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
 from activities.cluster.tunnels import ForwardedEtcds, forwarding_refusal
 from activities.engine.audited import AuditedHosts, AuditWriter
 from activities.engine.services import Services, build_services
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
 from quorate.backup.catalogue import BackupIndex
+from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
@@ -106,6 +108,7 @@ class Wiring:
     settings: Settings
     chain: str
     begins_operation: bool = False  # the survey of this command decides whether an operation may start
+    timeout_s: float = 0.0  # the least wait for each answer of a node or member: `quorate --timeout`
     tell: Callable[[str], None] = ignore_message  # prints a message if a survey takes long
     may_act: Callable[[], None] = lambda: None  # raises if another daemon may be the active one
     active_since: float = 0.0  # if other daemons stand by
@@ -117,11 +120,17 @@ class Wiring:
 
     @cached_property
     def hosts(self) -> SshHosts:
-        return build_ssh_hosts(self.secrets)
+        return replace(build_ssh_hosts(self.secrets), timeout_s=self.timeout_s)
 
     @cached_property
     def etcds(self) -> ForwardedEtcds:
-        return ForwardedEtcds(GrpcEtcds(self.secrets), self.hosts)
+        return build_etcds(self.hosts)
+
+    @cached_property
+    def patient_clients(self) -> PatientClients:
+        """Clients for a longer look. They share the SSH connections of `hosts`."""
+        hosts = replace(self.hosts, timeout_s=LONGER_LOOK_S)
+        return PatientClients(hosts, build_etcds(hosts))
 
     @cached_property
     def prompt_etcds(self) -> ForwardedEtcds:
@@ -172,7 +181,9 @@ class Wiring:
             why_no_kubeconfig=self.why_no_kubeconfig,
             why_not_forwarded=self.why_not_forwarded,
             why_no_rights=self.why_no_rights,
-            patience=patience,
+            patience=patience.extend(self.timeout_s),
+            patient=self.patient_clients if self.begins_operation or self.chain != CLI_CHAIN else None,
+            is_logged_in=self.hosts.is_logged_in,
             tell=self.tell,
         )
 
@@ -370,6 +381,12 @@ def send_heartbeat(text: str) -> None:
 def build_signatures() -> SshSignatures:
     """Build the signature check for commands without an inventory."""
     return SshSignatures()
+
+
+def build_etcds(hosts: SshHosts) -> ForwardedEtcds:
+    """Build etcd's clients, which wait for an answer at least as long as `hosts` does."""
+    look_s, call_s = max(LOOK_S, hosts.timeout_s), max(CALL_S, hosts.timeout_s)
+    return ForwardedEtcds(GrpcEtcds(hosts.secrets, look_s=look_s, call_s=call_s), hosts)
 
 
 def build_ssh_hosts(secrets: SecretResolver) -> SshHosts:
