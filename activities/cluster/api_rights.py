@@ -1,11 +1,12 @@
-"""Check whether API servers permit the requests that verify them after a restore."""
+"""Check whether API servers permit the requests that verify a restore and that change kubeadm's record."""
 
 from dataclasses import dataclass
 
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
-from quorate.errors import Denied, NoAnswer, Refusal
+from quorate.errors import Denied, Forbidden, NoAnswer, Refusal
 from quorate.inventory.models import Cluster
+from quorate.ports import ApiServerClient
 from quorate.remote.command import build_node
 
 PROMPT_S = 5.0
@@ -17,8 +18,11 @@ class ApiRights:
 
     apis: ForwardedApis
 
-    def check(self, name: str, cluster: Cluster, url: str) -> None:
-        """Refusal names the missing rights. Unreachable if the server is not ready, and so permits nothing."""
+    def check(self, name: str, cluster: Cluster, url: str, *, for_changes: bool = False) -> None:
+        """Refusal names the missing rights. Unreachable if the server is not ready, and so permits nothing.
+
+        `for_changes` adds the rights that only a change of members or version needs.
+        """
         assert cluster.kubernetes, "asked for one of its API servers"
         nodes = [build_node(name, cluster, member) for member in cluster.members]
         with self.apis.at(cluster.kubernetes.kubeconfig, url, nodes) as api:
@@ -27,6 +31,8 @@ class ApiRights:
                 raise Refusal(
                     f"{url} does not allow this user to {', '.join(missing)}: a restore could not be verified"
                 )
+            if for_changes and may_be_kubeadm(cluster):
+                require_kubeadm_rights(api)
 
     def why_none(self, name: str, cluster: Cluster) -> str:
         """Return why the ready API servers could not verify a restore; empty if they can."""
@@ -34,3 +40,28 @@ class ApiRights:
         found = ask_all(urls, lambda url: self.check(name, cluster, url), PROMPT_S)
         known = {Refusal.kind, Denied.kind}
         return "; ".join(each.reason for each in found.values() if isinstance(each, NoAnswer) and each.kind in known)
+
+
+def may_be_kubeadm(cluster: Cluster) -> bool:
+    """Tell whether etcd or an API server is a static pod, as kubeadm makes them."""
+    return any(process.startswith("/") for process in (cluster.etcd.process, *cluster.api_processes))
+
+
+def read_kubeadm_config(api: ApiServerClient, cluster: Cluster) -> str:
+    """Read kubeadm's ClusterConfiguration; "" if there is none. A cluster without kubeadm needs no right for that."""
+    try:
+        return api.read_kubeadm_config()
+    except Forbidden:  # an API server says so before it looks whether the ConfigMap exists
+        if not may_be_kubeadm(cluster):
+            return ""
+        require_kubeadm_rights(api)
+        raise
+
+
+def require_kubeadm_rights(api: ApiServerClient) -> None:
+    if missing := api.missing_kubeadm_rights():
+        raise Refusal(
+            f"the user of `kubernetes.kubeconfig` may not {' or '.join(missing)}, which scale, migrate, "
+            "update-member and upgrade need",
+            next="quorate page needs",
+        )

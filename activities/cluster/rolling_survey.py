@@ -3,9 +3,12 @@
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TypeVar
 
+from activities.cluster.api_rights import read_kubeadm_config, require_kubeadm_rights
 from activities.cluster.certificate_survey import CertificateSurveyor
+from activities.cluster.membership_survey import survey_changing_nodes
 from activities.cluster.queries import PARALLEL, ask_all, ask_any_member, try_asking
 from activities.cluster.survey import ClusterSurveyor
 from activities.cluster.tunnels import ForwardedApis
@@ -17,22 +20,20 @@ from quorate.etcd.members import HashKV, build_etcd_target
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.inventory.machines import Member
 from quorate.node.certificates import normalize_address
-from quorate.node.etcd_release import build_flag_trial, parse_program_version
 from quorate.node.flag_edit import build_settings_listing, parse_file_listing
 from quorate.node.probe import Probe, build_process_probe
-from quorate.node.restore_tool import find_local_image, parse_image_version
 from quorate.node.speed_test import RoundTrips, build_network_test, parse_network_test
-from quorate.node.temporary_etcd import find_etcd_program
 from quorate.ports import ApiServerClient, EtcdClients, ReleaseFiles, RemoteNodes
 from quorate.remote.command import Command, build_node, list_machines
 from quorate.rolling.address_gates import AddressContext
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, get_host, list_api_processes
 from quorate.rolling.authority_gates import AuthorityContext
 from quorate.rolling.certificate_gates import RotationContext
-from quorate.rolling.membership_gates import MembershipContext, add_leaving_members
+from quorate.rolling.membership_context import MembershipContext, add_leaving_members
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.rolling.upgrade_gates import UpgradeContext
 from quorate.runbooks import migrate, rotate_authority, scale, update_member, upgrade
+from quorate.runbooks.rolling_plan import RECORD_STEP
 
 T = TypeVar("T")
 CONNECTIONS = 5  # between two nodes; each leaves a line in a member's log
@@ -48,7 +49,7 @@ class RollingSurveyor:
 
     @property
     def planners(self) -> dict[str, Callable[[RestoreRequest], Plan]]:
-        return {
+        planners: dict[str, Callable[[RestoreRequest], Plan]] = {
             scale.RUNBOOK.name: lambda request: scale.plan_scale(self._survey_membership(request)),
             migrate.RUNBOOK.name: lambda request: migrate.plan_migrate(
                 self._survey_membership(request, all_leave=True)
@@ -57,6 +58,7 @@ class RollingSurveyor:
             upgrade.RUNBOOK.name: self._plan_upgrade,
             rotate_authority.RUNBOOK.name: self._plan_authority,
         }
+        return {name: partial(self._plan, planner) for name, planner in planners.items()}
 
     def _survey_membership(self, request: RestoreRequest, *, all_leave: bool = False) -> MembershipContext:
         """Survey present and new nodes. With `all_leave` every present member leaves, unless some are named."""
@@ -67,17 +69,14 @@ class RollingSurveyor:
         if len(whole.settings.members) > len(request.settings.members):
             seen = self._survey(whole)
         case = MembershipContext(whole, seen, read_hashes(self.surveyor.etcds, whole, seen))
-        labelled = self._ask_api(case, lambda api: api.nodes()) or ()
-        return replace(
+        case = replace(
             case,
             files=self._read_settings(case, ()),
             kubeadm_config=self._read_kubeadm_config(case),
-            trips=self._dial(case, [(source, url) for source, _, url in case.list_paths()]),
-            versions={
-                each.name: self._read_version(case, each) for each in case.joining if each.name in seen.reachable
-            },
-            zones={name: each.zone for each in labelled for name in (each.name, *each.addresses) if each.zone},
+            kube_nodes=self._ask_api(case, lambda api: api.nodes()) or (),
         )
+        case = survey_changing_nodes(case, partial(self._read, case))
+        return replace(case, trips=self._dial(case, [(source, url) for source, _, url in case.list_paths()]))
 
     def _plan_update(self, request: RestoreRequest) -> Plan:
         member, seen = request.settings.member(request.member, request.cluster), self._survey(request)
@@ -153,16 +152,6 @@ class RollingSurveyor:
         with ThreadPoolExecutor(PARALLEL) as pool:
             return dict(zip(names, pool.map(dial, names), strict=True))
 
-    def _read_version(self, case: MembershipContext, member: Member) -> str:
-        """Return the version of the program that a new member joins with; "" if it has none that runs."""
-        node = case.get_node(member.name)
-        if case.joins_by_kubeadm(member):
-            return self._read(case, member.name, Command(("sh", "-c", "kubeadm version -o short; true"))).strip()
-        if image := find_local_image(case.settings.etcd, node):
-            return parse_image_version(image)
-        program = find_etcd_program(case.settings, node)
-        return parse_program_version(self._read(case, member.name, build_flag_trial(program, ()))) if program else ""
-
     def _resolve_names(self, case: AddressContext) -> dict[str, str]:
         name, urls = (
             case.member.name,
@@ -177,23 +166,31 @@ class RollingSurveyor:
         return {host: words[0] for host, words in found.items() if words}
 
     def _read_kubeadm_config(self, case: RollingContext) -> str:
-        return self._ask_api(case, lambda api: api.read_kubeadm_config()) or ""
+        return self._ask_api(case, lambda api: read_kubeadm_config(api, case.settings)) or ""
+
+    def _plan(self, planner: Callable[[RestoreRequest], Plan], request: RestoreRequest) -> Plan:
+        """Plan, and ask now for the permission that the step `record` needs after the point of no return."""
+        plan = planner(request)
+        if not plan.refusals and any(step.verb == RECORD_STEP.verb for step in plan.chosen.steps):
+            self._ask_any_api(request, require_kubeadm_rights)
+        return plan
 
     def _ask_api(self, case: RollingContext, ask: Callable[[ApiServerClient], T]) -> T | None:
         """Return the first answer of an API server; Unreachable if none answers although etcd serves."""
-        kubernetes, errors = case.settings.kubernetes, []
-        if kubernetes is None or not case.seen.has_quorum or case.nospace:
+        return self._ask_any_api(case.request, ask) if case.seen.has_quorum and not case.nospace else None
+
+    def _ask_any_api(self, request: RestoreRequest, ask: Callable[[ApiServerClient], T]) -> T | None:
+        kubernetes, errors = request.settings.kubernetes, []
+        if kubernetes is None:
             return None
-        nodes = [build_node("", case.settings, each) for each in case.settings.members]
+        nodes = [build_node("", request.settings, each) for each in request.settings.members]
         for url in kubernetes.api_urls:
             try:
                 with self.apis.at(kubernetes.kubeconfig, url, nodes) as api:
                     return ask(api)
             except Unreachable as error:
                 errors.append(str(error))
-        raise Unreachable(
-            f"no API server answers: {'; '.join(errors)}", next=f"quorate doctor {case.request.cluster}"
-        )
+        raise Unreachable(f"no API server answers: {'; '.join(errors)}", next=f"quorate doctor {request.cluster}")
 
 
 def find_former_url(request: RestoreRequest, seen: ClusterState, member: Member) -> str:

@@ -1,19 +1,30 @@
 """The steps that only clusters of kubeadm have: a whole node joins, and kubeadm's configuration follows a change."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from activities.cluster.tunnels import ForwardedApis
 from activities.engine.audited import AuditWriter
 from activities.restore.node_activities import define_activity
-from activities.rolling.membership_changes import promote_learner, remove_new_member
+from activities.rolling.membership_changes import promote_learner, remove_member
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge
 from quorate.etcd.readiness import SETTLED_S
-from quorate.kubernetes.kubeadm_config import set_etcd_image, set_external_endpoints
-from quorate.node.kubeadm_join import CONFIG_QUERY, KubeadmJoin, build_invitation_command, format_join_config
-from quorate.remote.command import build_write_commands
+from quorate.kubernetes.kubeadm_config import set_etcd_image
+from quorate.kubernetes.kubeadm_record import set_etcd_servers
+from quorate.node.kubeadm_join import (
+    CONFIG_QUERY,
+    KubeadmJoin,
+    build_node_deletion,
+    find_joined_member,
+    format_join_config,
+)
+from quorate.node.kubeadm_settings import JoinSettings
+from quorate.node.log_errors import build_error_query, find_exit_reason
+from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.remote.command import Command, build_write_commands
 from quorate.rolling.api_servers import get_host
 
 
@@ -40,7 +51,7 @@ class KubeadmActivities:
         url, image = task.api_urls[0], task.detail.release.image if task.detail.release else ""
         with self.apis.at(task.kubeconfig, url, [share.node for share in task.shares]) as api:
             old = api.read_kubeadm_config()
-            new = set_etcd_image(old, image) if image else set_external_endpoints(old, task.detail.urls)
+            new = set_etcd_image(old, image) if image else set_etcd_servers(old, task.detail.urls)
             pen = AuditWriter(services.journals(task.operation), cluster.ticket, url, services.clock)
             argv = ("configmap", "kube-system/kubeadm-config", image or ",".join(task.detail.urls))
             pen.called(argv, lambda: api.write_kubeadm_config(new))
@@ -52,28 +63,56 @@ def join_node(cluster: RollingCluster) -> None:
     if not join.is_under_way(cluster.claim(name, join.look())):
         reset_node(cluster)
         cluster.settle(SETTLED_S)
-        cluster.run_commands(name, *join.start(invite_node(cluster)))
+        cluster.run_commands(name, *join.start(invite_node(cluster, join)))
     try:
         cluster.converge(name, join.look(), join.wait)
     except DidNotConverge as error:
-        said = cluster.read_output(name, join.build_log_query())
-        raise DidNotConverge(f"{error}; its journal ends: {said.strip()}") from error
+        raise DidNotConverge("; ".join((str(error), *quote_logs(cluster, join)))) from error
+    run_on_present_node(cluster, join.revoke())
     promote_learner(cluster)
 
 
-def invite_node(cluster: RollingCluster) -> str:
+def invite_node(cluster: RollingCluster, join: KubeadmJoin) -> str:
     """Let a present node make the secrets for a join, and return the new node's configuration."""
     present, share = cluster.task.members[-1], cluster.task.get_share()
     config, path = cluster.read_output(present, CONFIG_QUERY), f"{cluster.get_home(present)}/kubeadm.yaml"
     cluster.run_commands(present, *build_write_commands(path, config))
-    invitation = cluster.read_output(present, build_invitation_command(path))
-    return format_join_config(config, invitation, name=share.member, host=get_host(share.peer_urls[0]))
+    cluster.run_commands(share.member, *join.begin())
+    invitation, settings = cluster.read_output(present, join.invite(path)), cluster.task.detail.join or JoinSettings()
+    return format_join_config(config, invitation, settings, name=share.member, host=get_host(share.peer_urls[0]))
+
+
+def quote_logs(cluster: RollingCluster, join: KubeadmJoin) -> Iterator[str]:
+    """Quote etcd first: if it does not start, kubeadm only says that its learner cannot be promoted."""
+    share = cluster.task.get_share()
+    for process in (share.etcd, *(each for each in share.control if each.role == API_SERVER_PROGRAM)):
+        if reason := find_exit_reason(cluster.read_output(share.member, build_error_query(process)).splitlines()):
+            yield f"the log of {process.role} says: {reason}"
+    journal = cluster.read_output(share.member, join.build_log_query())
+    yield f"the journal of kubeadm ends: {' '.join(journal.split())}"
 
 
 def reset_node(cluster: RollingCluster) -> None:
     """Remove the member first: `kubeadm reset` leaves it in the list if it cannot reach etcd."""
-    name, join = cluster.task.member, KubeadmJoin(cluster.task.operation, cluster.get_home())
+    task = cluster.task
+    name, join = task.member, KubeadmJoin(task.operation, cluster.get_home())
     if join.begun in cluster.claim(name, join.look()).paths:
         cluster.run_commands(name, join.stop())
-        remove_new_member(cluster)
-        cluster.run_commands(name, *join.reset(cluster.task.get_share().data_dir))
+        remove_joined_member(cluster)
+        cluster.run_commands(name, *join.reset(task.get_share().data_dir, task.detail.join or JoinSettings()))
+        run_on_present_node(cluster, build_node_deletion(name), join.revoke())
+        cluster.run_commands(name, join.end())
+
+
+def remove_joined_member(cluster: RollingCluster) -> None:
+    """Remove the member that kubeadm has added, whichever URL it has. A voter that stayed would be dead."""
+    share, others = cluster.task.get_share(), [each.peer_urls for each in cluster.shares.values()]
+    with cluster.leader() as etcd:
+        row = find_joined_member(etcd.look().members, share.member, share.peer_urls, others)
+    if row:
+        remove_member(cluster if row.learner else cluster.including(share.member), row.id)
+
+
+def run_on_present_node(cluster: RollingCluster, *commands: Command) -> None:
+    """Repeat the commands, because an API server may pause after a change of the members."""
+    cluster.insist(lambda: cluster.run_commands(cluster.task.members[-1], *commands))

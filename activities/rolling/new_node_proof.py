@@ -3,22 +3,24 @@
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 
 from activities.cluster.tunnels import ForwardedApis
 from activities.engine.audited import AuditWriter
 from activities.restore.control_plane_check import BLAME_S
 from activities.restore.node_activities import define_activity
-from activities.rolling.rolling_cluster import RollingCluster, RollingServices
-from quorate.converge import Receipt
+from activities.rolling.rolling_cluster import POLL_S, RollingCluster, RollingServices
+from quorate.converge import Receipt, RemainingActs, Wait
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Failed, NotForwarded, Refusal
 from quorate.node.log_errors import build_error_query, choose_cause_line, format_log_line
-from quorate.node.probe import Probe, UnitState, build_process_probe
+from quorate.node.probe import NodeState, Probe, UnitState, build_process_probe
 from quorate.node.process_setup import build_process_setup, build_setup_query, parse_setup_answers
 from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.node.systemd import SupervisedProcess
 from quorate.ports import ApiServerClient
+from quorate.remote.command import Command
 from quorate.rolling.api_servers import get_host
 from quorate.rolling.node_comparison import DIFFERS_GATE, NodeSetup, compare_nodes
 
@@ -39,7 +41,7 @@ class NewNodeActivities:
             with quote_log(cluster, process):
                 if process.role == API_SERVER_PROGRAM:
                     self._await_serving(cluster, process.ports[0])
-                cluster.converge(share.member, process.look(), process.start)
+                cluster.converge(share.member, process.look(), partial(wait_until_up, process))
 
     def _await_serving(self, cluster: RollingCluster, port: int) -> None:
         """Wait until the node's own API server decrypts every Secret, is ready, and takes a write."""
@@ -92,6 +94,10 @@ def read_setup(cluster: RollingCluster, name: str) -> NodeSetup:
     return NodeSetup(
         name, list_hosts(share), {role: build_process_setup(role, unit, answers) for role, unit in units.items()}
     )
+
+
+def wait_until_up(process: SupervisedProcess, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+    return () if process.up(seen) else Wait(f"{process.unit} is {process.seen(seen).state}", POLL_S)
 
 
 @contextmanager

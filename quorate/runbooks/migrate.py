@@ -5,7 +5,7 @@ from dataclasses import replace
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement
 from quorate.errors import BadInput
-from quorate.rolling.membership_gates import MembershipContext
+from quorate.rolling.membership_context import MembershipContext
 from quorate.runbooks import scale
 
 

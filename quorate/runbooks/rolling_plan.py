@@ -11,6 +11,8 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import ApiServer, Component, Member
 from quorate.node.client_firewall import ClientFirewall
+from quorate.node.kubeadm_settings import API_PORT
+from quorate.node.kubelet_pods import NODE_GRACE_S
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.systemd import SupervisedProcess, SystemdUnit
 from quorate.remote.command import build_node
@@ -20,7 +22,6 @@ from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 
-API_PORT = 6443
 UNIT_GAP_S, POD_GAP_S = 15, 35  # of one restart, rounded up from docs/performance.md
 SETTINGS_GATE = "settings-unknown"
 BACKUP_STEP = Step("backup", "Back up the cluster", "backup", "cluster", patience_s=3600, expected_s=10)
@@ -136,6 +137,11 @@ def describe_gaps(case: RollingContext, steps: tuple[Step, ...]) -> Iterator[str
         if gaps_s := list(filter(None, by_step)):
             times = "once" if len(gaps_s) == 1 else f"{len(gaps_s)} times"
             yield f"the API server on {api.node} takes no write for about {max(gaps_s)} s, {times}"
+            if max(gaps_s) > NODE_GRACE_S:
+                yield (
+                    f"if the kubelet of {api.node} asks only that API server, as with kubeadm since 1.33, the pods "
+                    f"there drop out of their Services after {NODE_GRACE_S} s, until it answers again"
+                )
 
 
 def estimate_gap_s(process: str) -> int:

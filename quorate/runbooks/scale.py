@@ -1,7 +1,8 @@
 """The runbook `scale`: add the members of the inventory that the cluster lacks, and remove those that are named.
 
-Every new node is tried before the first joins. A member joins as a learner. API servers list it only once it votes,
-and stop listing one before it is removed. The first removal is the point of no return.
+Every new node is tried before the first joins. A member joins as a learner, and is proved before another one leaves.
+API servers list it only once it votes, and stop listing one before it is removed. The first removal is the point of
+no return.
 """
 
 from collections.abc import Iterator
@@ -16,11 +17,12 @@ from quorate.engine.step_detail import StepDetail
 from quorate.errors import BadInput, Refusal
 from quorate.etcd.membership import VoteCount, count_votes
 from quorate.inventory.machines import Member
-from quorate.kubernetes.kubeadm_config import read_external_endpoints
+from quorate.kubernetes.kubeadm_record import read_etcd_servers
 from quorate.node.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
-from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host, list_api_processes
-from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, MembershipContext
+from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host
+from quorate.rolling.membership_context import MembershipContext
+from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, describe_pods
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, UNBAR_STEP, UNEQUIP_STEP
 from quorate.runbooks.rolling_plan import (
@@ -64,6 +66,15 @@ KUBEADM_STEP = Step(
     patience_s=1800,
     expected_s=60,
 )
+PROVE_STEP = Step(
+    "prove",
+    "Compare it with the others, and prove that it serves",
+    "members.prove",
+    "cluster",
+    patience_s=180,
+    expected_s=5,
+    may_skip=True,
+)
 STOP_API_STEP = Step(
     "stop-api", "Stop its control plane", "nodes.fence", roles="control-plane", commits=True, may_skip=True
 )
@@ -78,6 +89,7 @@ SCALE_STEPS = (
     ADD_STEP,
     JOIN_STEP,
     PROMOTE_STEP,
+    PROVE_STEP,
     API_STEP,
     REMOVE_STEP,
     RETIRE_STEP,
@@ -97,7 +109,7 @@ def plan_scale(case: MembershipContext) -> Plan:
 
 
 def plan_membership(case: MembershipContext, runbook: str) -> Plan:
-    order = MembershipOrder(case, list(case.serving), {each.node: each for each in list_api_processes(case)})
+    order = MembershipOrder(case, list(case.serving), {each.node: each for each in case.list_apis()})
     steps = tuple(order.list_steps())
     shares = (adjust_node_plan(case, each) for each in list_node_plans(case, (*case.final, *case.leaving)))
     whole = build_rolling_plan(case, runbook, list_gates(MEMBERSHIP_GATES, case), steps, shares, after=order.serving)
@@ -110,6 +122,7 @@ def plan_membership(case: MembershipContext, runbook: str) -> Plan:
             line for line in whole.seen if not line.startswith(tuple(f"{each.name}:" for each in case.joining))
         ),
         changes=(*describe_members(case), *whole.changes),
+        losses=(*whole.losses, *describe_losses(case)),
         quorum=(f"now: {count_votes(case.rows, case.up)}", *order.votes),
         afterwards=tuple(list_followups(case)),
     )
@@ -146,7 +159,7 @@ class MembershipOrder:
         if case.request.only_remove and not alive:
             return  # a remedy restarts no API server
         yield from self._follow(without=[])
-        recorded = ApiProcess("", "", read_external_endpoints(case.kubeadm_config))
+        recorded = ApiProcess("", "", read_etcd_servers(case.kubeadm_config))
         if (urls := choose_servers(recorded, case.members, self.voters)) != recorded.servers:
             yield replace(RECORD_STEP, detail=StepDetail(self.serving, urls=urls))
 
@@ -162,7 +175,7 @@ class MembershipOrder:
     def _add(self, member: Member) -> Iterator[Step]:
         case, name, detail = self.case, member.name, StepDetail(self.serving)
         if case.joins_by_kubeadm(member):
-            yield assign_step(KUBEADM_STEP, name, detail)
+            yield assign_step(KUBEADM_STEP, name, replace(detail, join=case.choose_join_settings(member)))
         else:
             yield assign_step(replace(BAR_STEP, title="Bar it from starting"), name)
             yield assign_step(ADD_STEP, name, detail)
@@ -173,6 +186,8 @@ class MembershipOrder:
             yield from (assign_step(START_API_STEP, name),) * bool(case.settings.control_plane)
             yield assign_step(UNBAR_STEP, name)
             yield from (assign_step(UNEQUIP_STEP, name),) * bool(case.settings.etcd.manifest)
+        accepted = tuple(each.key for each in case.list_differences(member))  # without an override the plan refuses
+        yield assign_step(PROVE_STEP, name, replace(detail, accepted=accepted))
         self.voters.append(name)
         self.votes.append(f"with {name}: {VoteCount(len(self.voters), len(self.voters))}")
 
@@ -211,6 +226,8 @@ def adjust_node_plan(case: MembershipContext, share: NodePlan) -> NodePlan:
     if share.member in case.request.remove:
         control = tuple(replace(each, before="inactive") for each in share.control)
         return replace(share, etcd=replace(share.etcd, before="inactive"), control=control)
+    if share.member in case.forecasts:
+        return share
     image = find_local_image(case.settings.etcd, case.get_node(share.member))
     return replace(share, image=image, programs=(IMAGE_ETCD,)) if image and share.member not in case.up else share
 
@@ -219,8 +236,20 @@ def describe_members(case: MembershipContext) -> Iterator[str]:
     for each in case.joining:
         zone = f" in zone {case.get_zone(each)}" if case.get_zone(each) else ""
         yield f"{each.name} ({each.host}) joins{zone}"
+        if case.joins_by_kubeadm(each):
+            yield f"{each.name} gets the settings of the present nodes: {case.choose_join_settings(each).describe()}"
     for each in case.leaving:
         yield f"{each.name} ({each.host}) leaves; its data stays in {case.settings.etcd.data_dir}"
+
+
+def describe_losses(case: MembershipContext) -> Iterator[str]:
+    for each in case.joining:
+        yield from (difference.text for difference in case.list_differences(each))
+    for name, pods in case.dependent_pods.items():
+        if pods is None:
+            yield f"the pods on {name} are unknown; they drop out of their Services when its API server stops"
+        elif pods:
+            yield f"{describe_pods(pods)} on {name} drop out of their Services until Kubernetes evicts them"
 
 
 def list_followups(case: MembershipContext) -> Iterator[str]:
@@ -233,7 +262,11 @@ def list_followups(case: MembershipContext) -> Iterator[str]:
         if each.name not in case.seen.reachable:
             yield f"{each.name} could not be reached: switch off its machine, or disable etcd there"
         if settings.etcd.manifest and settings.control_plane:
-            yield f"to retire the machine of {each.name}: kubectl drain, kubectl delete node, and kubeadm reset there"
+            node = case.find_kube_node(each)
+            yield (
+                f"to retire the machine of {each.name}: `kubectl delete node {node.name if node else each.name}`, "
+                "and `kubeadm reset` there"
+            )
     if settings.control_plane:
         yield "update the load balancer or DNS name of the API servers"
     elif settings.kubernetes and not settings.api_servers:

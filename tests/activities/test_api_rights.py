@@ -1,4 +1,4 @@
-"""What API servers say of the rights that a restore is verified with."""
+"""What API servers say of the rights that a restore is verified with, and of those on kubeadm's ConfigMap."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -6,10 +6,10 @@ from typing import cast
 
 import pytest
 
-from activities.cluster.api_rights import ApiRights
+from activities.cluster.api_rights import ApiRights, read_kubeadm_config
 from activities.cluster.tunnels import ForwardedApis, Tunnels
-from quorate.errors import Denied, QuorateError, Unreachable
-from quorate.inventory.machines import Kubernetes
+from quorate.errors import Denied, Forbidden, QuorateError, Refusal, Unreachable
+from quorate.inventory.machines import EtcdSettings, Kubernetes
 from quorate.ports import ApiServerClient, ApiServerClients
 from tests.support.demo_cluster import inventory
 
@@ -27,6 +27,12 @@ class Server:
 
     def missing_rights(self) -> tuple[str, ...]:
         return self.missing
+
+    def missing_kubeadm_rights(self) -> tuple[str, ...]:
+        return ("get the ConfigMap kubeadm-config in kube-system",)
+
+    def read_kubeadm_config(self) -> str:
+        raise Forbidden("configmaps is forbidden")
 
 
 @dataclass
@@ -54,3 +60,17 @@ def test_missing_rights_are_reported_only_by_ready_api_server(tmp_path: Path, se
     found = rights.why_none("demo", demo)
     assert found.startswith(message)
     assert bool(found) is bool(message)
+
+
+def test_right_to_kubeadms_configmap_is_needed_only_with_static_pods_and_not_for_a_restore(tmp_path: Path) -> None:
+    kubernetes = Kubernetes(kubeconfig="file:/k", api_urls=URLS)
+    units = inventory(tmp_path).clusters["demo"].model_copy(update={"kubernetes": kubernetes})
+    pods = units.model_copy(update={"etcd": EtcdSettings(data_dir="/data", manifest="/manifests/etcd.yaml")})
+    api = cast(ApiServerClient, Server())
+    rights = ApiRights(ForwardedApis(cast(ApiServerClients, Servers(Server())), cast(Tunnels, None)))
+    rights.check("demo", units, URLS[0], for_changes=True)
+    assert (read_kubeadm_config(api, units), rights.why_none("demo", pods)) == ("", "")
+    with pytest.raises(Refusal, match="may not get the ConfigMap kubeadm-config"):
+        read_kubeadm_config(api, pods)
+    with pytest.raises(Refusal, match="may not get the ConfigMap kubeadm-config"):
+        rights.check("demo", pods, URLS[0], for_changes=True)

@@ -10,7 +10,7 @@ import yaml
 from quorate.engine.operation import RestoreResult, StepRecord
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
-from quorate.rolling.membership_gates import MembershipContext
+from quorate.rolling.membership_context import MembershipContext
 from quorate.runbooks.scale import plan_scale
 from tests.support.rolling_states import observe, request, settings
 from worker.cli.changed_members import complete_watched_change

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 def describe_api_rights(wiring: "Wiring", name: str, cluster: "Cluster", url: str) -> str:
     """Describe our rights. Refusal if one is missing. A server that is down is no fault of the kubeconfig."""
     try:
-        wiring.api_rights.check(name, cluster, url)
+        wiring.api_rights.check(name, cluster, url, for_changes=True)
     except Unreachable as error:
         if not error.retryable:
             raise

@@ -1,0 +1,193 @@
+"""A request to add and remove members, with all that was seen of the present and the new nodes."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+from quorate.errors import BadInput
+from quorate.etcd.members import ListedMember
+from quorate.etcd.membership import find_member_row
+from quorate.inventory.machines import Member
+from quorate.inventory.models import Cluster
+from quorate.node.etcd_servers_flag import get_etcd_servers
+from quorate.node.kubeadm_forecast import JoinForecast, list_join_files
+from quorate.node.kubeadm_settings import (
+    API_PORT,
+    PATCHES_DIR,
+    JoinSettings,
+    KubeadmNode,
+    copy_kubelet_flags,
+    copy_taints,
+)
+from quorate.node.probe import UnitState
+from quorate.node.process_setup import NamedFile, ProcessSetup, build_process_setup
+from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.speed_test import RoundTrips
+from quorate.ports import KubeNode
+from quorate.restore.replace_gates import ReplaceContext
+from quorate.rolling.api_servers import LOOPBACK_HOSTS, ApiProcess, get_host, list_api_processes
+from quorate.rolling.node_comparison import NodeDifference, NodeSetup, compare_nodes
+from quorate.rolling.rolling_gates import RollingContext
+
+
+@dataclass(frozen=True, slots=True)
+class MembershipContext(RollingContext):
+    """A request to add and remove members. The settings also have those that leave."""
+
+    trips: Mapping[str, Mapping[str, RoundTrips]] = field(default_factory=dict)  # by node and `host:port`
+    versions: Mapping[str, str] = field(default_factory=dict)  # of etcd on new nodes that are prepared
+    kube_nodes: tuple[KubeNode, ...] = ()
+    setup_answers: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # hashes of files, by node
+    kubeadm_nodes: Mapping[str, KubeadmNode] = field(default_factory=dict)
+    forecasts: Mapping[str, JoinForecast] = field(default_factory=dict)
+    dependent_pods: Mapping[str, tuple[str, ...] | None] = field(default_factory=dict)  # of leaving nodes
+
+    def find_row(self, member: Member) -> ListedMember | None:
+        mine = self.up.get(member.name)
+        return find_member_row(self.rows, member.name, member.peer_urls, mine.member_id if mine else "")
+
+    @property
+    def leaving(self) -> tuple[Member, ...]:
+        return tuple(each for each in self.members if each.name in self.request.remove and self.find_row(each))
+
+    @property
+    def joining(self) -> tuple[Member, ...]:
+        if self.request.only_remove or not self.rows:
+            return ()
+        return tuple(
+            each for each in self.members if each.name not in self.request.remove and not self.find_row(each)
+        )
+
+    @property
+    def final(self) -> tuple[Member, ...]:
+        """The members at the end."""
+        return (*(each for each in self.members if self.find_row(each) and each not in self.leaving), *self.joining)
+
+    @property
+    def staying_rows(self) -> tuple[ListedMember, ...]:
+        return tuple(row for row in self.rows if row not in map(self.find_row, self.leaving))
+
+    @property
+    def present(self) -> tuple[Member, ...]:
+        """The members that serve and whose nodes answer. New nodes are compared with them."""
+        return tuple(each for each in self.members if each.name in self.up and each.name in self.seen.reachable)
+
+    @property
+    def kubeadm_joining(self) -> tuple[Member, ...]:
+        return tuple(
+            each for each in self.joining if each.name in self.seen.reachable and self.joins_by_kubeadm(each)
+        )
+
+    def joins_by_kubeadm(self, member: Member) -> bool:
+        """Tell whether the member comes as a whole control-plane node: its node has no manifest yet."""
+        stacked = self.settings.etcd.manifest and self.settings.control_plane
+        return bool(stacked) and self.get_unit(member.name).load != "loaded"
+
+    def list_joins(self) -> Iterator[ReplaceContext]:
+        """List the members that join as a replaced one does, with a prepared node."""
+        prepared = (each for each in self.joining if not self.joins_by_kubeadm(each))
+        return (ReplaceContext(self.request, self.seen, self.hashes, each) for each in prepared)
+
+    def list_paths(self) -> Iterator[tuple[str, str, str]]:
+        """List the connections that new members need: from which node, to which member, at which URL."""
+        for new in self.joining:
+            for other in self.members:
+                if other.name in self.up:
+                    yield new.name, other.name, other.peer_urls[0]
+                if other != new and (other.name in self.up or other in self.joining):
+                    yield other.name, new.name, new.peer_urls[0]
+            for api in self.list_apis():
+                if not {get_host(url) for url in api.servers} <= LOOPBACK_HOSTS:
+                    yield api.node, new.name, new.client_urls[0]
+
+    def list_apis(self) -> tuple[ApiProcess, ...]:
+        """List the API servers that are installed, and those that kubeadm will create."""
+        units = ((each.name, self.get_units(each.name).get(API_SERVER_PROGRAM)) for each in self.kubeadm_joining)
+        coming = (ApiProcess(name, unit.unit, get_etcd_servers(unit)) for name, unit in units if unit and unit.argv)
+        return (*list_api_processes(self), *coming)
+
+    def find_kube_node(self, member: Member) -> KubeNode | None:
+        known = {member.name, *member.hosts}
+        return next((each for each in self.kube_nodes if known & {each.name, *each.addresses}), None)
+
+    def get_zone(self, member: Member) -> str:
+        return member.zone or (node.zone if (node := self.find_kube_node(member)) else "")
+
+    def get_units(self, name: str) -> dict[str, UnitState]:
+        """Return etcd and the control plane of a node, by role."""
+        control: dict[str, UnitState] = {
+            each.role: self.get_unit(name, each.process) for each in self.settings.control_plane
+        }
+        return {ETCD_PROGRAM: self.get_unit(name), **control}
+
+    def choose_join_settings(self, member: Member) -> JoinSettings:
+        """Choose the settings that the present nodes have, as far as they fit a new node."""
+        mine = self.kubeadm_nodes.get(member.name, KubeadmNode())
+        theirs = {get_address(each): self.kubeadm_nodes.get(each.name, KubeadmNode()) for each in self.present}
+        apis = filter(None, (self.get_units(each.name).get(API_SERVER_PROGRAM) for each in self.present))
+        ports = (port for unit in apis if (port := unit.flags.get("secure-port", "")).isdigit())
+        return JoinSettings(
+            api_port=int(next(ports, API_PORT)),
+            cri_socket=mine.cri_socket,
+            kubelet_flags=copy_kubelet_flags(theirs, get_address(member)),
+            taints=copy_taints([node.taints for each in self.present if (node := self.find_kube_node(each))]),
+            patches_dir=PATCHES_DIR if mine.patches_sha256 else "",
+        )
+
+    def with_forecasts(self, forecasts: Mapping[str, JoinForecast]) -> "MembershipContext":
+        """Add the pods that kubeadm would create, and their manifests, to what was seen of the new nodes."""
+        nodes = {name: each.add_units(self.get_node(name)) for name, each in forecasts.items()}
+        files = {
+            (name, path): {path: text} for name, each in forecasts.items() for path, text in each.manifests.items()
+        }
+        seen = replace(self.seen, nodes={**self.seen.nodes, **nodes})
+        return replace(self, seen=seen, files={**self.files, **files}, forecasts=forecasts)
+
+    def list_differences(self, member: Member) -> tuple[NodeDifference, ...]:
+        """List how a new node will differ from the present ones."""
+        if member.name not in self.seen.reachable:
+            return ()
+        return tuple(compare_nodes(self._build_setup(member), [self._build_setup(each) for each in self.present]))
+
+    def _build_setup(self, member: Member) -> NodeSetup:
+        forecast, answers = self.forecasts.get(member.name), self.setup_answers.get(member.name, {})
+        provided = list_join_files(self.kubeadm_config) if forecast else frozenset()
+        processes = {
+            role: ProcessSetup(unknown=f"kubeadm says: {forecast.error}")
+            if forecast and forecast.error
+            else build_process_setup(role, unit, answers, provided)
+            for role, unit in self.get_units(member.name).items()
+        }
+        if node := self.kubeadm_nodes.get(member.name):
+            patches = {"patches": (NamedFile(PATCHES_DIR, node.patches_sha256),)} if node.patches_sha256 else {}
+            processes["kubeadm"] = ProcessSetup(dict.fromkeys(patches, PATCHES_DIR), patches)
+            processes["kubelet"] = ProcessSetup(
+                dict(forecast.settings.kubelet_flags) if forecast else node.kubelet_flags
+            )
+        return NodeSetup(member.name, member.hosts, processes)
+
+
+def add_leaving_members(settings: Cluster, rows: tuple[ListedMember, ...], names: tuple[str, ...]) -> Cluster:
+    """Add the members to remove that the inventory no longer has; their nodes are at the hosts of their peer URLs.
+
+    BadInput for a name that neither the inventory nor the cluster knows.
+    """
+    known = {row.name or row.id: row for row in rows}
+    missing = [name for name in names if all(each.name != name for each in settings.members)]
+    if rows and (unknown := [name for name in missing if name not in known]):
+        raise BadInput(f"there is no member {', '.join(unknown)}; members: {', '.join(sorted(known))}")
+    more = (
+        Member.model_construct(
+            name=name,
+            host=get_host(row.peer_urls[0]),
+            peer_urls=row.peer_urls,
+            client_urls=row.client_urls or row.peer_urls,  # one that never started has none
+        )
+        for name, row in known.items()
+        if name in missing
+    )
+    return settings.model_copy(update={"members": (*settings.members, *more)})
+
+
+def get_address(member: Member) -> str:
+    """Return the address that kubeadm advertises for a member and its API server."""
+    return get_host(member.peer_urls[0])

@@ -1,0 +1,176 @@
+"""The gates of `scale` and `migrate` that ask whether each new node is fit to join."""
+
+from collections.abc import Callable, Iterator
+from urllib.parse import urlsplit
+
+from quorate.etcd.members import get_minor_version, parse_vendor_version
+from quorate.inventory.machines import Member
+from quorate.kubernetes.kubeadm_record import read_etcd_arguments, read_etcd_server_names, read_kubernetes_version
+from quorate.node.certificates import normalize_address
+from quorate.node.free_space import format_mib
+from quorate.node.kubeadm_join import KUBELET_PORT
+from quorate.node.kubeadm_settings import KubeadmNode
+from quorate.node.restore_tool import get_etcd_image, parse_image_version
+from quorate.restore import replace_gates
+from quorate.restore.environment_gates import get_quota_bytes
+from quorate.restore.gates import list_inventory_differences
+from quorate.restore.replace_gates import ReplaceContext
+from quorate.rolling.membership_context import MembershipContext, get_address
+from quorate.rolling.node_comparison import DIFFERS_GATE
+from quorate.rolling.rolling_gates import GateTable
+
+KUBEADM_CLIENT_PORT, KUBEADM_PEER_PORT = 2379, 2380
+QUOTA_PART_MAX = 0.8  # of a smaller quota that the database may fill
+EDIT_CONFIG = "`kubectl -n kube-system edit configmap kubeadm-config`"
+
+
+def check_nodes_unused(case: MembershipContext) -> str:
+    """Refuse if an etcd runs on a new node, as after the installation of a package, or kubeadm would find data."""
+    found = []
+    for each in case.joining:
+        node, unit = case.get_node(each.name), case.get_unit(each.name)
+        ports = {urlsplit(url).port for url in (*each.peer_urls, *each.client_urls)}
+        if case.joins_by_kubeadm(each):
+            if node.has_database(case.settings.etcd.data_dir) or node.listening & {*ports, KUBELET_PORT}:
+                found.append(f"{each.name} has etcd data or a running kubelet, and kubeadm needs a blank node")
+            if any(other.name == each.name and not {*other.addresses} & {*each.hosts} for other in case.kube_nodes):
+                found.append(
+                    f"the cluster has a Node {each.name} at another address: choose another name, or delete it"
+                )
+        elif not unit.gone or node.listening & ports:
+            found.append(f"{unit.unit} runs on {each.name}, or its ports are in use: stop it there")
+    return "; ".join(found)
+
+
+def check_programs(case: MembershipContext) -> str:
+    found = [
+        f"{each.name} has no etcd that runs"
+        for each in case.list_joins()
+        if each.node and not case.versions.get(each.name)
+    ]
+    for each in case.kubeadm_joining:
+        node = case.kubeadm_nodes.get(each.name, KubeadmNode())
+        versions = {"kubeadm": node.kubeadm_version, "kubelet": node.kubelet_version}
+        found += [f"{each.name} has no {program} that runs" for program, version in versions.items() if not version]
+    return "; ".join(found)
+
+
+def check_same_version(case: MembershipContext) -> str:
+    present = {get_minor_version(each.version) for each in case.up.values()}
+    running = f"the members run {', '.join(sorted(present))}"
+    found = [
+        f"{each.name} has etcd {version}, {running}"
+        for each in case.list_joins()
+        if (version := case.versions.get(each.name)) and get_minor_version(version) not in present
+    ]
+    for each in case.kubeadm_joining:
+        image = get_etcd_image(case.settings.etcd, case.get_node(each.name))
+        if (version := parse_image_version(image)) and get_minor_version(version) not in present:
+            found.append(
+                f"kubeadm would start {image} on {each.name}, {running}: "
+                f"set etcd.local.imageTag to the tag in their manifests with {EDIT_CONFIG}"
+            )
+    return "; ".join(found)
+
+
+def check_kubernetes_versions(case: MembershipContext) -> str:
+    """Refuse a kubeadm of another minor version than the cluster's, and a kubelet of a later one."""
+    if not (cluster := read_kubernetes_version(case.kubeadm_config)):
+        return ""
+    found, minor = [], parse_vendor_version(cluster)[:2]
+    for each in case.kubeadm_joining:
+        node = case.kubeadm_nodes.get(each.name, KubeadmNode())
+        if node.kubeadm_version and parse_vendor_version(node.kubeadm_version)[:2] != minor:
+            found.append(f"{each.name} has kubeadm {node.kubeadm_version}")
+        if node.kubelet_version and parse_vendor_version(node.kubelet_version)[:2] > minor:
+            found.append(f"{each.name} has kubelet {node.kubelet_version}")
+    return f"{', '.join(found)}, but the cluster runs Kubernetes {cluster}: install that version" if found else ""
+
+
+def check_kubeadm_urls(case: MembershipContext) -> str:
+    return "; ".join(problem for each in case.kubeadm_joining for problem in list_url_problems(case, each))
+
+
+def list_url_problems(case: MembershipContext, member: Member) -> Iterator[str]:
+    """Compare the inventory with what kubeadm registers: a name in lower case, and an IP address with fixed ports."""
+    address, peer, client = get_address(member), urlsplit(member.peer_urls[0]), urlsplit(member.client_urls[0])
+    if (
+        len(member.peer_urls) > 1
+        or not normalize_address(address)
+        or (peer.scheme, peer.port) != ("https", KUBEADM_PEER_PORT)
+    ):
+        yield (
+            f"kubeadm gives {member.name} the one peer URL https://IP:{KUBEADM_PEER_PORT}, "
+            f"but the inventory has {','.join(member.peer_urls)}"
+        )
+    names = {address, member.name, *read_etcd_server_names(case.kubeadm_config)}
+    if client.hostname not in names or (client.scheme, client.port) != ("https", KUBEADM_CLIENT_PORT):
+        yield (
+            f"kubeadm gives {member.name} the client URL https://IP:{KUBEADM_CLIENT_PORT} with the address of its "
+            f"peer URL, but the inventory has {member.client_urls[0]}"
+        )
+    if member.name != member.name.lower():
+        yield f"kubeadm names the member {member.name.lower()}, but the inventory has {member.name}"
+
+
+def check_configuration(case: MembershipContext) -> str:
+    """Refuse if the etcd of a new node would have another name, directory or peer URL than the inventory says."""
+    found = [on_prepared_nodes(replace_gates.check_member_configuration)(case)]
+    for each in case.kubeadm_joining:
+        unit, node = case.get_unit(each.name), case.get_node(each.name)
+        if unit.flags and not any(list_url_problems(case, each)):
+            differences = list_inventory_differences(case.settings, each, unit, node)
+            found += [f"{each.name}, as kubeadm would set it up: {text}" for text in differences]
+    arguments = read_etcd_arguments(case.kubeadm_config) if case.kubeadm_joining else {}
+    if "initial-cluster" in arguments or arguments.get("initial-cluster-state", "existing") != "existing":
+        found.append(
+            "kubeadm would give a new member the --initial-cluster or --initial-cluster-state of the first start: "
+            f"remove them from etcd.local.extraArgs with {EDIT_CONFIG}"
+        )
+    return "; ".join(filter(None, found))
+
+
+def check_quota(case: MembershipContext) -> str:
+    """Refuse a smaller quota that the database nearly fills. One member's NOSPACE stops the writes of all."""
+
+    def get_quota(name: str) -> int:
+        return get_quota_bytes(case.settings, case.seen, name, case.get_node(name))
+
+    size_bytes = max((each.db_bytes for each in case.up.values()), default=0)
+    present_bytes = min(filter(None, map(get_quota, case.up)), default=0)
+    return "; ".join(
+        f"{each.name} would have a quota of {format_mib(quota_bytes)} for a database of {format_mib(size_bytes)}: "
+        "give it the --quota-backend-bytes of the others, or the whole cluster may refuse writes"
+        for each in case.joining
+        if (quota_bytes := get_quota(each.name))
+        and (quota_bytes < present_bytes or not present_bytes)
+        and size_bytes > QUOTA_PART_MAX * quota_bytes
+    )
+
+
+def check_same_setup(case: MembershipContext) -> str:
+    found = [difference.text for each in case.joining for difference in case.list_differences(each)]
+    if found and case.kubeadm_joining:
+        found.append(
+            f"kubeadm takes flags and mounts only from its ConfigMap ({EDIT_CONFIG}), and copies no such file"
+        )
+    return "; ".join(found)
+
+
+def on_prepared_nodes(check: Callable[[ReplaceContext], str]) -> Callable[[MembershipContext], str]:
+    return lambda case: "; ".join(filter(None, map(check, case.list_joins())))
+
+
+NEW_NODE_GATES: GateTable[MembershipContext] = (
+    ("node-in-use", check_nodes_unused, False),
+    ("no-program", check_programs, False),
+    ("same-version", check_same_version, False),
+    ("kubeadm-version", check_kubernetes_versions, True),
+    ("kubeadm-urls", check_kubeadm_urls, False),
+    ("config-differs", check_configuration, False),
+    ("quota", check_quota, False),
+    (DIFFERS_GATE, check_same_setup, True),
+    ("certificate", on_prepared_nodes(replace_gates.check_member_certificates), True),
+    ("layout", on_prepared_nodes(replace_gates.check_member_layout), False),
+    ("no-space", on_prepared_nodes(replace_gates.check_member_disk_space), False),
+)
