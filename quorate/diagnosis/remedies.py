@@ -15,7 +15,7 @@ from quorate.inventory.remedy_policy import FaultKind
 from quorate.runbooks import get_runbook
 from quorate.runbooks.start_member import explain_not_failed
 
-JOINING_STEPS = ("check", "disk", "add", "join", "promote", "api")  # of `scale`
+JOINING_STEPS = ("check", "disk", "add", "join", "promote", "prove", "api")  # of `scale`
 # The runbook of each fault, and the findings that report it.
 REMEDIES = {
     FaultKind.NOSPACE: ("maintain", ("nospace",)),
