@@ -1,6 +1,14 @@
 """Operation ids: a kind and a ULID, so that ids sort by time and are safe in paths."""
 
+import re
+
 ULID_LETTERS = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+SAFE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,99}")
+
+
+def is_operation_id(text: str) -> bool:
+    """Tell whether a text from outside may be used as the id of an operation, and so as the name of a folder."""
+    return SAFE_ID.fullmatch(text) is not None
 
 
 def format_operation_id(kind: str, at_ms: int, chance: int) -> str:

@@ -67,6 +67,10 @@ class DrillStages:
         self.work: asyncio.Task[None] | None = None
         self.cancelled_by = self.bundled = ""
 
+    def use_request(self, request: DrillRequest) -> None:
+        """Replace the request by the one that the daemon has admitted."""
+        self.request = request
+
     async def carried_out(self, number: int, stage: Stage, victim: str = "") -> None:
         """Run the usual workflow as an operation of its own, which is cancelled together with the drill."""
         key = f"run-{number}"

@@ -24,6 +24,10 @@ class LinearOperation:
     steps: ClassVar[tuple[Step, ...]]
     task: Any
 
+    def use_request(self, request: Any) -> None:
+        """Replace the request by the one that the daemon has admitted."""
+        self.task = replace(self.task, request=request)
+
     async def outcome(self) -> Any:
         """Run all steps, each through `take`."""
         raise NotImplementedError

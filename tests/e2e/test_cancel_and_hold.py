@@ -2,15 +2,16 @@
 
 import json
 import subprocess
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from deploy.lab.lab import Node, digest, load, node_exec
 from deploy.lab.wreck import run_checked, wreck
 from tests.support.e2e.etcd_keys import etcdctl_argv, find_highest_revision, put_key
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.node_programs import TOOL_PATH, slow_restore_tool, without_etcd_program
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
 from tests.support.e2e.running_operations import wait_for_operation, wait_for_result
@@ -48,13 +49,9 @@ def test_restore_cancelled_while_staging_changes_nothing(quorate: QuorateCli) ->
     assert again["error"]["message"] == f"{operation} has ended"
 
 
-def two_people(product: QuorateCli, **policy: object) -> QuorateCli:
-    """The same cluster, on which one is not enough."""
-    inventory = yaml.safe_load(product.config.read_text())
-    inventory["clusters"][product.cluster]["approval"] = {"people": 2, **policy}
-    config = product.config.with_name("two.yaml")
-    config.write_text(yaml.safe_dump(inventory))
-    return QuorateCli(product.lab, config)
+def two_people(product: QuorateCli, **policy: object) -> AbstractContextManager[None]:
+    """One approval is not enough until the block ends."""
+    return temporary_cluster_fields(product, approval={"people": 2, **policy})
 
 
 def to_sign(product: QuorateCli, approve: tuple[str, ...]) -> str:
@@ -75,18 +72,20 @@ def test_second_person_approves_with_ssh_key_from_other_machine(quorate: Quorate
     for name in ("kim", "lee"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(tmp_path / name)], check=True)
     kim = {"name": "kim", "ssh_key": (tmp_path / "kim.pub").read_text().strip()}
-    two, before = two_people(quorate, approvers=[kim]), digest(quorate.lab)
-    with two.begin_restore(*OVERRIDE) as waiting:
-        operation = wait_for_operation(two, waiting)
-        wait_until((two.state / "operations" / operation / "plan.json").exists)
-        approve = ("approve", operation, "--digest", two.json("operations", "show", operation)["digest"])
-        (tmp_path / "message").write_text(to_sign(two, approve))
-        shown = two.json("approve", operation, exit_code=2)
-        listed = next(each for each in two.json("operations", "ls")["operations"] if each["operation"] == operation)
-        denied = two.json(*approve, "--key", str(tmp_path / "lee"), exit_code=5)
+    before = digest(quorate.lab)
+    with two_people(quorate, approvers=[kim]), quorate.begin_restore(*OVERRIDE) as waiting:
+        operation = wait_for_operation(quorate, waiting)
+        wait_until((quorate.state / "operations" / operation / "plan.json").exists)
+        approve = ("approve", operation, "--digest", quorate.json("operations", "show", operation)["digest"])
+        (tmp_path / "message").write_text(to_sign(quorate, approve))
+        shown = quorate.json("approve", operation, exit_code=2)
+        listed = next(
+            each for each in quorate.json("operations", "ls")["operations"] if each["operation"] == operation
+        )
+        denied = quorate.json(*approve, "--key", str(tmp_path / "lee"), exit_code=5)
         sign = ["ssh-keygen", "-q", "-Y", "sign", "-n", "quorate-approve", "-f", "kim", "message"]
         subprocess.run(sign, cwd=tmp_path, check=True)
-        approved = two.json(*approve, "--signature", str(tmp_path / "message.sig"))
+        approved = quorate.json(*approve, "--signature", str(tmp_path / "message.sig"))
         code, result = wait_for_result(waiting)
     assert (listed["state"], listed["waits_for"]) == ("running", "approval")
     assert (listed["approval"]["approvers"], listed["approval"]["reason"]) == (["kim"], "it is a test")
@@ -108,10 +107,10 @@ def test_second_person_approves_with_ssh_key_from_other_machine(quorate: Quorate
 
 @pytest.mark.long
 def test_restore_cancelled_before_approval_changes_nothing(quorate: QuorateCli) -> None:
-    two, before = two_people(quorate), digest(quorate.lab)
-    with two.begin_restore(*OVERRIDE) as waiting:
-        operation = wait_for_operation(two, waiting)
-        cancelled = two.json("cancel", operation)
+    before = digest(quorate.lab)
+    with two_people(quorate), quorate.begin_restore(*OVERRIDE) as waiting:
+        operation = wait_for_operation(quorate, waiting)
+        cancelled = quorate.json("cancel", operation)
         code, result = wait_for_result(waiting)
     assert cancelled["done"].endswith("no step had started, so nothing was changed")
     assert (code, result["outcome"], result["error"]["kind"]) == (5, "refused", "not-approved")

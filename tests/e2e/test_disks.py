@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from deploy.lab.lab import Lab, digest, load
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.labs import run_daemon
 from tests.support.e2e.node_programs import without_etcd_program
 from tests.support.e2e.power_cut import (
@@ -144,7 +145,7 @@ def test_restore_swaps_separate_wal_directory_with_database(alone: QuorateCli) -
             assert f"{LOG} is the previous one, {LIVE} is restored" in again["error"]["message"]
             run_on_node(made, f"mv {LOG} {LOG}.before-{operation}; mv {LOG}.aside {LOG}")
 
-        with trace_ssh(made):
+        with temporary_cluster_fields(alone, etcd={"wal_dir": LOG}), trace_ssh(made):
             there_and_back(knowing, move_one_by_hand)
         proved_durable(made)
         assert run_on_node(made, f"stat -c '%U:%G %a' {LOG} {LOG}.before-*").splitlines() == ["etcd:etcd 750"] * 2

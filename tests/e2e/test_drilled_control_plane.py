@@ -4,15 +4,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.support.e2e.drills import (
-    add_second_store,
     assert_drill_passes,
     list_failed_checks,
     run_operator_absent_drill,
+    temporary_second_store,
     write_short_scenario,
 )
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
 
@@ -49,12 +49,8 @@ def test_leader_loss_is_measured_through_api_server(guarded: QuorateCli, tmp_pat
     """Also where etcd and the API servers are reached through their own nodes only."""
     scenario = write_short_scenario(tmp_path, "kill")
     Path(scenario).write_text(Path(scenario).read_text().replace("same-data]", "same-data, every-apiserver]"))
-    text = yaml.safe_load(guarded.config.read_text())
-    text["clusters"][guarded.cluster]["ssh"]["forward"] = forward
-    other = QuorateCli(guarded.lab, tmp_path / "quorate.yaml")
-    other.config.write_text(yaml.safe_dump(text))
-    other.config.parent.joinpath("state").symlink_to(guarded.state)
-    result = other.json("drill", "start", scenario, guarded.cluster)
+    with temporary_cluster_fields(guarded, ssh={"forward": forward}):
+        result = guarded.json("drill", "start", scenario, guarded.cluster)
     assert (result["outcome"], list_failed_checks(result)) == ("passed", [])
     tried = {(each["surface"], each["verb"]): each["made"] for each in result["probed"]["tries"]}
     assert set(tried) == {(surface, verb) for surface in ("etcd", "apiserver") for verb in ("read", "write")}
@@ -62,13 +58,14 @@ def test_leader_loss_is_measured_through_api_server(guarded: QuorateCli, tmp_pat
     assert "after stage 1: every-apiserver" in [each["id"] for each in result["checks"]]
 
 
-def test_operator_absent_drill_waits_for_api_servers(guarded: QuorateCli, tmp_path: Path) -> None:
+def test_operator_absent_drill_waits_for_api_servers(guarded: QuorateCli) -> None:
     """The API servers are back before it is handed back."""
-    result = run_operator_absent_drill(guarded, tmp_path)
+    result = run_operator_absent_drill(guarded)
     assert result["clock"]["readyz"] >= result["clock"]["declared"]
 
 
 @pytest.mark.long
 def test_store_loss_drill_passes_with_control_plane(guarded: QuorateCli, tmp_path: Path) -> None:
     guarded.backup()
-    assert_drill_passes(add_second_store(guarded, tmp_path), "store-away")
+    with temporary_second_store(guarded, tmp_path):
+        assert_drill_passes(guarded, "store-away")

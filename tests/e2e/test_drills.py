@@ -11,13 +11,13 @@ import yaml
 from deploy.lab.lab import Lab, load, node_exec, wreck
 from tests.support.e2e.drills import (
     SHORT_SCENARIO,
-    add_second_store,
     drop_claims,
     list_drill_operations,
     list_failed_checks,
     read_all_traces,
     run_operator_absent_drill,
     start_drill,
+    temporary_second_store,
     write_short_scenario,
 )
 from tests.support.e2e.etcd_keys import etcdctl_argv
@@ -174,11 +174,11 @@ def test_deleted_keys_drill_restores_exactly_those_keys(drilled: QuorateCli) -> 
 
 @pytest.mark.long
 def test_store_loss_drill_restores_from_second_store(drilled: QuorateCli, tmp_path: Path) -> None:
-    other = add_second_store(drilled, tmp_path)
-    result = other.json("drill", "start", "store-away", drilled.cluster, "--confirm", drilled.cluster)
+    with temporary_second_store(drilled, tmp_path):
+        result = drilled.json("drill", "start", "store-away", drilled.cluster, "--confirm", drilled.cluster)
     assert (result["outcome"], list_failed_checks(result)) == ("passed", [])
     (restore,) = [each for each in result["operations"] if each.startswith("restore-")]
-    plan = other.json("operations", "show", restore)["plan"]
+    plan = drilled.json("operations", "show", restore)["plan"]
     assert plan["chosen"]["store"]["directory"] == str(tmp_path / "copies")
     drilled.json("tidy", drilled.cluster, "--older-than", "1s", "--confirm", drilled.cluster)
 
@@ -364,5 +364,5 @@ def test_drill_list_shows_last_runs_and_due_scenarios(drilled: QuorateCli, tmp_p
 
 
 @pytest.mark.long
-def test_operator_absent_drill_is_approved_by_second_person(drilled: QuorateCli, tmp_path: Path) -> None:
-    assert run_operator_absent_drill(drilled, tmp_path)["clock"]["readyz"] is None
+def test_operator_absent_drill_is_approved_by_second_person(drilled: QuorateCli) -> None:
+    assert run_operator_absent_drill(drilled)["clock"]["readyz"] is None

@@ -13,16 +13,26 @@ from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
 from tests.support.released import HISTORIES, VERSIONS, read_json, sample
 from worker.daemon.registry import WORKFLOWS
+from workflows.admission import AdmissionInterceptor
 
 pytestmark = pytest.mark.slow
 
 STRICT = SandboxedWorkflowRunner()  # the daemon's lets the workflows' own files through
 
 
+def build_replayer() -> Replayer:
+    return Replayer(
+        workflows=WORKFLOWS,
+        data_converter=pydantic_data_converter,
+        workflow_runner=STRICT,
+        interceptors=[AdmissionInterceptor()],
+    )
+
+
 @pytest.mark.parametrize("path", HISTORIES, ids=lambda path: f"{path.parent.name}-{path.name.partition('.')[0]}")
 async def test_recorded_history_replays(path: Path) -> None:
     history = WorkflowHistory.from_json(path.name, read_json(path))
-    replayer = Replayer(workflows=WORKFLOWS, data_converter=pydantic_data_converter, workflow_runner=STRICT)
+    replayer = build_replayer()
     await replayer.replay_workflow(history)
 
 
@@ -41,6 +51,6 @@ def test_recorded_histories_cover_every_outcome_of_every_runbook(version: str) -
 async def test_replay_detects_changed_workflow() -> None:
     path = next(each for each in HISTORIES if each.name == "restored.json.gz")
     text = read_json(path).replace('"nodes.swap"', '"nodes.put_back"')
-    replayer = Replayer(workflows=WORKFLOWS, data_converter=pydantic_data_converter, workflow_runner=STRICT)
+    replayer = build_replayer()
     with pytest.raises(Exception, match="[Nn]ondeterminism"):
         await replayer.replay_workflow(WorkflowHistory.from_json("restored", text))

@@ -1,4 +1,4 @@
-"""What follows on this machine when an operation has changed the members: the inventory, the daemon's restart."""
+"""What follows on this machine when an operation has changed the members: the edit of the inventory."""
 
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
@@ -22,19 +22,11 @@ def has_changed_members(result: "OperationResult") -> bool:
 
 
 def complete_member_change(result: "OperationResult", plan: "Plan", here: CliContext) -> "OperationResult":
-    """Update the inventory, and name the daemon's restart: it reads the inventory only at its start."""
+    """Update the inventory. The daemon follows the edit by itself."""
     if not has_changed_members(result):
         return result
-    from worker.runtime.daemon_status import find_daemon_unit
-
-    settings, changed = here.read(), cast("RestoreResult", result)
-    unit = find_daemon_unit(settings)
-    restart = f"sudo systemctl restart {unit}" if unit else f"quorate down && {here.command('quorate up --detach')}"
-    return replace(
-        changed,
-        findings=(*changed.findings, *delete_removed_members(plan, settings)),
-        next=f"{restart}  # so that schedules and monitoring use the changed inventory",
-    )
+    changed = cast("RestoreResult", result)
+    return replace(changed, findings=(*changed.findings, *delete_removed_members(plan, here.read())))
 
 
 def complete_watched_change(result: "OperationResult", here: CliContext) -> "OperationResult":

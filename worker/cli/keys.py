@@ -252,7 +252,7 @@ def render_new_key(cluster: str, recipient: str, file: Path, needed: list[str], 
             f'     - "{recipient}"',
             f"   and to backup.identities{', beside the old one' * bool(place)}:",
             f'     - "file:{file}"',
-            f"2. quorate down and up, then {following}",
+            f"2. quorate reload, then {following}",
             f"3. {old if needed else 'no backup needs the old keys'}",
         ]
     )

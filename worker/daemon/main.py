@@ -8,23 +8,24 @@ import signal
 import socket
 import time
 from collections.abc import AsyncIterator, Coroutine
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from typing import Any, TypeVar
 
 import structlog
 from temporalio.client import Client
-from temporalio.service import RPCError
 
 from activities.private_directory import make_private_directory
 from quorate.errors import Busy, Unreachable
+from quorate.inventory.daemon_settings import Metrics
 from worker.daemon import health, metrics_server, monitor
+from worker.daemon.inventory_reload import InventoryInForce, InventoryWatch
 from worker.daemon.leadership import DaemonLeadership, DaemonLease, run_candidate
 from worker.daemon.logging_setup import configure_logging, configure_temporal_logging
 from worker.daemon.namespace import build_worker_identity, is_shared, take_names
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.replay_check import refuse_incompatible_operations
-from worker.daemon.schedules import reconcile_schedules
+from worker.daemon.schedules import ScheduleKeeper
 from worker.daemon.server_connection import connect_to_server
 from worker.daemon.task_queues import GRACE, build_workers
 from worker.inventory_file import Settings
@@ -34,7 +35,6 @@ from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
 
 M_ARENA_MAX = -8  # malloc.h
-SCHEDULES_S = 30.0  # interval at which schedules are reconciled again after a failure
 log = structlog.get_logger("quorate.daemon")
 T = TypeVar("T")
 
@@ -46,31 +46,50 @@ def run_daemon(settings: Settings, *, standby: bool = False) -> None:
     configure_temporal_logging()
     ctypes.CDLL(None).mallopt(M_ARENA_MAX, 2)  # otherwise every thread keeps an arena: 10 MiB more for a backup
     with daemon_status.lock_state_directory(settings):
-        asyncio.run(serve_inventory(settings, standby=standby))
+        asyncio.run(serve_inventory(InventoryWatch(InventoryInForce(settings)), standby=standby))
 
 
-async def serve_inventory(settings: Settings, *, standby: bool) -> None:
-    stop = asyncio.Event()
-    for name in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(name, stop.set)
+async def serve_inventory(watch: InventoryWatch, *, standby: bool) -> None:
+    stop, settings = asyncio.Event(), watch.inventory.settings
+    handle_signals(stop, watch)
     async with AsyncExitStack() as stack:
+        await stack.enter_async_context(watch.running())
         known = prepare_ownership(settings)
         client = await connect_to_server(settings, stack)
         operations = OperationsClient(settings, client)
+        stack.enter_context(watch.inventory.keep_current(operations))
         await refuse_incompatible_operations(operations)
         ours = await take_names(settings, operations, known)
         if is_shared(settings):
             identity = build_worker_identity(settings, ours)
             leadership = await stack.enter_async_context(run_candidate(client, ours.names, identity))
-            await work_while_active(settings, operations, ours, leadership, stop, standby=standby)
+            await work_while_active(watch, operations, ours, leadership, stop, standby=standby)
         else:
-            async with run_active_daemon(Wiring(settings, make_chain_name()), operations, ours):
+            async with run_active_daemon(Wiring(settings, make_chain_name()), watch, operations, ours):
                 await stop.wait()
                 announce_stop(settings)
 
 
+def handle_signals(stop: asyncio.Event, watch: InventoryWatch) -> None:
+    """Stop at SIGTERM and SIGINT, and reload at SIGHUP.
+
+    A daemon that was asked to stop dies of SIGHUP, which `quorate down` relies on. These handlers also run while the
+    event loop hangs.
+    """
+    loop = asyncio.get_running_loop()
+
+    def ask_to_stop(*_: object) -> None:
+        signal.signal(signal.SIGHUP, signal.SIG_DFL)
+        if not loop.is_closed():
+            loop.call_soon_threadsafe(stop.set)
+
+    signal.signal(signal.SIGHUP, lambda *_: watch.note_signal())
+    for name in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(name, ask_to_stop)
+
+
 async def work_while_active(
-    settings: Settings,
+    watch: InventoryWatch,
     operations: OperationsClient,
     ours: NamespaceOwnership,
     leadership: DaemonLeadership,
@@ -79,6 +98,7 @@ async def work_while_active(
     standby: bool,
 ) -> None:
     """Work whenever this daemon is the active one. Busy if another one is active and `standby` is not set."""
+    settings = watch.inventory.settings
     exchange = RecordExchange(Wiring(settings, make_chain_name()), operations)
     try:
         lease = None if standby else await wait_unless_stopped(leadership.next_lease(standby=False), stop)
@@ -88,7 +108,8 @@ async def work_while_active(
     while not stop.is_set():
         if lease is None:
             async with exchange.running(), AsyncExitStack() as stack:
-                serve_http(settings, operations.client, metrics_server.MetricBoard(), stack, active=False)
+                http = stack.enter_context(HttpEndpoint(operations, metrics_server.MetricBoard(), active=False))
+                await stack.enter_async_context(watch.applying(http.follow_inventory))
                 lease = await wait_as_standby(settings, leadership, stop)
             continue
         await refuse_incompatible_operations(operations)
@@ -99,7 +120,7 @@ async def work_while_active(
             active_since=time.time(),
             heads_elsewhere=make_heads_reader(operations.client),
         )
-        async with run_active_daemon(wiring, operations, ours), exchange.running():
+        async with run_active_daemon(wiring, watch, operations, ours), exchange.running():
             await wait_unless_stopped(lease.ended.wait(), stop)
             announce_stop(settings)
         lease = None
@@ -130,16 +151,17 @@ async def wait_unless_stopped(wanted: Coroutine[Any, Any, T], stop: asyncio.Even
 
 @asynccontextmanager
 async def run_active_daemon(
-    wiring: Wiring, operations: OperationsClient, ours: NamespaceOwnership
+    wiring: Wiring, watch: InventoryWatch, operations: OperationsClient, ours: NamespaceOwnership
 ) -> AsyncIterator[None]:
-    """Run everything that only the active daemon does."""
-    settings, client = wiring.settings, operations.client
+    """Run everything that only the active daemon does. A reload leaves the workers and their operations alone."""
     async with AsyncExitStack() as stack:
+        stack.enter_context(watch.inventory.keep_current(wiring))
         stack.callback(wiring.hosts.close)
-        for worker in build_workers(client, wiring, ours, stack):
+        for worker in build_workers(operations.client, wiring, watch.inventory, ours, stack):
             await stack.enter_async_context(worker)
-        await apply_schedules(settings, client, stack)
-        open_monitor(wiring, operations, stack)
+        background = stack.enter_context(BackgroundWork(wiring, operations))
+        await stack.enter_async_context(watch.applying(background.follow_inventory))
+        settings = wiring.settings
         daemon_status.write_ready(settings)
         notify_systemd("READY=1")
         log.info("ready", state_dir=str(settings.state), clusters=sorted(settings.inventory.clusters))
@@ -152,39 +174,42 @@ def announce_stop(settings: Settings) -> None:
     log.info("stopping", grace_s=GRACE.total_seconds())
 
 
-async def apply_schedules(settings: Settings, client: Client, stack: AsyncExitStack) -> None:
-    """Reconcile schedules before the daemon reports that it is ready.
+class BackgroundWork(ExitStack):
+    """What the active daemon does by its inventory: schedules, the monitor with remedies and webhooks, HTTP."""
 
-    Retry a failure in the background, because a restore must not wait for it.
-    """
-    if not await try_schedules(settings, client):
-        again = asyncio.create_task(retry_schedules(settings, client))
-        stack.callback(again.cancel)
+    def __init__(self, wiring: Wiring, operations: OperationsClient) -> None:
+        super().__init__()
+        self.wiring, self.operations = wiring, operations
+        self.schedules = self.enter_context(ScheduleKeeper(operations))
+        self.monitoring = self.enter_context(ExitStack())
 
-
-async def retry_schedules(settings: Settings, client: Client) -> None:
-    while True:
-        await asyncio.sleep(SCHEDULES_S)
-        if await try_schedules(settings, client):
-            return
-
-
-async def try_schedules(settings: Settings, client: Client) -> bool:
-    try:
-        await reconcile_schedules(settings, client)
-    except RPCError as error:
-        log.error("the schedules are not as the inventory has them", error=error.message)  # noqa: TRY400 - no stack
-        return False
-    return True
+    async def follow_inventory(self) -> None:
+        """Start everything at the first call, and bring it up to date at each later one."""
+        await self.schedules.follow_inventory()
+        self.monitoring.close()
+        self.monitor = self.monitoring.enter_context(monitor.start_monitor(self.wiring, self.operations))
+        self.http = self.monitoring.enter_context(HttpEndpoint(self.operations, self.monitor.board, active=True))
+        await self.http.follow_inventory()
 
 
-def open_monitor(wiring: Wiring, operations: OperationsClient, stack: AsyncExitStack) -> None:
-    board = stack.enter_context(monitor.start_monitor(wiring, operations)).board
-    serve_http(wiring.settings, operations.client, board, stack, active=True)
+class HttpEndpoint(ExitStack):
+    """Serves metrics and health at the address of the inventory in force."""
+
+    def __init__(self, operations: OperationsClient, board: metrics_server.MetricBoard, *, active: bool) -> None:
+        super().__init__()
+        self.operations, self.board, self.active = operations, board, active
+        self.served: Metrics | None = None
+
+    async def follow_inventory(self) -> None:
+        settings = self.operations.settings
+        if settings.inventory.metrics != self.served:
+            self.close()
+            self.served = settings.inventory.metrics
+            serve_http(settings, self.operations.client, self.board, self, active=self.active)
 
 
 def serve_http(
-    settings: Settings, client: Client, board: metrics_server.MetricBoard, stack: AsyncExitStack, *, active: bool
+    settings: Settings, client: Client, board: metrics_server.MetricBoard, stack: ExitStack, *, active: bool
 ) -> None:
     """Serve metrics and health. If the port is taken, log that and work without them until the next start."""
     if (wanted := settings.inventory.metrics) is None:

@@ -5,6 +5,7 @@ left there, and adds the chains that only it has.
 """
 
 import asyncio
+import re
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -22,6 +23,7 @@ from activities.private_directory import make_private_directory
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.engine.operation_records import OUTCOME_KEY, get_record_directory
 from quorate.errors import AlreadyThere, QuorateError, Unreachable
+from quorate.operation_ids import is_operation_id
 from quorate.ports import ObjectStore
 from worker.runtime.operations_client import OperationRun, OperationsClient
 from worker.runtime.wiring import Wiring
@@ -31,6 +33,7 @@ ANSWER_S = 20.0
 EXCHANGE_S = 60.0
 # Time since the last write to a chain: an action that began before its daemon was replaced may still end.
 SETTLED_S = 10.0
+RECORD_FILE = re.compile(r"(audit/)?[A-Za-z0-9][A-Za-z0-9._-]{0,99}")  # names in the store become paths here
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -85,6 +88,7 @@ class RecordExchange:
             known = await self.operations.recent()
         except RPCError:
             return  # the next exchange is in a minute
+        self.complete &= {each.operation for each in known}
         for each in known:
             if not each.open and each.operation not in self.complete:
                 await self.exchange(each)
@@ -94,8 +98,11 @@ class RecordExchange:
 
         Always do so for operations that have changed nodes: a restore may have left out nodes to watch.
         """
-        here = self.wiring.settings.operations / found.operation
-        if found.cluster not in self.wiring.settings.inventory.clusters or not (found.changes_nodes or here.is_dir()):
+        settings = self.operations.settings
+        if found.cluster not in settings.inventory.clusters or not is_operation_id(found.operation):
+            return
+        here = settings.operations / found.operation
+        if not (found.changes_nodes or here.is_dir()):
             return
         try:
             if await asyncio.to_thread(self.complete_record, found, here):
@@ -110,9 +117,9 @@ class RecordExchange:
         """
         if is_trail_complete(here):
             return True
-        settings = self.wiring.settings.store(found.cluster)
+        settings = self.operations.settings.store(found.cluster)
         store, prefix = self.wiring.stores.at(settings), f"{get_record_directory(found.cluster, found.operation)}/"
-        there = {each.key.removeprefix(prefix) for each in store.ls(prefix)}
+        there = set(filter(RECORD_FILE.fullmatch, (each.key.removeprefix(prefix) for each in store.ls(prefix))))
         if not any(OUTCOME_KEY.search(f"/{name}") for name in there):
             return False
         for path in here.glob("audit/*.jsonl"):

@@ -24,6 +24,7 @@ from worker.runtime.operations_client import (
     get_version,
 )
 from worker.runtime.temporal_connection import build_refused_error
+from workflows.admission import AdmissionInterceptor
 
 
 class TestedWorkflowRunner(SandboxedWorkflowRunner):
@@ -73,6 +74,7 @@ async def find_replay_difference(workflows: tuple[type, ...], history: WorkflowH
         workflows=workflows,
         data_converter=pydantic_data_converter,
         workflow_runner=WORKFLOW_SANDBOX,
+        interceptors=[AdmissionInterceptor()],
         runtime=get_silent_runtime(),
     )
     result = await replayer.replay_workflow(history, raise_on_replay_failure=False)

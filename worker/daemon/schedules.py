@@ -1,5 +1,7 @@
 """Reconcile Temporal's Schedules with the inventory: create, change and pause them, but never delete one."""
 
+import asyncio
+from contextlib import ExitStack
 from functools import partial
 
 import structlog
@@ -11,11 +13,41 @@ from worker.daemon.wanted_schedules import WantedSchedule, list_wanted_schedules
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import ask_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
+from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT
 
 FINAL_CODES = (RPCStatusCode.INVALID_ARGUMENT, RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNIMPLEMENTED)
 ORPHANED_NOTE = "paused by Quorate: the inventory has no such schedule any more"
+RETRY_S = 30.0
 log = structlog.get_logger("quorate.daemon")
+
+
+class ScheduleKeeper(ExitStack):
+    """Keeps the schedules as the inventory in force has them."""
+
+    def __init__(self, operations: OperationsClient) -> None:
+        super().__init__()
+        self.operations = operations
+
+    async def follow_inventory(self) -> None:
+        """Reconcile now. Retry a failure in the background, because a restore must not wait for it."""
+        self.close()
+        if not await self._try():
+            self.callback(asyncio.create_task(self._retry()).cancel)
+
+    async def _retry(self) -> None:
+        while True:
+            await asyncio.sleep(RETRY_S)
+            if await self._try():
+                return
+
+    async def _try(self) -> bool:
+        try:
+            await reconcile_schedules(self.operations.settings, self.operations.client)
+        except RPCError as error:
+            log.error("the schedules are not as the inventory has them", error=error.message)  # noqa: TRY400 - no stack
+            return False
+        return True
 
 
 async def reconcile_schedules(settings: Settings, client: Client) -> dict[str, str]:

@@ -17,6 +17,8 @@ from activities.engine.chain_heads import ChainHeads
 from activities.engine.error_mapping import ErrorInterceptor
 from activities.engine.step_counter import StepCounter
 from quorate.schedule.temporal_names import ServerNames
+from worker.daemon.admission import AdmissionActivity
+from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.namespace import build_worker_identity
 from worker.daemon.registry import (
     BACKUP_WORKFLOWS,
@@ -30,6 +32,7 @@ from worker.daemon.worker_group import OwnLoopWorker, WorkerGroup
 from worker.runtime.namespace_ownership import NamespaceOwnership
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
+from workflows.admission import AdmissionInterceptor
 from workflows.scheduled_backup import ScheduledBackup
 
 STEP_SLOTS = 32  # nine nodes, several steps at once, and room for a second cluster
@@ -41,21 +44,20 @@ GRACE = timedelta(seconds=20)
 
 
 def build_workers(
-    client: Client, wiring: Wiring, ours: NamespaceOwnership, stack: AsyncExitStack
+    client: Client, wiring: Wiring, inventory: InventoryInForce, ours: NamespaceOwnership, stack: AsyncExitStack
 ) -> list[AbstractAsyncContextManager[Any]]:
     """Build all workers. Operations that change nodes share no queue, thread, connection or event loop with backups.
 
     The queue for steps accepts every workflow, because version 0.1.0 started all of them there.
     """
     apart = NodeWiring(wiring.settings, wiring.chain, heads_elsewhere=wiring.heads_elsewhere, beside=wiring)
+    stack.enter_context(inventory.keep_current(apart))
     stack.callback(apart.hosts.close)
     identity = build_worker_identity(wiring.settings, ours)
     heads = ChainHeads(wiring.journals.head)
-    return [
-        build_queue_workers(
-            client, ours.names, identity, list_step_activities(apart), list_stream_activities(wiring), stack, heads
-        )
-    ]
+    admit = AdmissionActivity(inventory, apart.remains.found).admit
+    on_nodes, bulk = [*list_step_activities(apart), admit], [*list_stream_activities(wiring), admit]
+    return [build_queue_workers(client, ours.names, identity, on_nodes, bulk, stack, heads, AdmissionInterceptor())]
 
 
 def build_queue_workers(
@@ -107,7 +109,7 @@ def build_queue_workers(
     return WorkerGroup([OwnLoopWorker(operations, names.steps_queue), asked_for, scheduled, places])
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False)
 class NodeWiring(Wiring):
     """The wiring for nodes. `beside` has the audit trails, because each may have only one writer in a process."""
 

@@ -61,16 +61,6 @@ def is_daemon_ready(settings: Settings) -> bool:
     return bool(record.get("ready")) and is_daemon_running(settings) and not is_process_ending(record.get("pid"))
 
 
-def find_daemon_unit(settings: Settings) -> str:
-    """Return the systemd unit that runs the daemon; "" if it was started by hand, or on another machine."""
-    pid = read_status_file(settings.state / "daemon.json").get("pid")
-    try:
-        unit = Path(f"/proc/{pid}/cgroup").read_text().strip().rpartition("/")[2]
-    except OSError:
-        return ""
-    return unit if "quorate" in unit and unit.endswith(".service") else ""
-
-
 def is_standby(settings: Settings) -> bool:
     """Whether another daemon of this inventory is the active one."""
     return bool(read_status_file(settings.state / "daemon.json").get("standby"))

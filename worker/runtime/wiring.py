@@ -101,9 +101,9 @@ class ConfiguredStores:
         return DirectoryStore(settings.directory)
 
 
-@dataclass(frozen=True)
+@dataclass(eq=False)
 class Wiring:
-    """All services of one process; `chain` names its audit chains."""
+    """All services of one process; `chain` names its audit chains. The daemon replaces `settings` at a reload."""
 
     settings: Settings
     chain: str

@@ -18,6 +18,7 @@ def change_backup_policy(made: Lab, **fields: object) -> dict[str, Any]:
     before = inventory["clusters"][made.name]["backup"]
     inventory["clusters"][made.name]["backup"] = {**before, **fields}
     config.write_text(yaml.safe_dump(inventory))
+    QuorateCli(made, config).reload()
     return dict(before)
 
 

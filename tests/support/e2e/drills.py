@@ -2,13 +2,13 @@
 
 import json
 import subprocess
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from deploy.lab.lab import Lab, node_exec
 from deploy.robustness.acknowledged import hash_value
+from tests.support.e2e.inventory_edits import temporary_cluster_fields, temporary_fields
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
@@ -88,31 +88,25 @@ def drop_claims(lines: list[str]) -> list[str]:
     return [line for line in lines if "/var/lib/quorate/" not in line]
 
 
-def add_second_store(quorate: QuorateCli, tmp_path: Path) -> QuorateCli:
-    """The same with a second store, which gets every backup."""
-    text = yaml.safe_load(quorate.config.read_text())
+def temporary_second_store(quorate: QuorateCli, tmp_path: Path) -> AbstractContextManager[None]:
+    """Add a second store, which gets every backup."""
     (tmp_path / "copies").mkdir()
-    text["stores"]["second"] = {"directory": str(tmp_path / "copies")}
-    text["clusters"][quorate.cluster]["backup"]["copies"] = ["second"]
-    file = tmp_path / "quorate.yaml"
-    file.write_text(yaml.safe_dump(text))
-    other = QuorateCli(quorate.lab, file)
-    other.config.parent.joinpath("state").symlink_to(quorate.state)
-    return other
+    stores = {"second": {"directory": str(tmp_path / "copies")}}
+    clusters = {quorate.cluster: {"backup": {"copies": ["second"]}}}
+    return temporary_fields(quorate, {"stores": stores, "clusters": clusters})
 
 
-def run_operator_absent_drill(quorate: QuorateCli, tmp_path: Path) -> dict[str, Any]:
+def run_operator_absent_drill(quorate: QuorateCli) -> dict[str, Any]:
     """Of two who may approve one declares it, so the other has to."""
     quorate.backup()
-    text = yaml.safe_load(quorate.config.read_text())
-    text["clusters"][quorate.cluster]["approval"] = {"approvers": ["ada", "kim"]}
-    file = tmp_path / "quorate.yaml"
-    file.write_text(yaml.safe_dump(text))
     known, before = list_drill_operations(quorate), list_planned_restores(quorate)
-    argv = [str(QUORATE), "--config", str(file), "drill", "start", "operator-absent", quorate.cluster]
-    with subprocess.Popen(
-        [*argv, "--as", "ada", "-o", "json"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-    ) as waiting:
+    argv = [str(QUORATE), "--config", str(quorate.config), "drill", "start", "operator-absent", quorate.cluster]
+    with (
+        temporary_cluster_fields(quorate, approval={"approvers": ["ada", "kim"]}),
+        subprocess.Popen(
+            [*argv, "--as", "ada", "-o", "json"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        ) as waiting,
+    ):
         digest, operation = wait_for_plan(quorate, before)
         mine = quorate.run("approve", operation, "--digest", digest, "--as", "ada")
         assert mine.returncode == 5

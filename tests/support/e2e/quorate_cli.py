@@ -49,6 +49,11 @@ class QuorateCli:
     def down(self) -> None:
         self.run("down")
 
+    def reload(self) -> None:
+        """Confirm an edit of the inventory to the daemon, if one runs."""
+        done = self.run("reload")
+        assert done.returncode == 0 or "no daemon runs" in done.stderr, done.stdout + done.stderr
+
     def backup(self) -> dict[str, Any]:
         return self.json("backup", self.cluster)
 

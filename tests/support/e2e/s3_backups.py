@@ -38,6 +38,7 @@ class ClusterWithBucket:
         text = yaml.safe_load(self.product.config.read_text())
         text["clusters"]["demo"]["backup"] |= fields
         self.product.config.write_text(yaml.safe_dump(text))
+        self.product.reload()
 
     def backup(self) -> dict[str, Any]:
         return self.product.backup()

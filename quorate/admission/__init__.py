@@ -1,0 +1,1 @@
+"""What the daemon accepts: requests for operations, and edits of its inventory."""

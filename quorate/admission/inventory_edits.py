@@ -1,0 +1,70 @@
+"""Compare two versions of an inventory: which fields have changed, and which changes weaken a protection.
+
+A file that is saved only in part can be valid. So the daemon applies a weakening edit only when a person says so.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from quorate.inventory.backup_policy import Retention
+from quorate.inventory.models import Cluster, Inventory
+from quorate.inventory.people import Approval
+
+# They say where the daemon keeps its state and its operations, so a running daemon cannot follow a change.
+FIELDS_OF_THE_START = ("state_dir", "temporal", "id")
+
+
+def list_changed_fields(old: Inventory, new: Inventory) -> tuple[str, ...]:
+    """Name the fields that differ, such as `clusters.prod.backup.schedule`. No value is quoted."""
+    return tuple(walk_differences("", old.model_dump(mode="json"), new.model_dump(mode="json")))
+
+
+def walk_differences(path: str, old: Any, new: Any) -> Iterator[str]:
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key in dict.fromkeys((*old, *new)):
+            yield from walk_differences(f"{path}.{key}".lstrip("."), old.get(key), new.get(key))
+    elif old != new:
+        yield path
+
+
+def keep_start_fields(running: Inventory, edited: Inventory) -> tuple[Inventory, tuple[str, ...]]:
+    """Return the edited inventory with the running values of fields that need a restart, and those that differ."""
+    differing = tuple(name for name in FIELDS_OF_THE_START if getattr(running, name) != getattr(edited, name))
+    return edited.model_copy(update={name: getattr(running, name) for name in differing}), differing
+
+
+def list_weakening_edits(old: Inventory, new: Inventory, former: Mapping[str, Cluster]) -> tuple[str, ...]:
+    """Describe every edit that shortens a retention, drops a recipient or lowers approval.
+
+    `former` has the last entries of clusters that `old` lacks: a file that is cut short first loses a whole cluster.
+    """
+    known = {**former, **old.clusters}
+    of_clusters = tuple(
+        f"clusters.{name}.{edit}"
+        for name, cluster in new.clusters.items()
+        if name in known
+        for edit in describe_weakened_cluster(known[name], cluster)
+    )
+    fewer_records = new.records and (not old.records or new.records.keep_routine < old.records.keep_routine)
+    return (*of_clusters, "records.keep_routine keeps fewer records") if fewer_records else of_clusters
+
+
+def describe_weakened_cluster(old: Cluster, new: Cluster) -> Iterator[str]:
+    if is_retention_shorter(old.backup.retention, new.backup.retention):
+        yield "backup.retention keeps fewer backups"
+    if set(old.backup.recipients) - set(new.backup.recipients):
+        yield "backup.recipients drops a recipient"
+    if is_approval_lower(old.approval, new.approval):
+        yield "approval demands less"
+
+
+def is_retention_shorter(old: Retention | None, new: Retention | None) -> bool:
+    """Tell whether any rule keeps less. Without a retention every backup is kept."""
+    if old is None or new is None:
+        return new is not None
+    return any(getattr(new, rule) < getattr(old, rule) for rule in Retention.model_fields)
+
+
+def is_approval_lower(old: Approval, new: Approval) -> bool:
+    """Tell whether fewer people have to approve, anybody may approve, or approvers no longer have to sign."""
+    return new.people < old.people or bool(old.names and not new.names) or bool(old.signers and not new.signers)

@@ -1,0 +1,154 @@
+"""Rebuild a request from the daemon's own inventory, and refuse one that was made from a different inventory.
+
+A request contributes the name of the cluster and the choices of a person. Every setting comes from the daemon. A
+difference in members, stores, recipients or approval rules is refused, because the person would otherwise confirm
+something else than the daemon does. References may differ, since another machine keeps its keys at other paths.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import TypeVar
+
+from quorate.backup.request import BackupRequest, build_backup_request
+from quorate.drill.authorization import build_drill_request
+from quorate.engine.approved_plan import ApprovedPlan, NodePlan
+from quorate.engine.operation import AdoptedOperation, RestoreRequest
+from quorate.errors import InventoryDiffers, Refusal
+from quorate.etcd.members import build_etcd_target
+from quorate.inventory.models import Cluster, Inventory
+from quorate.inventory.stores import Store
+from quorate.operation_ids import is_operation_id
+from quorate.runbooks.drill import DrillRequest
+from quorate.runbooks.prove import ProveRequest, build_prove_request
+from quorate.runbooks.prune import PruneRequest, build_prune_request
+from quorate.runbooks.verify import VerifyRequest, build_verify_request
+
+OperationRequest = RestoreRequest | BackupRequest | VerifyRequest | ProveRequest | PruneRequest | DrillRequest
+R = TypeVar("R", bound=OperationRequest)
+
+
+def admit_request(request: R, inventory: Inventory) -> R:
+    """Return the request with the settings of `inventory`. InventoryDiffers names the fields that differ."""
+    check_request_names(request, inventory)
+    own = rebuild_request(request, inventory)
+    asked_fields, own_fields = read_compared_fields(request), read_compared_fields(own)
+    if differing := [name for name, value in asked_fields.items() if own_fields.get(name, value) != value]:
+        raise InventoryDiffers(
+            f"the request differs from the daemon's inventory in {', '.join(differing)} of {request.cluster}"
+        )
+    assert isinstance(own, type(request))
+    return own
+
+
+def admit_adoption(request: RestoreRequest, found: AdoptedOperation, inventory: Inventory) -> RestoreRequest:
+    """Continue the operation that the daemon has `found` on the nodes. Its plan stays as it was approved."""
+    if found.plan.operation != request.operation:
+        raise Refusal(
+            f"the nodes of {request.cluster} are claimed by {found.plan.operation}, not by {request.operation}",
+            next=f"quorate adopt {request.cluster}",
+        )
+    own = rebuild_planned_request(request, inventory)
+    return replace(own, adopted=found, store=found.plan.chosen.store)
+
+
+def check_request_names(request: OperationRequest, inventory: Inventory) -> None:
+    """Refuse names that are unsafe in a path: they name folders here, on the nodes and in the store."""
+    kept = request.from_kept if isinstance(request, RestoreRequest) else ""
+    for name in (request.operation, *filter(None, (kept,))):
+        if not is_operation_id(name):
+            raise Refusal(f"{name[:80]!r} is not the id of an operation")
+    if request.cluster not in inventory.clusters:
+        raise InventoryDiffers(f"the daemon's inventory has no cluster {request.cluster[:80]!r}")
+
+
+def rebuild_request(request: OperationRequest, inventory: Inventory) -> OperationRequest:
+    """Build the request that the same command would have made from `inventory`."""
+    cluster, operation, actor = request.cluster, request.operation, request.actor
+    store = find_own_store(inventory, cluster, request.store)
+    match request:
+        case RestoreRequest():
+            return rebuild_planned_request(request, inventory)
+        case BackupRequest():
+            known = request.member in {each.name for each in inventory.cluster(cluster).members}
+            own = build_backup_request(inventory, cluster, operation, actor, accepted=request.accepted)
+            return replace(own, member=request.member if known else "")
+        case VerifyRequest():
+            verify = replace(build_verify_request(inventory, cluster, operation, actor), store=store)
+            return verify if request.verify_within_s else replace(verify, verify_within_s=0.0)
+        case ProveRequest():
+            proof = build_prove_request(inventory, cluster, operation, actor, request.snapshot, request.within_s)
+            return replace(proof, store=store)
+        case PruneRequest():
+            return replace(
+                build_prune_request(inventory, cluster, operation, actor), store=store, shown=request.shown
+            )
+        case DrillRequest():
+            # The command has demanded --in-production only if its own inventory says production.
+            production = cluster if request.settings.environment == "production" else ""
+            drill = build_drill_request(
+                inventory, cluster, request.scenario, operation, actor, production, request.confirmed
+            )
+            return replace(drill, version=request.version)
+
+
+def rebuild_planned_request(request: RestoreRequest, inventory: Inventory) -> RestoreRequest:
+    """Rebuild the request of a runbook that changes nodes. Only a schedule or a drill confirms a plan in advance."""
+    settings = inventory.cluster(request.cluster)
+    own = replace(
+        request,
+        settings=settings,
+        store=find_own_store(inventory, request.cluster, request.store),
+        backup=request.backup and build_backup_request(inventory, request.cluster, "", request.actor),
+        confirmed=False,
+        adopted=None,
+    )
+    if request.shown is None or request.shown.digest() != request.approved:
+        return own
+    shown = use_own_references(request.shown, settings)
+    return replace(own, shown=shown, approved=shown.digest())
+
+
+def find_own_store(inventory: Inventory, cluster: str, asked: Store) -> Store:
+    """Return the cluster's store at the place of `asked`, or else its primary one."""
+    stores = [inventory.stores[name] for name in inventory.cluster(cluster).backup.stores]
+    return next((each for each in stores if each.place == asked.place), stores[0])
+
+
+def use_own_references(plan: ApprovedPlan, settings: Cluster) -> ApprovedPlan:
+    """Put the daemon's SSH settings and credentials into a plan that a person has confirmed with their own."""
+    credentials = build_etcd_target(settings, settings.members[0])
+
+    def convert_share(share: NodePlan) -> NodePlan:
+        target = replace(credentials, name=share.target.name, url=share.target.url, dial=share.target.dial)
+        return replace(share, node=replace(share.node, ssh=settings.ssh), target=target)
+
+    return replace(
+        plan,
+        shares=tuple(map(convert_share, plan.shares)),
+        snapshot=replace(plan.snapshot, identities=plan.snapshot.identities and settings.backup.identities),
+        kubeconfig=settings.kubernetes.kubeconfig if plan.kubeconfig and settings.kubernetes else plan.kubeconfig,
+    )
+
+
+def read_compared_fields(request: OperationRequest) -> dict[str, object]:
+    """Return what has to agree with the daemon's inventory, by the name of its field there."""
+    fields: dict[str, object] = {"backup.store": request.store.place}
+    if isinstance(request, RestoreRequest | DrillRequest):
+        settings = request.settings
+        fields["members"] = {(each.name, each.host, each.peer_urls, each.client_urls) for each in settings.members}
+        fields["backup.recipients"] = set(settings.backup.recipients)
+        fields["approval"] = settings.approval
+        if request.backup:
+            fields["backup.copies"] = list_places(request.backup.copies.values())
+    elif isinstance(request, BackupRequest):
+        hosts = {each.name: each.host for each in request.nodes}
+        fields["members"] = {(each.name, hosts.get(each.name), each.url) for each in request.targets}
+        fields["backup.recipients"] = set(request.recipients)
+        fields["backup.copies"] = list_places(request.copies.values())
+    elif isinstance(request, PruneRequest):
+        fields["backup.retention"] = request.retention
+    return fields
+
+
+def list_places(stores: Iterable[Store]) -> list[str]:
+    return sorted(each.place for each in stores)

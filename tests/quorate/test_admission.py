@@ -1,0 +1,135 @@
+"""The daemon works with its own inventory, whatever the request was made from."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from quorate.admission.requests import OperationRequest, admit_adoption, admit_request
+from quorate.backup.request import build_backup_request
+from quorate.drill.authorization import build_drill_request
+from quorate.engine.operation import AdoptedOperation, RestoreRequest
+from quorate.errors import Refusal
+from quorate.inventory.models import Inventory
+from quorate.rolling.membership_gates import MembershipContext
+from quorate.runbooks.prove import build_prove_request
+from quorate.runbooks.prune import build_prune_request
+from quorate.runbooks.scale import plan_scale
+from quorate.runbooks.verify import build_verify_request
+from tests.support.demo_plans import plan
+from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, build_inventory
+from tests.support.rolling_states import entry, observe
+from worker.scenarios import find_scenario
+
+OWN = build_inventory()
+OTHER_REFERENCES: dict[str, Any] = {
+    "ssh": {"identity": "file:/ann/id", "known_hosts": "/ann/known_hosts", "forward": True},
+    "etcd": {
+        "tls": {"ca": "file:/ann/ca", "cert": "file:/ann/cert", "key": "file:/ann/key"},
+        "auth": {"user": "root", "password": "file:/ann/password"},
+    },
+    "backup": {"identities": ["file:/ann/age"]},
+}
+
+
+def request_restore(inventory: Inventory) -> RestoreRequest:
+    settings = inventory.cluster("demo")
+    backup = build_backup_request(inventory, "demo", "", "ann")
+    store = inventory.stores[settings.backup.store]
+    return RestoreRequest("restore-1", "demo", settings, store, "latest", "ann", incident="INC-1", backup=backup)
+
+
+BUILDERS: dict[str, Callable[[Inventory], OperationRequest]] = {
+    "restore": request_restore,
+    "backup": lambda each: build_backup_request(each, "demo", "backup-1", "ann", accepted="it shrank", member="b"),
+    "verify": lambda each: replace(build_verify_request(each, "demo", "verify-1", "ann"), verify_within_s=0.0),
+    "prove": lambda each: build_prove_request(each, "demo", "prove-1", "ann", "demo/1"),
+    "prune": lambda each: replace(build_prune_request(each, "demo", "prune-1", "ann"), shown=("demo/1",)),
+    "drill": lambda each: build_drill_request(
+        each, "demo", find_scenario("quorum-loss"), "drill-1", "ann", "", "ann"
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", BUILDERS)
+def test_request_keeps_the_choices_of_the_person_and_gets_the_references_of_the_daemon(kind: str) -> None:
+    asked = BUILDERS[kind](build_inventory(**OTHER_REFERENCES, trust=[KIM["ssh_key"]]))
+    assert admit_request(asked, OWN) == BUILDERS[kind](OWN) != asked
+
+
+@pytest.mark.parametrize(
+    ("kinds", "edit", "field"),
+    [
+        ("restore drill", {"approval": {"people": 1}}, "approval"),
+        ("restore drill", {"approval": {"approvers": [{**KIM, "name": "ann"}]}}, "approval"),
+        ("restore drill backup", {"members": [entry("a"), entry("b"), entry("c", host="10.9.9.9")]}, "members"),
+        ("restore drill backup", {"backup": {"recipients": [OTHER_RECIPIENT]}}, "backup.recipients"),
+        ("restore backup", {"backup": {"copies": ["second", "foreign"]}}, "backup.copies"),
+        (" ".join(BUILDERS), {"backup": {"store": "foreign"}}, "backup.store"),
+        ("prune", {"backup": {"retention": {"daily": 1}}}, "backup.retention"),
+    ],
+)
+def test_request_from_a_different_inventory_is_refused_with_the_field(
+    kinds: str, edit: dict[str, Any], field: str
+) -> None:
+    for kind in kinds.split():
+        with pytest.raises(Refusal, match=f"differs from the daemon's inventory in {field} of demo"):
+            admit_request(BUILDERS[kind](build_inventory(**edit)), OWN)
+
+
+def test_backup_of_a_member_that_the_daemon_lacks_is_refused() -> None:
+    with pytest.raises(Refusal, match="in members of demo"):
+        admit_request(BUILDERS["backup"](OWN), build_inventory(members=[entry("a")]))
+
+
+@pytest.mark.parametrize("kind", ["restore", "verify", "prove", "prune"])
+def test_request_may_name_a_store_with_copies(kind: str) -> None:
+    asked = replace(BUILDERS[kind](OWN), store=OWN.stores["second"])
+    assert admit_request(asked, OWN) == asked
+
+
+@pytest.mark.parametrize("name", ["", "..", "../restore-1", "/tmp/x", "restore-1\n", "a b", "x" * 101])
+def test_operation_id_that_is_no_plain_name_is_refused(name: str) -> None:
+    with pytest.raises(Refusal, match="is not the id of an operation"):
+        admit_request(replace(request_restore(OWN), operation=name), OWN)
+    with pytest.raises(Refusal, match="is not the id of an operation"):
+        admit_request(replace(request_restore(OWN), from_kept=name or "."), OWN)
+
+
+def test_unknown_cluster_is_refused() -> None:
+    with pytest.raises(Refusal, match="has no cluster '../demo'"):
+        admit_request(replace(request_restore(OWN), cluster="../demo"), OWN)
+
+
+def test_request_cannot_confirm_whatever_plan_is_made() -> None:
+    assert not admit_request(replace(request_restore(OWN), confirmed=True), OWN).confirmed
+
+
+@pytest.mark.parametrize(
+    ("edit", "message"),
+    [({"drills": None}, "not marked `drills: allowed`"), ({"environment": "production"}, "production")],
+)
+def test_drill_needs_the_permission_of_the_daemons_inventory(edit: dict[str, Any], message: str) -> None:
+    with pytest.raises(Refusal, match=message):
+        admit_request(BUILDERS["drill"](OWN), build_inventory(**edit))
+
+
+def test_plan_that_was_confirmed_with_other_references_is_the_plan_of_the_daemon() -> None:
+    def confirm(inventory: Inventory) -> RestoreRequest:
+        asked = replace(request_restore(inventory), remove=("c",))
+        shown = plan_scale(MembershipContext(asked, observe(), {})).chosen
+        return replace(asked, shown=shown, approved=shown.digest())
+
+    asked = confirm(build_inventory(**OTHER_REFERENCES))
+    assert admit_request(asked, OWN).approved == confirm(OWN).approved != asked.approved
+    assert admit_request(replace(asked, approved="0" * 64), OWN).approved == "0" * 64
+
+
+def test_adoption_continues_the_plan_on_the_nodes_whatever_the_request_says() -> None:
+    found = AdoptedOperation(plan(), "stage", "nodes.stage", undoing=False, turn=1000)
+    asked = replace(request_restore(build_inventory(approval={"people": 1})), adopted=replace(found, step="start"))
+    admitted = admit_adoption(asked, found, OWN)
+    assert (admitted.adopted, admitted.store, admitted.settings) == (found, plan().chosen.store, OWN.cluster("demo"))
+    with pytest.raises(Refusal, match="claimed by restore-1, not by restore-2"):
+        admit_adoption(replace(asked, operation="restore-2"), found, OWN)

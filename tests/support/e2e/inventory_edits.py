@@ -1,0 +1,31 @@
+"""Edit the inventory of a running daemon for the time of a test."""
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from typing import Any
+
+import yaml
+
+from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.edited_inventory import merge_fields
+
+
+def write_fields(quorate: QuorateCli, fields: dict[str, Any]) -> None:
+    quorate.config.write_text(yaml.safe_dump(merge_fields(yaml.safe_load(quorate.config.read_text()), fields)))
+
+
+@contextmanager
+def temporary_fields(quorate: QuorateCli, fields: dict[str, Any]) -> Iterator[None]:
+    """Put the fields in force until the block ends. Either edit may weaken a protection, so both are confirmed."""
+    before = quorate.config.read_text()
+    write_fields(quorate, fields)
+    try:
+        quorate.reload()
+        yield
+    finally:
+        quorate.config.write_text(before)
+        quorate.reload()
+
+
+def temporary_cluster_fields(quorate: QuorateCli, **fields: Any) -> AbstractContextManager[None]:
+    return temporary_fields(quorate, {"clusters": {quorate.cluster: fields}})

@@ -1,0 +1,174 @@
+"""The daemon follows edits of its inventory; broken files and weakening edits stay out."""
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, RECIPIENT, format_inventory
+from tests.support.rolling_states import entry
+from worker.daemon.inventory_reload import QUIET_POLLS, InventoryInForce, InventoryWatch
+from worker.daemon.registry import WORKFLOWS
+from worker.inventory_file import load_settings
+from worker.runtime.daemon_status import lock_state_directory
+from worker.runtime.inventory_status import HISTORY_FILE, ReloadRequest, find_inventory_findings, write_reload_request
+from workflows.admission import HoldsRequest
+
+
+@dataclass
+class WatchedFile:
+    path: Path
+    state: Path
+
+    def __post_init__(self) -> None:
+        self.write()
+        self.start()
+
+    def start(self) -> None:
+        self.inventory = InventoryInForce(load_settings(self.path))
+        self.watch = InventoryWatch(self.inventory)
+
+    def write(self, top: dict[str, Any] | None = None, **cluster: Any) -> None:
+        self.path.write_text(format_inventory({"state_dir": str(self.state), **(top or {})}, **cluster))
+
+    async def settle(self) -> None:
+        for _ in range(QUIET_POLLS + 1):
+            await self.watch.poll()
+
+    @property
+    def is_in_force(self) -> bool:
+        return self.inventory.settings.inventory == load_settings(self.path).inventory
+
+    def read_history(self) -> list[tuple[str, str]]:
+        records = map(json.loads, (self.state / HISTORY_FILE).read_text().splitlines())
+        return [(each["cause"], each["outcome"]) for each in records]
+
+    def find_problems(self) -> list[str]:
+        with lock_state_directory(self.inventory.settings):
+            return [each.evidence for each in find_inventory_findings(self.inventory.settings)]
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> WatchedFile:
+    (tmp_path / "state").mkdir()
+    return WatchedFile(tmp_path / "quorate.yaml", tmp_path / "state")
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        {"members": [*map(entry, "abcd")]},
+        {"backup": {"schedule": "on"}},
+        {"backup": {"retention": {"daily": 8}}},
+        {"backup": {"retention": None}},
+        {"backup": {"recipients": [OTHER_RECIPIENT, RECIPIENT]}},
+        {"approval": {"approvers": [{**KIM, "name": "lee"}]}},
+        {"name": "other"},
+    ],
+)
+async def test_edit_that_weakens_nothing_is_applied_and_recorded(file: WatchedFile, edit: dict[str, Any]) -> None:
+    file.write(**edit)
+    await file.settle()
+    assert (file.is_in_force, file.read_history(), file.find_problems()) == (True, [("edit", "applied")], [])
+
+
+@pytest.mark.parametrize(
+    ("edit", "field"),
+    [
+        ({"backup": {"retention": {"daily": 30, "monthly": 1}}}, "demo.backup.retention"),
+        ({"backup": {"retention": {"min_verified": 1}}}, "demo.backup.retention"),
+        ({"backup": {"recipients": [OTHER_RECIPIENT]}}, "demo.backup.recipients"),
+        ({"approval": {"people": 1}}, "demo.approval"),
+        ({"approval": {"approvers": []}}, "demo.approval"),
+        ({"approval": {"approvers": ["kim"]}}, "demo.approval"),
+        ({"top": {"records": {"keep_routine": "90d"}}}, "records.keep_routine"),
+    ],
+)
+async def test_weakening_edit_waits_for_a_person(file: WatchedFile, edit: dict[str, Any], field: str) -> None:
+    file.write(**edit)
+    await file.settle()
+    file.inventory.reload("request")
+    (problem,) = file.find_problems()
+    assert (file.is_in_force, field in problem) == (False, True)
+    write_reload_request(file.state, ReloadRequest("1", "ann"))
+    await file.settle()
+    assert (file.is_in_force, file.find_problems()) == (True, [])
+    assert file.read_history() == [("edit", "waiting"), ("quorate reload", "applied")]
+
+
+async def test_first_retention_waits_because_all_backups_were_kept(file: WatchedFile) -> None:
+    file.write(backup={"retention": None})
+    await file.settle()
+    file.write()
+    await file.settle()
+    assert not file.is_in_force
+    file.watch.note_signal()
+    await file.settle()
+    assert (file.is_in_force, file.read_history()[-1]) == (True, ("SIGHUP", "applied"))
+
+
+async def test_cluster_that_was_missing_for_a_moment_does_not_return_with_weaker_rules(file: WatchedFile) -> None:
+    file.write(name="other")
+    await file.settle()
+    file.write(approval={"people": 1})
+    await file.settle()
+    assert list(file.inventory.settings.inventory.clusters) == ["other"]
+
+
+async def test_request_from_before_the_start_confirms_no_later_edit(file: WatchedFile) -> None:
+    write_reload_request(file.state, ReloadRequest("1", "ann"))
+    file.start()
+    file.write(approval={"people": 1})
+    await file.settle()
+    assert not file.is_in_force
+
+
+@pytest.mark.parametrize("content", [b"", b"clusters: [", b"\xff\x00\xfe", None])
+async def test_broken_or_missing_file_leaves_the_old_inventory_with_a_finding(
+    file: WatchedFile, content: bytes | None
+) -> None:
+    before = file.inventory.settings
+    if content is None:
+        file.path.unlink()
+    else:
+        file.path.write_bytes(content)
+    await file.settle()
+    file.inventory.reload("request")
+    (problem,) = file.find_problems()
+    assert (file.inventory.settings, "keeps the previous inventory" in problem) == (before, True)
+    file.write()
+    await file.settle()
+    assert (file.find_problems(), file.read_history()) == ([], [("edit", "broken"), ("edit", "unchanged")])
+
+
+async def test_file_is_not_read_while_it_still_changes(file: WatchedFile) -> None:
+    for count in range(2, 2 + 2 * QUIET_POLLS):
+        file.write(members=[*map(entry, "abcdefg"[:count])], lock_dir="/elsewhere")
+        await file.watch.poll()
+        assert not file.is_in_force
+
+
+async def test_other_temporal_server_needs_a_restart_and_the_rest_is_applied(file: WatchedFile) -> None:
+    file.write({"temporal": {"address": "temporal:7233"}}, lock_dir="/elsewhere")
+    await file.settle()
+    in_force = file.inventory.settings.inventory
+    assert (in_force.temporal.address, in_force.cluster("demo").lock_dir) == (None, "/elsewhere")
+    assert file.find_problems() == ["the daemon applies the change of temporal only when it starts"]
+
+
+async def test_link_that_is_pointed_at_another_file_is_followed(file: WatchedFile) -> None:
+    file.path.symlink_to(file.path.rename(file.path.with_name("first.yaml")))
+    file.start()
+    file.path.unlink()
+    file.path.symlink_to("second.yaml")
+    file.write(lock_dir="/elsewhere")
+    await file.settle()
+    assert file.inventory.settings.cluster("demo").lock_dir == "/elsewhere"
+
+
+def test_every_workflow_that_keeps_its_request_takes_the_admitted_one() -> None:
+    keeping = [each for each in WORKFLOWS if hasattr(each.__init__, "__temporal_workflow_init")]
+    assert keeping
+    assert [each for each in keeping if not issubclass(each, HoldsRequest)] == []

@@ -1,0 +1,99 @@
+"""The check in front of every operation and every scheduled run: the daemon obeys its own inventory."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any, get_args
+
+import structlog
+from temporalio import activity
+from temporalio.common import RawValue
+
+from quorate.admission.requests import (
+    OperationRequest,
+    admit_adoption,
+    admit_request,
+    check_request_names,
+)
+from quorate.engine.operation import RestoreRequest
+from quorate.errors import InventoryDiffers, Refusal
+from quorate.inventory.models import Cluster
+from quorate.runbooks.adopt import NodeTraces, find_adoption_point
+from quorate.schedule.temporal_names import get_run_workflow_id
+from worker.daemon.inventory_reload import InventoryInForce
+from worker.daemon.wanted_schedules import DueRun, list_wanted_schedules
+from worker.inventory_file import Settings
+from workflows.admission import ADMIT_ACTIVITY
+
+REQUEST_TYPES = {each.__name__: each for each in (*get_args(OperationRequest), *get_args(DueRun))}
+log = structlog.get_logger("quorate.daemon")
+
+
+@dataclass(frozen=True)
+class AdmissionActivity:
+    """Answers `workflows/admission.py`. `read_traces` reads claims and plan from the nodes of a cluster."""
+
+    inventory: InventoryInForce
+    read_traces: Callable[[str, Cluster], NodeTraces]
+
+    @activity.defn(name=ADMIT_ACTIVITY)
+    async def admit(self, type_name: str, encoded: RawValue) -> Any:
+        """Return the request to work with. It uses no thread of the steps, which may all be busy."""
+        request = activity.payload_converter().from_payload(encoded.payload, REQUEST_TYPES[type_name])
+        workflow_id = str(activity.info().workflow_id)
+        try:
+            if isinstance(request, DueRun):
+                return await asyncio.to_thread(find_due_run, self.inventory.settings, request, workflow_id)
+            return await asyncio.to_thread(self.admit_operation, request)
+        except Refusal as error:
+            log.warning("request refused", workflow=workflow_id, reason=str(error))
+            raise
+
+    def admit_operation(self, request: OperationRequest) -> OperationRequest:
+        """Read the file first: a person may have saved it a moment before they typed the command."""
+        self.inventory.reload("request")
+        settings = self.inventory.settings
+        try:
+            check_request_names(request, settings.inventory)
+            if isinstance(request, RestoreRequest) and request.adopted:
+                return self.admit_adoption(request, settings)
+            if (settings.operations / request.operation).exists():
+                raise Refusal(f"an earlier operation has the id {request.operation}; nothing was started")
+            return admit_request(request, settings.inventory)
+        except InventoryDiffers as error:
+            raise self.explain_difference(error) from None
+
+    def admit_adoption(self, request: RestoreRequest, settings: Settings) -> RestoreRequest:
+        """Take the plan from the nodes, not from the request, since an adopted plan is not approved again."""
+        traces = self.read_traces(request.cluster, settings.cluster(request.cluster))
+        found = find_adoption_point(traces, request.cluster)
+        if found.plan.chosen.runbook != activity.info().workflow_type:
+            raise Refusal(f"{found.plan.operation} is a {found.plan.chosen.runbook}; nothing was started")
+        return admit_adoption(request, found, settings.inventory)
+
+    def explain_difference(self, error: InventoryDiffers) -> InventoryDiffers:
+        path = self.inventory.settings.path
+        if problem := self.inventory.status.problem:
+            return InventoryDiffers(
+                f"{error}; {problem}; nothing was started", next=f"quorate --config {path} reload"
+            )
+        return InventoryDiffers(
+            f"{error}; the daemon uses {path}; nothing was started",
+            next=f"quorate --config {path} config show  # on the daemon's machine; use that file, or edit it",
+        )
+
+
+def find_due_run(settings: Settings, due: DueRun, workflow_id: str) -> DueRun:
+    """Build a scheduled run from the inventory. The server appends the time to the workflow id of a schedule."""
+    name, inventory = due.request.cluster, settings.inventory
+    only = inventory.model_copy(
+        update={"clusters": {key: each for key, each in inventory.clusters.items() if key == name}}
+    )
+    matching = [
+        each
+        for each in list_wanted_schedules(replace(settings, inventory=only)).values()
+        if type(each.due) is type(due) and workflow_id.startswith(get_run_workflow_id(each.id))
+    ]
+    if not matching:
+        raise Refusal(f"the daemon's inventory has no schedule for {workflow_id}; nothing was started")
+    return max(matching, key=lambda each: len(each.id)).due

@@ -1,0 +1,217 @@
+"""The inventory that is in force in the daemon, and how the daemon follows edits of the file."""
+
+import asyncio
+import hashlib
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import asdict, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Protocol
+
+import structlog
+
+from quorate.admission.inventory_edits import keep_start_fields, list_changed_fields, list_weakening_edits
+from quorate.inventory.models import Cluster
+from worker.inventory_file import Settings, load_settings
+from worker.runtime.inventory_status import (
+    APPLIED,
+    BROKEN,
+    STATUS_FILE,
+    UNCHANGED,
+    WAITING,
+    InventoryStatus,
+    append_reload_record,
+    read_reload_request,
+    write_inventory_status,
+)
+
+POLL_S = 0.5
+QUIET_POLLS = 2  # without a further change, so that an editor has finished writing
+FileVersion = tuple[int, ...]
+log = structlog.get_logger("quorate.daemon")
+
+
+class SettingsHolder(Protocol):
+    settings: Settings
+
+
+class InventoryInForce:
+    """The daemon's settings. Any thread may reload them; operations that run have their own copy."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.source = settings.source or settings.path
+        self.status = InventoryStatus(str(self.source), UNCHANGED)
+        self.version_read: FileVersion | None = None
+        self._former: dict[str, Cluster] = {}  # the last entry of every cluster that has been in force
+        self._holders: dict[int, SettingsHolder] = {}
+        self._lock = threading.Lock()
+
+    @contextmanager
+    def keep_current(self, holder: SettingsHolder) -> Iterator[None]:
+        """Give `holder` the present settings and all later ones, until the block ends."""
+        with self._lock:
+            holder.settings = self.settings
+            self._holders[id(holder)] = holder
+        try:
+            yield
+        finally:
+            with self._lock:
+                del self._holders[id(holder)]
+
+    def reload(self, cause: str, *, confirmed: bool = False, actor: str = "") -> None:
+        """Read the file and put it in force, unless it is broken, or weakens a protection and is not `confirmed`."""
+        with self._lock:
+            before, self.version_read = self.status, read_file_version(self.source)
+            sha256 = hash_file(self.source)
+            if sha256 and sha256 == before.sha256 and not confirmed:
+                return
+            self.status = replace(self._apply_file(confirmed=confirmed), sha256=sha256)
+            is_news = self.status.outcome != UNCHANGED or self.status.problem != before.problem
+            if confirmed or (is_news and self.status != before):
+                self._record(self.status, cause, actor)
+
+    def record_start(self) -> None:
+        self._record(InventoryStatus(str(self.source), APPLIED, hash_file(self.source)), "start")
+
+    def _record(self, status: InventoryStatus, cause: str, actor: str = "") -> None:
+        """Add a reading of the file to the log and to the history of reloads."""
+        fields = {name: value for name, value in asdict(status).items() if value} | {"cause": cause, "actor": actor}
+        (log.warning if status.problem else log.info)("inventory", **fields)
+        for warning in self.settings.warnings if status.outcome == APPLIED else ():
+            log.warning("doubtful setting", warning=warning)
+        try:
+            at = datetime.now(UTC).isoformat(timespec="seconds")
+            append_reload_record(self.settings.state, {"at": at, **fields})
+        except OSError as error:
+            log.warning("a reload is recorded only in this log", error=str(error))
+
+    def _apply_file(self, *, confirmed: bool) -> InventoryStatus:
+        running = self.settings.inventory
+        try:
+            edited = load_settings(self.source)
+        except Exception as error:  # noqa: BLE001 - no defect of a file may stop the daemon or refuse a restore
+            return InventoryStatus(str(self.source), BROKEN, error=str(error))
+        inventory, needs_restart = keep_start_fields(running, edited.inventory)
+        status = InventoryStatus(
+            config=str(self.source),
+            outcome=APPLIED,
+            changed=list_changed_fields(running, inventory),
+            weakening=list_weakening_edits(running, inventory, self._former),
+            needs_restart=needs_restart,
+        )
+        if status.weakening and not confirmed:
+            return replace(status, outcome=WAITING)
+        if not status.changed:
+            return replace(status, outcome=UNCHANGED)
+        self._former = {} if confirmed else {**self._former, **running.clusters}
+        self.settings = replace(edited, inventory=inventory)
+        for holder in self._holders.values():
+            holder.settings = self.settings
+        return status
+
+
+async def apply_nothing() -> None:
+    """Do nothing after a reload: no schedule and no monitor runs at the moment."""
+
+
+class InventoryWatch:
+    """Looks for edits of the file, for `quorate reload` and for SIGHUP, and brings the daemon's work up to date."""
+
+    def __init__(self, inventory: InventoryInForce) -> None:
+        self.inventory = inventory
+        self._state = inventory.settings.state
+        self._apply: Callable[[], Awaitable[None]] = apply_nothing
+        self._applying = asyncio.Lock()
+        self._applied = inventory.settings
+        self._published: InventoryStatus | None = None
+        self._answered = read_reload_request(self._state).id  # an old request confirms nothing
+        self._signalled = False
+        self._version_seen: FileVersion | None = None
+        self._quiet_polls = 0
+
+    def note_signal(self) -> None:
+        self._signalled = True
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Record the inventory of the start, and poll until the block ends."""
+        self.inventory.record_start()
+        task = asyncio.create_task(self._poll_forever())
+        try:
+            yield
+        finally:
+            task.cancel()
+            (self._state / STATUS_FILE).unlink(missing_ok=True)
+
+    @asynccontextmanager
+    async def applying(self, apply: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+        """Call `apply` now, and after every reload until the block ends."""
+        async with self._applying:
+            await apply()
+            self._apply = apply
+        try:
+            yield
+        finally:
+            async with self._applying:
+                self._apply = apply_nothing
+
+    async def _poll_forever(self) -> None:
+        """Poll. A failure is tried again, and logged once."""
+        failure = ""
+        while True:
+            try:
+                await self.poll()
+                failure = ""
+            except Exception as error:
+                if failure != (failure := repr(error)):
+                    log.exception("the inventory is not followed")
+            await asyncio.sleep(POLL_S)
+
+    async def poll(self) -> None:
+        """Reload if there is a reason. Publish the status only when the daemon works by the new settings."""
+        confirmed = await asyncio.to_thread(self._reload_if_due)
+        status, settings = replace(self.inventory.status, request=self._answered), self.inventory.settings
+        if confirmed or settings is not self._applied:
+            async with self._applying:
+                await self._apply()
+            self._applied = settings
+        if status != self._published:
+            write_inventory_status(self._state, status)
+            self._published = status
+
+    def _reload_if_due(self) -> bool:
+        """Return whether a person has asked for the reload."""
+        request, version = read_reload_request(self._state), read_file_version(self.inventory.source)
+        self._quiet_polls = self._quiet_polls + 1 if version == self._version_seen else 0
+        self._version_seen = version
+        if request.id not in {"", self._answered}:
+            self.inventory.reload("quorate reload", confirmed=True, actor=request.actor)
+            self._answered = request.id
+            return True
+        if self._signalled:
+            self._signalled = False
+            self.inventory.reload("SIGHUP", confirmed=True)
+            return True
+        if version != self.inventory.version_read and self._quiet_polls >= QUIET_POLLS:
+            self.inventory.reload("edit")
+        return False
+
+
+def read_file_version(path: Path) -> FileVersion:
+    """Return what changes with every write, rename or change of permissions; empty if the file is missing."""
+    try:
+        found = path.stat()
+    except OSError:
+        return ()
+    return found.st_dev, found.st_ino, found.st_size, found.st_ctime_ns
+
+
+def hash_file(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    except OSError:
+        return ""

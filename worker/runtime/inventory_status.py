@@ -1,0 +1,87 @@
+"""The files that say which inventory is in force, and through which `quorate reload` reaches the daemon."""
+
+import json
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from pydantic import TypeAdapter, ValidationError
+
+from quorate.diagnosis.finding import Finding
+from worker.inventory_file import Settings
+from worker.runtime.daemon_status import is_daemon_running, read_status_file
+from worker.runtime.temporal_server import replace_file
+
+STATUS_FILE, REQUEST_FILE, HISTORY_FILE = "inventory.json", "reload.json", "daemon.reloads.jsonl"
+APPLIED, UNCHANGED, WAITING, BROKEN = "applied", "unchanged", "waiting", "broken"
+
+
+@dataclass(frozen=True, slots=True)
+class InventoryStatus:
+    """The result of the daemon's last reading of its file."""
+
+    config: str
+    outcome: str  # applied | unchanged | waiting | broken
+    sha256: str = ""  # of the file; "" if it could not be read
+    changed: tuple[str, ...] = ()  # names of fields
+    weakening: tuple[str, ...] = ()
+    needs_restart: tuple[str, ...] = ()  # changed fields that only a start of the daemon applies
+    error: str = ""
+    request: str = ""  # id of the last `quorate reload` that was answered
+
+    @property
+    def problem(self) -> str:
+        """Why the file is not what is in force; "" if it is."""
+        if self.outcome == BROKEN:
+            return f"the daemon cannot use {self.config} and keeps the previous inventory: {self.error}"
+        if self.outcome == WAITING:
+            return f"the edit of {self.config} waits for `quorate reload`: {'; '.join(self.weakening)}"
+        if self.needs_restart:
+            return f"the daemon applies the change of {', '.join(self.needs_restart)} only when it starts"
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class ReloadRequest:
+    id: str
+    actor: str
+
+
+def write_inventory_status(state: Path, status: InventoryStatus) -> None:
+    replace_file(state / STATUS_FILE, json.dumps(asdict(status)))
+
+
+def read_inventory_status(state: Path) -> InventoryStatus | None:
+    """Read the status; None if the daemon is of a version that reads its file only at its start."""
+    try:
+        return TypeAdapter(InventoryStatus).validate_python(read_status_file(state / STATUS_FILE))
+    except ValidationError:
+        return None
+
+
+def append_reload_record(state: Path, record: dict[str, object]) -> None:
+    with (state / HISTORY_FILE).open("a") as history:
+        history.write(json.dumps(record, sort_keys=True) + "\n")
+
+
+def write_reload_request(state: Path, request: ReloadRequest) -> None:
+    replace_file(state / REQUEST_FILE, json.dumps(asdict(request)))
+
+
+def read_reload_request(state: Path) -> ReloadRequest:
+    """Read the last request; its id is empty if there has been none."""
+    record = read_status_file(state / REQUEST_FILE)
+    return ReloadRequest(str(record.get("id", "")), str(record.get("actor", "")))
+
+
+def find_inventory_findings(settings: Settings) -> tuple[Finding, ...]:
+    """Return a finding if a daemon runs with another inventory than its file says."""
+    status = read_inventory_status(settings.state) if is_daemon_running(settings) else None
+    if status is None or not status.problem:
+        return ()
+    reload = f"quorate --config {status.config} reload"
+    command = {
+        BROKEN: f"{reload}  # after you have corrected the file",
+        WAITING: f"{reload}  # if you intend this edit",
+    }.get(status.outcome, "quorate down  # then: quorate up --detach")
+    message = "the inventory in force differs from the file"
+    return (Finding("inventory-not-in-force", "WARN", message, status.problem, command),)
