@@ -19,6 +19,7 @@ class Settings:
     path: Path
     inventory: Inventory
     warnings: tuple[str, ...] = ()  # what is valid but probably not meant, each as `FILE:LINE: field: what`
+    source: Path | None = None  # the path as it was given: a symbolic link may later lead to another file
 
     @property
     def state(self) -> Path:
@@ -56,4 +57,6 @@ def load_settings(option: Path | None) -> Settings:
         data = read_user_file(path)
     except OSError as error:
         raise BadInput(f"{path}: {error.strerror}") from error
-    return Settings(path.resolve(), *parse_with_warnings(decode_file_text(data, str(path)), str(path)))
+    return Settings(
+        path.resolve(), *parse_with_warnings(decode_file_text(data, str(path)), str(path)), source=path.absolute()
+    )

@@ -38,11 +38,10 @@ def watch(here: CliContext, outcome: str = "scaled") -> tuple[str, str]:
     return "".join(each.name for each in here.read().cluster("demo").members), following
 
 
-def test_watch_deletes_removed_members_keeps_the_former_file_and_advises_a_restart(here: CliContext) -> None:
+def test_watch_deletes_removed_members_keeps_the_former_file_and_advises_no_restart(here: CliContext) -> None:
     before = here.config.read_text()
     for _ in range(2):
-        members, following = watch(here)
-        assert (members, following.endswith("use the changed inventory")) == ("a", True)
+        assert watch(here) == ("a", "")
         assert Path(f"{here.config}.before-scale-1").read_text() == before
 
 

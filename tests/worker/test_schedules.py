@@ -236,11 +236,11 @@ class TestFindings:
         assert [each for each, _ in self.found(tmp_path, replace(NOW, digest="other"))] == ["schedule-differs"]
         assert [each.id for each in find_schedule_findings(SCHEDULE_ID, None, NOW)] == ["schedule-differs"]
 
-    def test_inventory_changed_after_daemon_start_leads_to_daemon_restart(self, tmp_path: Path) -> None:
+    def test_inventory_changed_but_not_in_force_leads_to_reload(self, tmp_path: Path) -> None:
         want = one(tmp_path)
         (found,) = find_schedule_findings(SCHEDULE_ID, want, replace(NOW, digest="other", timing=want.timing))
         assert "was changed after the daemon had read it" in found.message
-        assert found.next == "quorate down  # then: quorate up --detach"
+        assert found.next == "quorate reload"
 
     def test_schedule_removed_from_inventory_has_no_findings(self) -> None:
         assert find_schedule_findings(SCHEDULE_ID, None, replace(NOW, paused=True, note=ORPHANED_NOTE)) == ()

@@ -30,6 +30,7 @@ from worker.cli import (
     page,
     plan,
     preflight,
+    reload,
     replace_member,
     report,
     restore,
@@ -156,4 +157,5 @@ app.add_typer(config.app, name="config")
 app.command()(page.page)
 app.command()(doctor.doctor)
 app.command()(up_down.up)
+app.command()(reload.reload)
 app.command()(up_down.down)

@@ -272,9 +272,9 @@ def build_missing_schedule_error(id_: str) -> Refusal:
     from worker.daemon.schedule_status import format_schedule_owner
 
     return Refusal(
-        f"the server has no schedule for {format_schedule_owner(id_)}: it was added to the inventory after the "
-        "start of the daemon, or was refused",
-        next="quorate down  # then: quorate up --detach",
+        f"the server has no schedule for {format_schedule_owner(id_)}: the daemon has not put the present "
+        "inventory in force, or the server has refused the schedule",
+        next="quorate reload",
     )
 
 

@@ -39,6 +39,7 @@ def show_status(ctx: typer.Context, output: OutputForm) -> int:
 
     from worker.cli.cluster_health import read_all_clusters, read_server_state
     from worker.runtime.daemon_status import is_daemon_running
+    from worker.runtime.inventory_status import find_inventory_findings
 
     wiring = (here := cli_context(ctx)).wiring()
     with ThreadPoolExecutor(1) as pool:  # query nodes and server at the same time
@@ -46,7 +47,7 @@ def show_status(ctx: typer.Context, output: OutputForm) -> int:
         seen = read_all_clusters(wiring)
     known = asked.result()
     looked = tuple(map(known.told, seen))
-    troubles = find_disk_findings(wiring.settings)
+    troubles = (*find_disk_findings(wiring.settings), *find_inventory_findings(wiring.settings))
     if output is OutputForm.JSON:
         clusters = [
             {**cluster_json(each, known.runs or {}, here), "now": running_operation_json(each, known.glimpses, here)}

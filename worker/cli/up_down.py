@@ -116,7 +116,15 @@ def start_daemon(settings: "Settings", *, standby: bool) -> None:
         before = log.tell()
         own = [sys.executable, "-P", "-m", "worker"]  # -P: do not import modules from the current directory
         child = subprocess.Popen(
-            [*own, "--config", str(settings.path), "up", *(["--standby"] if standby else []), "-o", "json"],
+            [
+                *own,
+                "--config",
+                str(settings.source or settings.path),
+                "up",
+                *(["--standby"] if standby else []),
+                "-o",
+                "json",
+            ],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,

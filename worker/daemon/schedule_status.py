@@ -152,7 +152,7 @@ def format_schedule_flags(id_: str) -> str:
 
 
 def find_schedule_differences(id_: str, want: WantedSchedule | None, now: ScheduleStatus | None) -> Iterator[Finding]:
-    """Find differences between inventory and server; the server has the inventory of the daemon's last start."""
+    """Find differences between inventory and server; the server has the inventory that is in force."""
     if (want.digest if want else None) == (now.digest if now else None) or (want is None and now and now.paused):
         return
     message = (
@@ -165,8 +165,8 @@ def find_schedule_differences(id_: str, want: WantedSchedule | None, now: Schedu
     )
     if want and now and want.timing == now.timing:
         message = f"the inventory of {parse_schedule_cluster(id_)} was changed after the daemon had read it"
-        evidence = "the daemon uses the old inventory until it is restarted"
-    yield Finding("schedule-differs", "WARN", message, evidence, "quorate down  # then: quorate up --detach")
+        evidence = "the daemon has not put the edit in force; its log says why"
+    yield Finding("schedule-differs", "WARN", message, evidence, "quorate reload")
 
 
 def find_stopped_schedules(id_: str, want: WantedSchedule | None, now: ScheduleStatus | None) -> Iterator[Finding]:
