@@ -21,8 +21,9 @@ class RotateCertificates(Restore):
         return await super().run(request)
 
     def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:
-        """Add Quorate's own certificates that could not be renewed."""
+        """Add Quorate's own certificates that could not be renewed, and what the plan leaves to a person."""
         whole = super().result(plan, outcome, began)
         receipts = [answer.receipt for answer in self.answers.get("own", ()) if answer.receipt]
         left = tuple(said for each in receipts if (said := each.facts.get("left")))
-        return replace(whole, findings=(*whole.findings, *left)) if outcome == self.runbook.success else whole
+        findings = (*whole.findings, *left, *plan.afterwards)
+        return replace(whole, findings=findings) if outcome == self.runbook.success else whole

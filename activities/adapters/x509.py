@@ -35,6 +35,7 @@ class X509Reader:
                 authority=is_authority(found),
                 serial=format_serial(found),
                 public_key=sha256(encode_public_key(found.public_key())).hexdigest(),
+                issuer=found.issuer.rfc4514_string(),
             )
         except UNREADABLE_ERRORS:
             return None
@@ -95,6 +96,9 @@ def read_alternative_names(found: x509.Certificate) -> tuple[str, ...]:
 
 
 def is_authority(found: x509.Certificate) -> bool:
+    """Whether Go takes it for an authority. Version 1 has no extensions: such a one only has to sign itself."""
+    if found.version is x509.Version.v1:
+        return has_signed(found, found)
     with suppress(*EXTENSION_ERRORS):
         return bool(found.extensions.get_extension_for_class(x509.BasicConstraints).value.ca)
     return False

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPri
 
 from activities.adapters.x509 import UNREADABLE_ERRORS, has_signed, parse_certificates
 from quorate.errors import Corrupt, Denied, Refusal
-from quorate.node.certificates import CLOCK_ALLOWANCE_S, YEAR_S, Validity, choose_validity
+from quorate.node.certificates import Validity, choose_successor_validity, choose_validity
 from quorate.node.leaf_renewal import RSA_BITS_MIN
 
 SEQUENCE, BIT_STRING = 0x30, 0x03
@@ -56,16 +56,32 @@ class X509Composer:
         return "ed25519"
 
     def compose(
-        self, old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float, successor: str = ""
+        self,
+        old: str,
+        public_key: bytes,
+        authorities: str,
+        adds: Iterable[str],
+        now: float,
+        successor: str = "",
+        *,
+        kubeadm: bool = False,
     ) -> UnsignedCertificate:
-        return compose_certificate(old, public_key, authorities, adds, now, successor)
+        leaf, *chain = parse_certificates((old.encode(),))
+        former = find_authority(leaf, authorities)
+        signer = x509.load_pem_x509_certificate(successor.encode()) if successor else former
+        valid = choose_validity(
+            read_validity(leaf), read_validity(former), now, successor=read_validity(signer), kubeadm=kubeadm
+        )
+        if valid.ends <= now:
+            raise Refusal("the authority itself has expired")
+        return compose_certificate(leaf, public_key, signer, tuple(adds), valid, () if successor else chain)
 
     def make_authority(self, old: str, now: float) -> tuple[bytes, str]:
         former = x509.load_pem_x509_certificate(old.encode())
         key, name, valid = (
             make_key_like(former.public_key()),
             rename_authority(former.subject, now),
-            read_validity(former),
+            choose_successor_validity(read_validity(former), now),
         )
         builder = (
             x509.CertificateBuilder()
@@ -73,13 +89,15 @@ class X509Composer:
             .issuer_name(name)
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(datetime.fromtimestamp(now - CLOCK_ALLOWANCE_S, UTC))
-            .not_valid_after(datetime.fromtimestamp(now + max(valid.ends - valid.begins, YEAR_S), UTC))
+            .not_valid_before(datetime.fromtimestamp(valid.begins, UTC))
+            .not_valid_after(datetime.fromtimestamp(valid.ends, UTC))
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         )
         for extension in former.extensions:
             if not isinstance(extension.value, KEY_IDENTIFIERS):
                 builder = builder.add_extension(extension.value, extension.critical)
+        if former.version is x509.Version.v1:  # the new one has version 3, in which an authority has to say so
+            builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         return encode_private_key(key), sign_with(builder, key).public_bytes(serialization.Encoding.PEM).decode()
 
     def sign(self, body: bytes, key: bytes) -> bytes:
@@ -103,23 +121,23 @@ class X509Composer:
         return encode_private_key(key), public
 
 
-def compose_certificate(
-    old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float, successor: str = ""
-) -> UnsignedCertificate:
-    """Compose a certificate like `old` for another key; `adds` are further names and addresses.
-
-    Refusal if its authority is not among these, or has expired.
-    """
-    leaf, *chain = parse_certificates((old.encode(),))
-    authority = next((each for each in parse_certificates((authorities.encode(),)) if has_signed(each, leaf)), None)
-    if authority is None:
+def find_authority(leaf: x509.Certificate, authorities: str) -> x509.Certificate:
+    """Find the authority that has signed a certificate; of one that was extended, the later certificate."""
+    found = [each for each in parse_certificates((authorities.encode(),)) if has_signed(each, leaf)]
+    if not found:
         raise Refusal("the authority that has signed the old certificate is not there")
-    begins = read_validity(authority).begins
-    if successor:
-        authority, chain = x509.load_pem_x509_certificate(successor.encode()), []
-    valid = choose_validity(read_validity(leaf), Validity(begins, read_validity(authority).ends), now)
-    if valid.ends <= now:
-        raise Refusal("the authority itself has expired")
+    return max(found, key=lambda each: each.not_valid_after_utc)
+
+
+def compose_certificate(
+    leaf: x509.Certificate,
+    public_key: bytes,
+    authority: x509.Certificate,
+    adds: tuple[str, ...],
+    valid: Validity,
+    chain: Iterable[x509.Certificate],
+) -> UnsignedCertificate:
+    """Compose a certificate like `leaf` for another key; `adds` are further names and addresses."""
     dummy = make_key_like(authority.public_key())  # its signature is replaced; the algorithm's name is needed
     builder = (
         x509.CertificateBuilder()
@@ -133,6 +151,8 @@ def compose_certificate(
     for extension in leaf.extensions:
         if not isinstance(extension.value, KEY_IDENTIFIERS):
             builder = builder.add_extension(add_names(extension.value, adds), extension.critical)
+    if adds and not any(isinstance(each.value, x509.SubjectAlternativeName) for each in leaf.extensions):
+        builder = builder.add_extension(x509.SubjectAlternativeName(map(build_general_name, adds)), critical=False)
     builder = builder.add_extension(build_authority_identifier(authority), critical=False)
     made = sign_with(builder, dummy)
     body = made.tbs_certificate_bytes

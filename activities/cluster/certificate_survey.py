@@ -1,30 +1,26 @@
 """Read the certificates of etcd's members and clients on every node, and find the keys of their authorities."""
 
-from collections.abc import Iterator
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from activities.cluster.queries import ask_all
+from activities.cluster.node_certificates import NodeCertificateReader
+from activities.cluster.queries import ask_all, try_asking
 from quorate.cluster.state import ClusterState
+from quorate.engine.operation import RestoreRequest
 from quorate.errors import BadInput, NoAnswer, QuorateError, Unreachable
+from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
 from quorate.node.authority_files import PEM_BLOCK
 from quorate.node.certificates import Certificate
 from quorate.node.leaf_files import (
-    LeafCertificate,
-    LeafFiles,
-    LeafPlace,
     NodeLeaves,
-    build_leaf_listing,
-    list_authority_files,
-    list_authority_keys,
-    list_leaf_places,
-    parse_leaf_listing,
 )
 from quorate.node.leaf_renewal import AuthorityKey
-from quorate.ports import Certificates, RemoteNodes, SecretResolver
-from quorate.remote.command import get_reference_path, list_machines
+from quorate.node.other_etcd import OtherEtcd
+from quorate.ports import Certificates, EtcdClients, RemoteNodes, SecretResolver
+from quorate.remote.command import build_node, get_reference_path, list_machines
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,15 +33,12 @@ class CertificateSurveyor:
         """Read the files of every reachable node; Unreachable if one has stopped answering."""
         nodes = {each.name: each for each in list_machines(name, settings)}
 
+        given = self._read_given_pems(settings)
+
         def read(member: str) -> NodeLeaves:
-            node = seen.reachable[member]
-            places, authorities = list_leaf_places(settings, node), list_authority_files(settings, node)
-            listing = build_leaf_listing(
-                (*authorities, *(each.cert for each in places)),
-                (*(key for each in authorities for key in list_authority_keys(each)), *(each.key for each in places)),
+            return NodeCertificateReader(self.hosts, self.certificates, nodes[member]).read(
+                settings, seen.reachable[member], given
             )
-            files = parse_leaf_listing(b"".join(self.hosts.read(nodes[member], listing)).decode())
-            return self._understand(member, files, places, authorities)
 
         found = ask_all(seen.reachable, read)
         if silent := [each.reason for each in found.values() if isinstance(each, NoAnswer)]:
@@ -65,13 +58,18 @@ class CertificateSurveyor:
         return {path: each for path, each in read.items() if path and each}
 
     def read_given(self, settings: Cluster) -> dict[str, AuthorityKey]:
-        """Return the authority in the inventory by its public key. Its private key is read only to sign."""
+        """Return the inventory's authorities by their public keys. The private key is read only to sign."""
         if (given := settings.etcd.authority) is None:
             return {}
-        found = self.certificates.read(self.secrets.resolve(given.cert).decode(errors="replace"))
-        if found is None or not found.authority:
+        pems = PEM_BLOCK.findall(self.secrets.resolve(given.cert).decode(errors="replace"))
+        found = [each for each in map(self.certificates.read, pems) if each and each.authority]
+        if not found:
             raise BadInput(f"{given.cert} is not the certificate of an authority")
-        return {found.public_key: AuthorityKey(given.cert, given.key)}
+        return {each.public_key: AuthorityKey(given.cert, given.key) for each in found}
+
+    def _read_given_pems(self, settings: Cluster) -> str:
+        given = settings.etcd.authority
+        return self._resolve(given.cert).decode(errors="replace") if given else ""
 
     def _resolve(self, reference: str) -> bytes:
         try:
@@ -79,42 +77,19 @@ class CertificateSurveyor:
         except QuorateError:
             return b""
 
-    def _understand(
-        self, member: str, files: LeafFiles, places: tuple[LeafPlace, ...], paths: tuple[str, ...]
-    ) -> NodeLeaves:
-        authorities = {path: files.pems[path] for path in paths if path in files.pems}
-        leaves = tuple(
-            LeafCertificate(
-                replace(each, cert=files.reals.get(each.cert, each.cert), key=files.reals.get(each.key, each.key)),
-                self.certificates.read(files.pems.get(each.cert, "")) if each.key in files.public_keys else None,
-                self.certificates.find_issuer(files.pems.get(each.cert, ""), authorities.values()),
-            )
-            for each in places
-            if each.cert in files.reals or each.certain
-        )
-        blocks = {path: PEM_BLOCK.findall(pems) for path, pems in authorities.items()}
-        return NodeLeaves(
-            leaves,
-            dict(self._find_signers(member, files, authorities)),
-            files.openssl,
-            trusted={
-                path: tuple(each.public_key for each in map(self.certificates.read, pems) if each)
-                for path, pems in blocks.items()
-            },
-            roots=frozenset(self.certificates.find_issuer(pem, [pem]) for pems in blocks.values() for pem in pems),
-        )
 
-    def _find_signers(
-        self, member: str, files: LeafFiles, authorities: dict[str, str]
-    ) -> Iterator[tuple[str, AuthorityKey]]:
-        """Yield each authority whose key is on the node, by the hash of its public key."""
-        for path, pems in authorities.items():
-            keys = {
-                files.public_keys[key]: files.reals.get(key, key)
-                for key in list_authority_keys(path)
-                if key in files.public_keys
-            }
-            for pem in PEM_BLOCK.findall(pems):
-                found = self.certificates.read(pem)
-                if found and found.public_key in keys:
-                    yield found.public_key, AuthorityKey(path, keys[found.public_key], member)
+def ask_other_etcds(
+    etcds: EtcdClients, request: RestoreRequest, found: Mapping[str, NodeLeaves]
+) -> dict[OtherEtcd, EtcdStatus | NoAnswer]:
+    """Ask each second etcd on a member's node for a read and its status, with the member's credentials."""
+    settings = request.settings
+
+    def ask(other: OtherEtcd) -> EtcdStatus:
+        member = settings.member(other.node, request.cluster)
+        node = build_node(request.cluster, settings, member)
+        with etcds.at(other.build_target(build_etcd_target(settings, member), node)) as etcd:
+            etcd.linearizable_revision()
+            return etcd.look()
+
+    others = (other for each in settings.members if each.name in found for other in found[each.name].other_etcds)
+    return {other: try_asking(ask, other) for other in others}

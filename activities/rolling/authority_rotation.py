@@ -9,8 +9,10 @@ from activities.engine.audited import AuditWriter
 from activities.restore.node_activities import define_activity
 from activities.rolling.certificate_rotation import CertificateActivities
 from activities.rolling.member_restart import RestartActivities
+from activities.rolling.other_etcds import list_other_clusters
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from quorate.converge import Receipt
+from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import Failed, Refusal
 from quorate.node.authority_files import (
@@ -23,7 +25,7 @@ from quorate.node.authority_files import (
     format_staged_key,
 )
 from quorate.node.flag_edit import build_file_listing, parse_file_listing
-from quorate.node.leaf_files import CLIENT, PEER, SERVER
+from quorate.node.leaf_files import CLIENT, PEER, PEER_CLIENT, SERVER
 from quorate.node.leaf_renewal import LeafRenewal, RenewedPair
 from quorate.node.process_restart import ProcessRestart, build_file_write
 from quorate.remote.command import Command, build_write_commands, get_reference_path
@@ -204,10 +206,18 @@ def change_trust(
 def list_ports(cluster: RollingCluster) -> Iterator[tuple[str, str, RenewedPair]]:
     """List every port with TLS: its member, its address, and a pair on that node which is valid for a client."""
     for name, share in cluster.shares.items():
-        for url, uses in ((share.target.url, (CLIENT, PEER, SERVER)), (share.peer_urls[0], (PEER,))):
-            pair = next((each for use in uses for each in share.renews if use in each.uses), None)
+        client = choose_pair(share, CLIENT, PEER_CLIENT, PEER, SERVER)
+        ports = [(share.target.url, client), (share.peer_urls[0], choose_pair(share, PEER_CLIENT, PEER))]
+        for other in (each for each in cluster.task.detail.other_etcds if each.node == name):
+            peer = next((each for each in share.renews if each.cert == other.peer_cert), None)
+            ports += [(other.client_url, client), (other.peer_url, peer)]
+        for url, pair in ports:
             if pair and url.startswith("https:"):
                 yield name, urlsplit(url).netloc, RenewedPair(pair, cluster.task.operation)
+
+
+def choose_pair(share: NodePlan, *uses: str) -> LeafRenewal | None:
+    return next((each for use in uses for each in share.renews if use in each.uses), None)
 
 
 def is_accepted(cluster: RollingCluster, name: str, address: str, *pair: str) -> bool:
@@ -228,3 +238,5 @@ def prove_refused(cluster: RollingCluster) -> None:
             raise Failed(f"{address} of {name} does not accept a certificate of the new authority")
         if accepts(*map(pair.kept, live)) and not accepts():
             raise Failed(f"{address} of {name} still accepts a certificate of the old authority")
+    for other in list_other_clusters(cluster):
+        other.settle(0.0)

@@ -3,6 +3,7 @@
 import base64
 import binascii
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from urllib.parse import urlsplit
@@ -16,7 +17,7 @@ from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Decide, Heartbeat, Receipt, converge, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-from quorate.errors import CommandFailed, Denied, DidNotConverge, QuorateError, Refusal
+from quorate.errors import CommandFailed, Corrupt, Denied, DidNotConverge, QuorateError, Refusal
 from quorate.kubernetes.kubeconfig import parse_kubeconfig, replace_client_pair
 from quorate.node.leaf_files import CLIENT, PEER, SERVER, build_leaf_listing, parse_leaf_listing
 from quorate.node.leaf_renewal import (
@@ -30,6 +31,7 @@ from quorate.node.leaf_renewal import (
     describe_unserved,
 )
 from quorate.node.probe import NodeState
+from quorate.node.static_pod import StaticPod
 from quorate.ports import CertificateComposer, CredentialFiles, SecretResolver, UnsignedCertificate
 from quorate.remote.command import Command, Node, Ticket, get_reference_path
 
@@ -106,13 +108,13 @@ class CertificateActivities:
         """Let the authority on a node sign that has signed the old certificate."""
         nodes = {share.member: share.node for share in task.shares}
         known = (*(each for share in task.shares for each in share.authorities), *list_signers(task))
+        now, kubeadm = self.services.clock.time(), is_kubeadm(task)
         for signer in dict.fromkeys(known):
             authorities = self.read_authorities(nodes, signer)
             if self.services.certificates.find_issuer(old, [authorities]):
-                unsigned = self.composer.compose(
-                    old, public, authorities, (), self.services.clock.time(), self.successor
-                )
-                return unsigned.complete(self._sign(nodes, signer, unsigned, ticket))
+                unsigned = self.composer.compose(old, public, authorities, (), now, self.successor, kubeadm=kubeadm)
+                with suppress(Corrupt):  # the key is that of another authority in the same file
+                    return unsigned.complete(self._sign(nodes, signer, unsigned, ticket))
         raise Refusal("neither a node nor the inventory has the key of its authority")
 
     @define_activity("certificates.place")
@@ -139,15 +141,14 @@ class CertificateActivities:
             self.services.clock.sleep(POLL_S)
 
     def sign_all(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        nodes = {share.member: share.node for share in task.shares}
         for share in task.shares:
             for renewal in share.renews:
                 tick(f"{share.member}: {renewal.cert}")
-                self._renew(share.node, RenewedPair(renewal, task.operation), nodes, ticket, tick)
+                self._renew(task, share.node, RenewedPair(renewal, task.operation), ticket, tick)
 
-    def _renew(self, node: Node, pair: RenewedPair, nodes: dict[str, Node], ticket: Ticket, tick: Heartbeat) -> None:
+    def _renew(self, task: ClusterStepInput, node: Node, pair: RenewedPair, ticket: Ticket, tick: Heartbeat) -> None:
         """Make one new pair. Its key stays on the node; Quorate reads the public half."""
-        renewal = pair.renewal
+        renewal, nodes = pair.renewal, {share.member: share.node for share in task.shares}
         host = self.services.hosts.at(node, pair.look(), ticket)
         old = self._read_certificates(node, renewal.cert)
         found = self.services.certificates.read(old)
@@ -161,7 +162,9 @@ class CertificateActivities:
         key = b"".join(self.services.hosts.read(node, build_public_key_command(pair.staged(renewal.key))))
         authorities = self.read_authorities(nodes, renewal.signer)
         now = self.services.clock.time()
-        unsigned = self.composer.compose(old, key, authorities, renewal.adds, now, self.successor)
+        unsigned = self.composer.compose(
+            old, key, authorities, renewal.adds, now, self.successor, kubeadm=is_kubeadm(task)
+        )
         signed = unsigned.complete(self._sign(nodes, renewal.signer, unsigned, ticket))
         require_success(host.do(pair.write_certificate(seen, signed), tick))
 
@@ -221,6 +224,11 @@ def list_served_pairs(share: NodePlan) -> tuple[ServedPair, ...]:
         if urls.get(use, "").startswith("https:")
         for shown in [client if client and use == SERVER else each]
     )
+
+
+def is_kubeadm(task: ClusterStepInput) -> bool:
+    """Whether kubeadm has made the certificates: then etcd is a static pod."""
+    return any(isinstance(share.etcd, StaticPod) for share in task.shares)
 
 
 def list_signers(task: ClusterStepInput) -> tuple[AuthorityKey, ...]:

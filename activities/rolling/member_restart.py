@@ -6,6 +6,7 @@ from functools import partial
 
 from activities.cluster.tunnels import ForwardedApis
 from activities.restore.node_activities import define_activity
+from activities.rolling.other_etcds import list_other_clusters
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
@@ -56,6 +57,8 @@ class RestartActivities:
             restart_process(cluster.before_move(), restart, files)
         self._await_serving(cluster)
         check_effect(cluster, restarts[0])
+        for other in list_other_clusters(cluster):
+            restart_other_etcd(other, undoes=False)
 
     def _undo(self, cluster: RollingCluster) -> None:
         name, restarts = cluster.task.member, list_restarts(cluster, undoes=True)
@@ -67,6 +70,8 @@ class RestartActivities:
         for restart in begun:
             restart_process(cluster, restart, restart.put_back)
         self._await_serving(cluster.before_move())
+        for other in list_other_clusters(cluster):
+            restart_other_etcd(other, undoes=True)
 
     def _await_serving(self, cluster: RollingCluster) -> None:
         """Wait for all members, and for the node's API server if it ran: the next node may have the only other."""
@@ -100,6 +105,21 @@ def restart_process(cluster: RollingCluster, restart: ProcessRestart, files: Cal
         cluster.converge(name, restart.look(), restart.prepare)
         cluster.run_commands(name, *files(), *restart.finish())
     await_start(cluster, restart)
+
+
+def restart_other_etcd(other: RollingCluster, *, undoes: bool) -> None:
+    """Restart the node's member of a second cluster with the files as they are now, while its other members serve."""
+    name, process = other.task.member, other.task.get_share().etcd
+    restart = ProcessRestart(process, f"{other.get_home()}/{other.task.step}/{process.unit}", undoes)
+    begun = restart.folder in other.claim(name, restart.look()).paths
+    if undoes and not begun:
+        return  # it still runs with the former files
+    if not begun:
+        other.settle(0.0)
+    elif undoes and len(other.shares) > 2:
+        other.without(name).settle(0.0)
+    restart_process(other, restart, tuple[Command, ...])
+    other.settle(0.0)
 
 
 def await_start(cluster: RollingCluster, restart: ProcessRestart) -> None:

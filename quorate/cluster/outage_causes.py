@@ -17,7 +17,7 @@ from quorate.errors import NoAnswer
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node import effective_flags
-from quorate.node.certificates import Certificate, normalize_address
+from quorate.node.certificates import Certificate, list_in_use, normalize_address
 from quorate.node.log_errors import format_log_line
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.processes import KUBELET_UNIT
@@ -118,10 +118,9 @@ def format_renewal_command(process: str, path: str) -> str:
 
 
 def list_etcd_certificates(seen: ClusterState, name: str) -> Iterator[tuple[str, Certificate]]:
-    """Yield the first certificate of each etcd file. Later ones are its chain, or others of a bundle."""
+    """Yield the certificates in etcd's files on which its connections depend."""
     others = list_control_plane_files(seen, name)
-    for path, found in sorted(seen.certificates.get(name, {}).items()):
-        yield from ((path, each) for each in found[:1] if path not in others)
+    return list_in_use({path: found for path, found in seen.certificates.get(name, {}).items() if path not in others})
 
 
 def list_control_plane_certificates(seen: ClusterState, name: str) -> Iterator[tuple[str, Certificate]]:

@@ -6,10 +6,8 @@ from quorate.cluster.outage_causes import format_renewal_command, format_rotatio
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.node.certificates import DAY_S, Certificate
+from quorate.node.certificates import DAY_S, EXPIRY_NOTICE_DAYS, Certificate, list_issuers
 from quorate.restore.environment_gates import CERTIFICATE_DAYS_MIN
-
-EXPIRY_NOTICE_DAYS = 30.0
 
 
 def find_first_expiry(seen: ClusterState, name: str) -> tuple[str, Certificate] | None:
@@ -27,7 +25,24 @@ def format_etcd_renewal(case: DiagnosisContext, name: str, path: str, found: Cer
     """Format the command that renews a certificate in etcd's flags."""
     if case.settings.distribution:
         return f"{case.at(name)} {format_renewal_command(case.settings.etcd.process, path)}"
-    return f"quorate rotate-authority {case.name}" if found.authority else format_rotation_command(case.name)
+    if needs_new_authority(case.seen, name, found):
+        return f"quorate rotate-authority {case.name}"
+    return format_rotation_command(case.name)
+
+
+def needs_new_authority(seen: ClusterState, name: str, found: Certificate) -> bool:
+    """Whether a certificate is an authority, or has one that ends too soon for a renewal to help."""
+    known = (each for file in seen.certificates.get(name, {}).values() for each in file)
+    now = seen.reachable[name].now
+    return found.authority or any(each.days_left(now) < EXPIRY_NOTICE_DAYS for each in list_issuers(found, known))
+
+
+def describe_renewal(seen: ClusterState, name: str, found: Certificate) -> str:
+    if found.authority:
+        return "it has signed the others: a new one takes two restarts of each member"
+    if needs_new_authority(seen, name, found):
+        return "its authority ends soon too, and a new certificate would end with it"
+    return "a new one takes no restart"
 
 
 def diagnose_certificate_expiry(case: DiagnosisContext) -> Iterator[Finding]:
@@ -36,10 +51,6 @@ def diagnose_certificate_expiry(case: DiagnosisContext) -> Iterator[Finding]:
         for path, found in list_etcd_certificates(case.seen, name):
             if CERTIFICATE_DAYS_MIN <= (left := found.days_left(node.now)) < EXPIRY_NOTICE_DAYS:
                 message = f"{name}: {path} expires in {left:.0f} days"
-                evidence = (
-                    "it has signed the others: a new one takes two restarts of each member"
-                    if found.authority
-                    else "a new one takes no restart"
-                )
+                evidence = describe_renewal(case.seen, name, found)
                 aid = format_etcd_renewal(case, name, path, found)
                 yield Finding("certificate-soon", "NOTE", message, evidence, aid)

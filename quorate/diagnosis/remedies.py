@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from quorate.cluster.outage_causes import list_etcd_certificates
-from quorate.diagnosis.certificate_expiry import EXPIRY_NOTICE_DAYS
+from quorate.diagnosis.certificate_expiry import needs_new_authority
 from quorate.diagnosis.cluster_size import is_fragmented
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, Remedy
@@ -12,6 +12,7 @@ from quorate.diagnosis.membership import list_learners
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.remedy_policy import FaultKind
+from quorate.node.certificates import EXPIRY_NOTICE_DAYS
 from quorate.runbooks import get_runbook
 from quorate.runbooks.start_member import explain_not_failed
 
@@ -43,7 +44,7 @@ def list_faults(case: DiagnosisContext) -> Iterator[tuple[FaultKind, str]]:
     elif any(map(is_fragmented, seen.answering.values())):
         yield FaultKind.FRAGMENTED, ""
     if any(
-        not found.authority and found.days_left(node.now) < EXPIRY_NOTICE_DAYS
+        found.days_left(node.now) < EXPIRY_NOTICE_DAYS and not needs_new_authority(seen, name, found)
         for name, node in seen.reachable.items()
         for _, found in list_etcd_certificates(seen, name)
     ):

@@ -10,9 +10,10 @@ from quorate.remote.command import Command
 PEM_BLOCK = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----\s*", re.DOTALL)
 _SWAP_KEY = '[ ! -e "$2" ] || { { [ -e "$3" ] || ln -T "$1" "$3"; } && mv -T "$2" "$1" && sync "${1%/*}/"; }'
 # With TLS 1.3 a client learns only from its first read that its certificate was refused.
+# A port that speaks gRPC alone closes the connection unless HTTP/2 was agreed on; then it sends its settings first.
 _HANDSHAKE = r"""to=$1; shift
-printf 'GET /version HTTP/1.0\r\n\r\n' | timeout 20 openssl s_client -quiet -connect "$to" "$@" 2>/dev/null |
-  grep -q '^HTTP/' && echo accepted; true"""
+ask() { printf 'GET /version HTTP/1.0\r\n\r\n' | timeout 20 openssl s_client -quiet -connect "$to" "$@" 2>/dev/null; }
+if ask "$@" | grep -aq '^HTTP/' || [ "$(ask -alpn h2 "$@" | wc -c)" -gt 0 ]; then echo accepted; fi"""
 
 
 @dataclass(frozen=True, slots=True)

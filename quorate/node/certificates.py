@@ -1,5 +1,6 @@
 """The fields of a certificate that decide whether etcd's members can talk: validity period and names."""
 
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
 
@@ -8,6 +9,7 @@ CLIENT_EXPIRED = (
     ", which expired on "  # after the name of Quorate's certificate, in the error of a refused connection
 )
 YEAR_S = 365 * DAY_S
+EXPIRY_NOTICE_DAYS = 30.0
 CLOCK_ALLOWANCE_S = 300.0  # a new certificate is valid for a node whose clock is behind by less
 
 
@@ -25,6 +27,11 @@ class Certificate:
     authority: bool = False
     serial: str = ""  # hexadecimal, as openssl prints it
     public_key: str = ""
+    issuer: str = ""  # the subject of its authority
+
+    @property
+    def validity(self) -> "Validity":
+        return Validity(self.not_before, self.not_after)
 
     def expired(self, now: float) -> bool:
         return now > self.not_after
@@ -69,13 +76,60 @@ class Validity:
     ends: float
 
 
-def choose_validity(old: Validity, authority: Validity, now: float) -> Validity:
-    """Let a new certificate be valid as long as the old one was, and never longer than its authority.
+def choose_validity(
+    old: Validity, authority: Validity, now: float, *, successor: Validity | None = None, kubeadm: bool = False
+) -> Validity:
+    """Let a new certificate last as long as the old one was meant to, and never longer than the authority that signs.
 
-    kubeadm's begin with their authority, so their own age is unknown: they count as issued for a year.
+    `authority` has signed the old one. It signs the new one too, unless it has a `successor`.
+    """
+    begins = max(now - CLOCK_ALLOWANCE_S, authority.begins)
+    lasts_s = choose_lifetime_s(old, authority, now, kubeadm=kubeadm)
+    return Validity(begins, min(begins + lasts_s, (successor or authority).ends))
+
+
+def choose_lifetime_s(old: Validity, authority: Validity, now: float, *, kubeadm: bool) -> float:
+    """Return the duration for which a certificate was meant. Two kinds do not show it.
+
+    kubeadm lets its certificates begin with their authority: they count as issued for a year, or for what is left of
+    them. One that ends with its authority may have been cut short: it counts as issued for a year or, if it is longer
+    than that, for as long as the authority.
     """
     lasts_s = old.ends - old.begins
-    if old.begins == authority.begins:
-        lasts_s = min(lasts_s, YEAR_S)
-    begins = max(now - CLOCK_ALLOWANCE_S, authority.begins)
-    return Validity(begins, min(begins + lasts_s, authority.ends))
+    if kubeadm and old.begins == authority.begins:
+        return min(lasts_s, max(YEAR_S, old.ends - now + CLOCK_ALLOWANCE_S))
+    if old.ends == authority.ends:
+        return max(lasts_s, YEAR_S if lasts_s <= YEAR_S + DAY_S else authority.ends - authority.begins)
+    return lasts_s
+
+
+def choose_successor_validity(authority: Validity, now: float) -> Validity:
+    """Let a new authority last as long as the old one, and at least a year."""
+    return Validity(now - CLOCK_ALLOWANCE_S, now + max(authority.ends - authority.begins, YEAR_S))
+
+
+def list_issuers(leaf: Certificate, known: Iterable[Certificate]) -> Iterator[Certificate]:
+    """Follow the chain of a certificate upwards, by names. Of authorities with one name the last to end counts."""
+    left = {each.subject: each for each in sorted(known, key=lambda each: each.not_after) if each.authority}
+    name = leaf.issuer
+    while issuer := left.pop(name, None):
+        yield issuer
+        name = issuer.issuer
+
+
+def list_in_use(files: Mapping[str, tuple[Certificate, ...]]) -> Iterator[tuple[str, Certificate]]:
+    """Yield the certificates of these files on which a connection depends.
+
+    Of a pair that is its own certificate, and an authority of its chain that ends earlier. Of a bundle it is the
+    authority that ends first among those that have signed a pair; if none has, the one that ends last.
+    """
+    known = [each for found in files.values() for each in found]
+    signing = {issuer for each in known if not each.authority for issuer in list_issuers(each, known)}
+    for path, found in sorted(files.items()):
+        first = min((each for each in found if each in signing), key=lambda each: each.not_after, default=None)
+        if found and not found[0].authority:
+            yield path, found[0]
+            if first and first.not_after < found[0].not_after:
+                yield path, first
+        elif found:
+            yield path, first or max((each for each in found if each.authority), key=lambda each: each.not_after)

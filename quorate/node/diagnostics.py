@@ -91,7 +91,7 @@ for f in $(printf '%s\n%s\n' "$t" "$c" | told '(cert|ca)-file$' | cut -d' ' -f2 
   if [ -r "$f" ]; then set -- "$@" "$f"; else printf 'absent\t%s\n' "$f"; fi
 done
 [ $# = 0 ] || awk '
-  /-----BEGIN CERTIFICATE-----/ {on = ++n[FILENAME] <= 4; if (on) printf "cert\t%s\t", FILENAME}
+  /-----BEGIN CERTIFICATE-----/ {on = ++n[FILENAME] <= 16; if (on) printf "cert\t%s\t", FILENAME}
   on {printf "%s ", $0}
   /-----END CERTIFICATE-----/ && on {on = 0; print ""}' "$@"
 """

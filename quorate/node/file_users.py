@@ -43,7 +43,7 @@ BEGIN { n = split(ENVIRON["NAMES"], all, "\n"); for (i = 1; i <= n; i++) wanted[
 }"""
 _SCRIPT = rf"""
 export LC_ALL=C; tab=$(printf '\t')
-NAMES=$(echo "$0"; for f; do printf '%s\n' "${{f##*/}}"; basename -- "$(readlink -m -- "$f")"; done); export NAMES
+NAMES=$({{ printf '%s\n' "$0" "$@"; readlink -m -- "$@"; }} 2>/dev/null | sed 's,.*/,,'); export NAMES
 words() {{ awk '{_WORDS}'; }}
 locate() {{ case $word in /*) at=/proc/$p/root$word ;; *) at=/proc/$p/cwd/$word ;; esac; }}
 report() {{

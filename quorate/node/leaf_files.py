@@ -9,32 +9,23 @@ from pathlib import PurePosixPath
 
 from quorate.inventory.models import Cluster
 from quorate.node.certificates import Certificate
+from quorate.node.file_users import FileUser
 from quorate.node.leaf_renewal import AuthorityKey
+from quorate.node.other_etcd import OtherEtcd
 from quorate.node.probe import NodeState, UnitState
+from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.remote.command import Command
 
 SERVER, PEER, CLIENT = "server", "peer", "client"
-# Flags of etcd, and their names in its configuration file.
-CLIENT_TLS, PEER_TLS = "client-transport-security", "peer-transport-security"
+PEER_CLIENT = "peer-client"  # with which a member connects to its peers, if that is not its peer pair
+OTHER = "other"  # a pair of a second etcd on the node
+# The use of each pair of etcd, its port, and the settings that name certificate and key.
 ETCD_PAIRS = (
-    (SERVER, ("cert-file", f"{CLIENT_TLS}.cert-file"), ("key-file", f"{CLIENT_TLS}.key-file")),
-    (PEER, ("peer-cert-file", f"{PEER_TLS}.cert-file"), ("peer-key-file", f"{PEER_TLS}.key-file")),
-    (
-        CLIENT,
-        ("client-cert-file", f"{CLIENT_TLS}.client-cert-file"),
-        ("client-key-file", f"{CLIENT_TLS}.client-key-file"),
-    ),
-    (
-        CLIENT,
-        ("peer-client-cert-file", f"{PEER_TLS}.client-cert-file"),
-        ("peer-client-key-file", f"{PEER_TLS}.client-key-file"),
-    ),
+    (SERVER, CLIENT_SIDE, "cert-file", "key-file"),
+    (PEER, PEER_SIDE, "cert-file", "key-file"),
+    (CLIENT, CLIENT_SIDE, "client-cert-file", "client-key-file"),
+    (PEER_CLIENT, PEER_SIDE, "client-cert-file", "client-key-file"),
 )
-ETCD_AUTHORITIES = (
-    ("trusted-ca-file", f"{CLIENT_TLS}.trusted-ca-file"),
-    ("peer-trusted-ca-file", f"{PEER_TLS}.trusted-ca-file"),
-)
-API_SERVER_PAIR = (CLIENT, ("etcd-certfile",), ("etcd-keyfile",))
 API_CLIENT_AUTHORITY = "client-ca-file"
 HEALTH_CHECK_CLIENT = "healthcheck-client"  # kubeadm keeps it beside etcd's authority
 
@@ -54,9 +45,9 @@ class LeafPlace:
 
 def list_leaf_places(settings: Cluster, node: NodeState) -> tuple[LeafPlace, ...]:
     """List the pairs named by the flags of etcd and of the API server, and kubeadm's client for health checks."""
-    found = [*_read_pairs(get_unit(settings.etcd.process, node), ETCD_PAIRS)]
-    for process in settings.api_processes:
-        found += _read_pairs(get_unit(process, node), (API_SERVER_PAIR,))
+    found = [*list_etcd_pairs(get_unit(settings.etcd.process, node))]
+    for unit in (get_unit(process, node) for process in settings.api_processes):
+        found += _build_place(unit, CLIENT, unit.flags.get("etcd-certfile", ""), unit.flags.get("etcd-keyfile", ""))
     if settings.etcd.manifest:
         stems = {
             f"{PurePosixPath(path).parent}/{HEALTH_CHECK_CLIENT}" for path in list_authority_files(settings, node)
@@ -67,15 +58,37 @@ def list_leaf_places(settings: Cluster, node: NodeState) -> tuple[LeafPlace, ...
 
 def list_authority_files(settings: Cluster, node: NodeState) -> tuple[str, ...]:
     """List the files of etcd's authorities, and of the one that signs for clients of the API server."""
-    unit = get_unit(settings.etcd.process, node)
-    found = [_read_path(unit, names) for names in ETCD_AUTHORITIES]
-    found += (_read_path(get_unit(each, node), ("etcd-cafile",)) for each in settings.api_processes)
+    found = [*list_trusted_files(get_unit(settings.etcd.process, node))]
+    found += (_read_path(get_unit(each, node), "etcd-cafile") for each in settings.api_processes)
     return tuple(dict.fromkeys(filter(None, (*found, *list_kubernetes_authorities(settings, node)))))
 
 
 def list_kubernetes_authorities(settings: Cluster, node: NodeState) -> tuple[str, ...]:
-    found = (_read_path(get_unit(each, node), (API_CLIENT_AUTHORITY,)) for each in settings.api_processes)
+    found = (_read_path(get_unit(each, node), API_CLIENT_AUTHORITY) for each in settings.api_processes)
     return tuple(filter(None, found))
+
+
+def list_etcd_pairs(unit: UnitState) -> Iterator[LeafPlace]:
+    for use, side, cert, key in ETCD_PAIRS:
+        yield from _build_place(unit, use, *(get_tls_setting(unit.flags, name, side) for name in (cert, key)))
+
+
+def list_trusted_files(unit: UnitState) -> Iterator[str]:
+    named = (get_tls_setting(unit.flags, "trusted-ca-file", side) for side in (CLIENT_SIDE, PEER_SIDE))
+    return filter(None, (unit.directory(path) for path in named if path))
+
+
+def build_etcdctl_query(pid: int) -> Command:
+    """Print the pair for etcdctl that installers name in etcd's own variables, and no other variable."""
+    script = r"tr '\0' '\n' </proc/$1/environ | grep -E '^ETCDCTL_(CERT|KEY)(_FILE)?='; true"
+    return Command(("sh", "-c", script, "etcdctl", str(pid)))
+
+
+def parse_etcdctl_pair(unit: UnitState, printed: str) -> tuple[LeafPlace, ...]:
+    named = {
+        name.removesuffix("_FILE"): path for name, _, path in (each.partition("=") for each in printed.split("\n"))
+    }
+    return _build_place(unit, CLIENT, named.get("ETCDCTL_CERT", ""), named.get("ETCDCTL_KEY", ""))
 
 
 def list_authority_keys(cert: str) -> tuple[str, ...]:
@@ -94,18 +107,13 @@ def get_unit(process: str, node: NodeState) -> UnitState:
     return node.units.get(process, UnitState(process))
 
 
-def _read_pairs(
-    unit: UnitState, pairs: Iterable[tuple[str, tuple[str, ...], tuple[str, ...]]]
-) -> Iterator[LeafPlace]:
-    for use, certs, keys in pairs:
-        cert, key = _read_path(unit, certs), _read_path(unit, keys)
-        if cert and key:
-            yield LeafPlace(use, cert, key)
+def _build_place(unit: UnitState, use: str, cert: str, key: str) -> tuple[LeafPlace, ...]:
+    paths = [unit.directory(each) if each else "" for each in (cert, key)]
+    return (LeafPlace(use, paths[0], paths[1]),) if all(paths) else ()
 
 
-def _read_path(unit: UnitState, names: Iterable[str]) -> str:
-    told = next((unit.flags[name] for name in names if unit.flags.get(name)), "")
-    return unit.directory(told) if told else ""
+def _read_path(unit: UnitState, flag: str) -> str:
+    return unit.directory(unit.flags[flag]) if unit.flags.get(flag) else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +137,20 @@ class NodeLeaves:
     openssl: str = ""  # its version; "" if it is missing
     trusted: dict[str, tuple[str, ...]] = field(default_factory=dict)  # the authorities in each file
     roots: frozenset[str] = frozenset()  # those that have signed themselves
+    authorities: dict[str, Certificate] = field(default_factory=dict)  # trusted or issuing, by public key
+    beside: dict[str, str] = field(default_factory=dict)  # issuers of the other certificates in the same directories
+    users: tuple[FileUser, ...] = ()  # of any of these files, other than the member and its API server
+    other_etcds: tuple[OtherEtcd, ...] = ()  # those of the users that are an etcd in a system unit
+
+    def list_files_of(self, public_key: str) -> frozenset[str]:
+        """List the files that have this authority, or a certificate that it has signed."""
+        return frozenset(
+            (
+                *(path for path, keys in self.trusted.items() if public_key in keys),
+                *(each.place.cert for each in self.leaves if each.issuer == public_key),
+                *(path for path, issuer in self.beside.items() if issuer == public_key),
+            )
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,9 +162,17 @@ class LeafFiles:
     pems: dict[str, str] = field(default_factory=dict)
     public_keys: dict[str, str] = field(default_factory=dict)
 
+    def __or__(self, other: "LeafFiles") -> "LeafFiles":
+        return LeafFiles(
+            self.openssl, self.reals | other.reals, self.pems | other.pems, self.public_keys | other.public_keys
+        )
 
-def build_leaf_listing(certs: Iterable[str], keys: Iterable[str]) -> Command:
-    """Print certificates, and the sha256 of each key's public half. A missing file prints nothing."""
+
+def build_leaf_listing(certs: Iterable[str], keys: Iterable[str], beside: Iterable[str] = ()) -> Command:
+    """Print certificates, and the sha256 of each key's public half. A missing file prints nothing.
+
+    Of the directories of the files in `beside`, all certificates are printed that Quorate has not put there.
+    """
     script = r"""
 printf 'openssl\t%s\n' "$(openssl version 2>/dev/null)"
 real() { r=$(readlink -f -- "$1"); [ -f "$r" ] && printf 'real\t%s\t%s\n' "$1" "$r"; }
@@ -150,10 +180,15 @@ cert() { real "$1" && printf 'cert\t%s\t%s\n' "$1" \
   "$(sed -n '/^-----BEGIN CERTIFICATE-----/,/^-----END CERTIFICATE-----/p' "$1" | base64 -w0)"; }
 key() { real "$1" && p=$(openssl pkey -in "$1" -passin pass: -pubout 2>/dev/null) && printf 'key\t%s\t%s\n' "$1" \
   "$(printf '%s\n' "$p" | openssl pkey -pubin -outform DER | sha256sum | cut -d' ' -f1)"; }
+beside() { readlink -f -- "$@" | sed 's,[^/]*$,,' | sort -u | while read -r d; do
+  find "$d" -maxdepth 1 -type f -size -256k ! -name '*.before-*' ! -name '*.quorate*' \
+    -exec grep -ls '^-----BEGIN CERTIFICATE-----' {} + | sort | head -n 1000 | while read -r f; do cert "$f"; done
+done 2>/dev/null; }
 """
     calls = (
         *(f"cert {shlex.quote(path)}" for path in dict.fromkeys(certs)),
         *(f"key {shlex.quote(path)}" for path in dict.fromkeys(keys)),
+        *([shlex.join(("beside", *paths))] if (paths := tuple(beside)) else []),
     )
     return Command(("sh", "-c", "\n".join([script.strip(), *calls, "true"])))
 

@@ -41,7 +41,7 @@ class LeafRenewal:
     `serial` identifies the present certificate; `adds` are addresses of the node that it lacks.
     """
 
-    uses: tuple[str, ...]  # server, peer, client
+    uses: tuple[str, ...]  # as in leaf_files.py: server, peer, client …
     cert: str
     key: str
     serial: str

@@ -68,9 +68,9 @@ def parse_leftovers(node: str, printed: str, lives: tuple[str, ...]) -> tuple[Le
 
 def build_kept_pair_listing(paths: Iterable[str]) -> Command:
     """List size and path of replaced certificates and keys. They lie beside the real files, wherever links lead."""
-    script = (
-        'for f; do r=$(readlink -f -- "$f"); for k in "$r".before-*; do [ ! -f "$k" ] || du -B1 -- "$k"; done; done'
-    )
+    script = r"""readlink -f -- "$@" | sed 's,[^/]*$,,' | sort -u | while read -r d; do
+  for k in "$d"*.before-*; do [ ! -f "$k" ] || du -B1 -- "$k"; done
+done"""
     return Command(("sh", "-c", script, "list", *paths))
 
 

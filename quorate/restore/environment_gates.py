@@ -22,6 +22,7 @@ from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.processes import KUBELET_UNIT
 from quorate.node.static_pod_state import NO_CRICTL
+from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.remote.command import format_root_shell
 from quorate.restore.disk_space import is_replayed
 from quorate.restore.login_rehearsal import choose_rehearsal_source
@@ -58,19 +59,20 @@ def list_certificate_renewals(cluster: Cluster, seen: ClusterState) -> Iterator[
 def find_certificate_problems(
     cluster: Cluster, member: Member, node: NodeState, seen: ClusterState, least_days: float = CERTIFICATE_DAYS_MIN
 ) -> Iterator[str]:
-    flags = node.units.get(cluster.etcd.process, UnitState(cluster.etcd.process)).flags
+    flags = node.units.get(cluster.etcd.process, UnitState(cluster.etcd.process)).host_flags
     for path, found in list_etcd_certificates(seen, member.name):
         if not found.expired(node.now) and (left := found.days_left(node.now)) < least_days:
             yield f"{path} expires in {left:.1f} days"
-        if bare := sorted(host for host in list_required_names(member, path, flags) if not found.covers(host)):
+        is_shown = found == seen.certificates[member.name][path][0]  # the others are its chain
+        required = list_required_names(member, path, flags) if is_shown else ()
+        if bare := sorted(host for host in required if not found.covers(host)):
             yield f"{path} is not valid for {', '.join(bare)}: its names are {format_certificate_names(found)}"
 
 
 def list_required_names(member: Member, path: str, flags: Mapping[str, str]) -> set[str]:
     """Return the host names that clients or peers expect in this certificate."""
-    shown = {flags.get("cert-file"), flags.get("client-transport-security.cert-file")}
-    to_peers = {flags.get("peer-cert-file"), flags.get("peer-transport-security.cert-file")}
-    urls = (*(member.client_urls if path in shown else ()), *(member.peer_urls if path in to_peers else ()))
+    sides = {CLIENT_SIDE: member.client_urls, PEER_SIDE: member.peer_urls}
+    urls = (url for side, each in sides.items() if get_tls_setting(flags, "cert-file", side) == path for url in each)
     return {urlsplit(url).hostname or "" for url in urls if url.startswith("https:")}
 
 

@@ -1,5 +1,6 @@
 """The gates of `rotate-authority`: reasons not to replace etcd's certificate authority."""
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -7,16 +8,23 @@ from quorate.node.leaf_files import list_kubernetes_authorities
 from quorate.node.leaf_renewal import AuthorityKey
 from quorate.remote.command import get_reference_path
 from quorate.restore.environment_gates import check_unknown_clients
-from quorate.rolling.api_servers import check_api_servers_listed
+from quorate.rolling.api_servers import check_api_servers_listed, list_api_processes
 from quorate.rolling.certificate_gates import ROTATION_GATES, RotationCheck, RotationContext
 from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingContext
+from quorate.rolling.shared_files import OtherStatuses, SharedFiles
 
+HTTPS_URL = re.compile(r"https://[^;,\s]+")
 LEAF_GATES = ("no-openssl", "names", "one-file", "signer", "clock")
 
 
 @dataclass(frozen=True, slots=True)
 class AuthorityContext(RollingContext):
     certificates: RotationContext = field(kw_only=True)
+    others: OtherStatuses = field(default_factory=dict, kw_only=True)
+
+    @property
+    def shared(self) -> SharedFiles:
+        return SharedFiles(self.certificates.found, self.public_key, self.others)
 
     @property
     def issuers(self) -> tuple[str, ...]:
@@ -65,6 +73,17 @@ def check_own_files(case: AuthorityContext) -> str:
     return f"Quorate cannot replace {', '.join(fixed)}: give it as a file" if fixed else ""
 
 
+def check_shared_files(case: AuthorityContext) -> str:
+    """Refuse if another process would be locked out, or an API server would lose its second etcd."""
+    unknown = (
+        f"the API server on {api.node} also uses the etcd at {url}, which Quorate does not restart"
+        for api in list_api_processes(case)
+        for url in HTTPS_URL.findall(case.get_unit(api.node, api.process).flags.get("etcd-servers-overrides", ""))
+        if not case.shared.is_restarted(url)
+    )
+    return "; ".join(case.shared.list_locked_out()) or "; ".join(unknown)
+
+
 def on_certificates(check: RotationCheck) -> Callable[[AuthorityContext], str]:
     return lambda case: check(case.certificates)
 
@@ -77,5 +96,6 @@ AUTHORITY_GATES: GateTable[AuthorityContext] = (
     ("shared-authority", check_not_shared, False),
     ("own-files", check_own_files, False),
     ("api-servers", check_api_servers_listed, False),
+    ("shared-files", check_shared_files, True),
     ("unknown-clients", lambda case: check_unknown_clients(case.settings, case.seen), True),
 )

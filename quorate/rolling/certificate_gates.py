@@ -9,11 +9,13 @@ from dataclasses import dataclass, field
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.state import ClusterState
+from quorate.comparison.observations import format_time
 from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Gate
-from quorate.node.certificates import CLOCK_ALLOWANCE_S, DAY_S, Certificate
+from quorate.node.certificates import CLOCK_ALLOWANCE_S, DAY_S, EXPIRY_NOTICE_DAYS, Certificate
 from quorate.node.leaf_files import LeafCertificate, NodeLeaves
 from quorate.node.leaf_renewal import AuthorityKey
+from quorate.rolling.certificate_ends import THIS_MACHINE, CertificateEnd, EndForecast, group_paths
 
 RECENT_BACKUP_S = DAY_S  # longer than for work on data: a rotation changes none
 SURVEY_S = 60.0  # a survey may take as long, so that clocks seem to differ
@@ -52,9 +54,33 @@ class RotationContext:
 
     def find_signer(self, member: str, leaf: LeafCertificate) -> AuthorityKey | None:
         """Return the authority's key in the inventory, or else on the member's own node or on any other."""
+        if is_own_authority(leaf):
+            return None
         others = (node.signers for name, node in sorted(self.found.items()) if name != member)
         known = (self.given, self.found[member].signers, *others)
         return next((signers[leaf.issuer] for signers in known if leaf.issuer in signers), None)
+
+    def list_ends(self, *, new_authority: bool = False) -> tuple[CertificateEnd, ...]:
+        """List the present and the new end of every certificate that an authority at hand can renew."""
+        forecast = EndForecast(self.seen.asked_at, bool(self.request.settings.etcd.manifest), new_authority)
+        authorities = {key: each for node in self.found.values() for key, each in node.authorities.items()}
+        keys = {*self.given, *(key for node in self.found.values() for key in node.signers)}
+        signing = {each.subject: each for key, each in authorities.items() if key in keys}
+        if new_authority:  # the authority of a kubeconfig stays
+            issuers = {leaf.issuer for _, leaf in self.leaves}
+            signing = {name: each for name, each in signing.items() if each.public_key in issuers}
+        own = ((THIS_MACHINE, path, each, signing.get(each.issuer)) for path, each in self.own.items())
+        on_nodes = (
+            (name, leaf.place.cert, leaf.certificate, authorities.get(leaf.issuer))
+            for name, leaf in self.leaves
+            if self.find_signer(name, leaf)
+        )
+        ends = (forecast.foresee(name, path, old, by) for name, path, old, by in (*on_nodes, *own) if old and by)
+        return tuple(dict.fromkeys(ends))
+
+
+def is_own_authority(leaf: LeafCertificate) -> bool:
+    return leaf.certificate is not None and leaf.certificate.public_key == leaf.issuer != ""
 
 
 RotationCheck = Callable[[RotationContext], str]
@@ -82,12 +108,26 @@ def check_separate_files(case: RotationContext) -> str:
 
 
 def check_signer(case: RotationContext) -> str:
+    if own := group_paths((name, leaf.place.cert) for name, leaf in case.leaves if is_own_authority(leaf)):
+        return f"{own} is its own authority, so nobody would trust a new one"
     bare = [
         f"{leaf.place.cert} on {name}"
         for name, leaf in case.leaves
         if leaf.certificate and case.find_signer(name, leaf) is None
     ]
     return f"neither a node nor the inventory has the key of the authority of {', '.join(bare)}" if bare else ""
+
+
+def check_authority_end(case: RotationContext) -> str:
+    """Refuse if the authority leaves the new certificates so little time that they would be due again at once."""
+    soon = case.seen.asked_at + EXPIRY_NOTICE_DAYS * DAY_S
+    cut = [each.new for each in case.list_ends() if each.cut_s and each.new < soon and each.node != THIS_MACHINE]
+    if not cut or case.expired:
+        return ""
+    return (
+        f"the authority ends {format_time(min(cut))}, and new certificates would end with it; "
+        f"`quorate rotate-authority {case.request.cluster}` replaces both"
+    )
 
 
 def check_clocks(case: RotationContext) -> str:
@@ -139,6 +179,7 @@ ROTATION_GATES: tuple[tuple[str, RotationCheck, bool], ...] = (
     ("names", check_old_certificates, False),
     ("one-file", check_separate_files, False),
     ("signer", check_signer, False),
+    ("authority-ends", check_authority_end, True),
     ("clock", check_clocks, False),
     ("no-quorum", check_quorum, False),
     ("impostor", check_impostor, False),

@@ -4,9 +4,11 @@ First all trust both authorities, then all certificates are replaced, then all t
 API servers read their authorities only at their start, so the first and the last phase restart each of them.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
+from quorate.comparison.observations import format_time
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.operation import RestoreResult
 from quorate.engine.plan import Plan
@@ -14,14 +16,17 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import Refusal
 from quorate.node.authority_files import AuthorityPlaces
+from quorate.node.certificates import choose_successor_validity
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.rolling.api_servers import list_api_processes
 from quorate.rolling.authority_gates import AUTHORITY_GATES, AuthorityContext
+from quorate.rolling.certificate_ends import THIS_MACHINE, announce_earlier_ends, group_paths, summarize_ends
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
     LAST_STEPS,
     RESTART_STEP,
+    UNIT_GAP_S,
     assign_step,
     build_rolling_plan,
     list_node_plans,
@@ -74,21 +79,26 @@ def plan_authority(case: AuthorityContext) -> Plan:
     whole = build_rolling_plan(
         case, RUNBOOK.name, list_gates(AUTHORITY_GATES, case), list_phases(case, shares), shares
     )
-    others = (
-        "any other client of etcd, such as monitoring, needs the new authority and a certificate that it has signed"
-    )
-    return replace(whole, changes=tuple(describe_files(case, shares)), afterwards=(others,))
+    ends = case.certificates.list_ends(new_authority=True)
+    return replace(
+        whole,
+        changes=(*describe_files(case), *(each.describe() for each in ends)),
+        losses=(*whole.losses, *describe_other_gaps(case)),
+        afterwards=(*summarize_ends(ends, case.request.cluster), *list_authority_followups(case)),
+    ).announce(announce_earlier_ends(ends))
 
 
 def list_phases(case: AuthorityContext, shares: tuple[NodePlan, ...]) -> Iterator[Step]:
     places = AuthorityPlaces(case.public_key, case.holders)
-    everybody = StepDetail(case.serving, authority=places)
+    others = case.shared.restarted
+    everybody = StepDetail(case.serving, authority=places, other_etcds=others)
     apis = {each.node for each in list_api_processes(case)}
     restarts = {
         name: StepDetail(
             case.serving,
             restarts=(ETCD_PROGRAM,) * (name in case.up) + (API_SERVER_PROGRAM,) * (name in apis),
             authority=replace(places, files=case.list_files(name)),
+            other_etcds=others,
         )
         for name in sorted(each.member for each in shares)
     }
@@ -102,11 +112,34 @@ def list_phases(case: AuthorityContext, shares: tuple[NodePlan, ...]) -> Iterato
     yield from (replace(step, detail=everybody) for step in (REFUSED_STEP, KEYS_STEP))
 
 
-def describe_files(case: AuthorityContext, shares: tuple[NodePlan, ...]) -> Iterator[str]:
+def describe_files(case: AuthorityContext) -> Iterator[str]:
+    found = case.certificates.found
+    if former := next(filter(None, (node.authorities.get(case.public_key) for node in found.values())), None):
+        new = choose_successor_validity(former.validity, case.seen.asked_at)
+        yield f"the authority ends {format_time(new.ends)} instead of {format_time(former.not_after)}"
     for each in case.holders:
-        yield f"{each.member or 'this machine'}: the new authority's key replaces {each.key}"
-    for share in shares:
-        yield f"{share.member}: {', '.join((*case.list_files(share.member), *(each.cert for each in share.renews)))}"
+        yield f"{each.member or THIS_MACHINE}: the new authority's key replaces {each.key}"
+    for name in sorted(found):
+        yield f"{name}: the new authority replaces the present one in {', '.join(case.list_files(name))}"
+    for other in case.shared.restarted:
+        yield f"{other.node}: {other.unit} uses the same authority, and restarts after the member both times"
+
+
+def describe_other_gaps(case: AuthorityContext) -> Iterator[str]:
+    sizes = Counter(each.cluster_id for each in case.shared.restarted)
+    for unit, size in sorted({(each.unit, sizes[each.cluster_id]) for each in case.shared.restarted}):
+        others = "its other members serve" if size > 2 else "its cluster has no quorum"
+        yield f"{unit} does not answer for about {UNIT_GAP_S} s when it restarts; {others} meanwhile"
+
+
+def list_authority_followups(case: AuthorityContext) -> Iterator[str]:
+    """Name what stays with the old authority, as far as it is known."""
+    found = sorted(case.certificates.found.items())
+    beside = ((name, path) for name, node in found for path, by in node.beside.items() if by == case.public_key)
+    if staying := group_paths(beside):
+        yield f"these files stay with the old authority, and etcd refuses whoever uses them: {staying}"
+    yield from (f"locked out until it is restarted with new files: {each}" for each in case.shared.list_locked_out())
+    yield "any other client of etcd, such as monitoring, needs the new authority and a certificate that it has signed"
 
 
 RUNBOOK = Runbook(

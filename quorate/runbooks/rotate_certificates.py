@@ -9,7 +9,9 @@ from types import MappingProxyType
 from urllib.parse import urlsplit
 
 from quorate.backup.catalogue import find_newest_backup
+from quorate.cluster.outage_causes import list_control_plane_certificates
 from quorate.cluster.state import ClusterState
+from quorate.comparison.observations import format_time
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.operation import RestoreRequest, RestoreResult
 from quorate.engine.plan import Plan, split_gates
@@ -21,8 +23,10 @@ from quorate.node.certificates import DAY_S, Certificate
 from quorate.node.leaf_files import PEER, SERVER, LeafCertificate, NodeLeaves
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import get_reference_path
+from quorate.rolling.certificate_ends import announce_earlier_ends, group_paths, summarize_ends
 from quorate.rolling.certificate_gates import ROTATION_GATE_IDS, RotationContext, list_rotation_gates
 from quorate.rolling.rolling_gates import RollingContext
+from quorate.rolling.shared_files import list_users_of
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import list_node_plans
@@ -89,14 +93,17 @@ def plan_rotation(
     shares += tuple(add_renewals(case, each) for each in outside)
     steps = tuple(order_rotation_steps(case, tuple(share.member for share in shares if share.renews)))
     whole = build_fence_plan(request, seen, "rotate-certificates", steps, shares, asks_api=True)
+    earlier = announce_earlier_ends(case.list_ends())
+    lost = "no data" if earlier else "nothing"
     return replace(
         whole,
         refusals=refusals,
         overridden=overridden,
         seen=(*whole.seen, *describe_leaves(case)),
-        losses=("nothing: the old pairs stay beside the new ones, and no process is restarted",),
-        afterwards=tuple(list_rotation_followups(request)),
-    )
+        losses=(f"{lost}: the old pairs stay beside the new ones, and no process is restarted",),
+        changes=tuple(each.describe() for each in case.list_ends()),
+        afterwards=tuple(list_rotation_followups(case)),
+    ).announce(earlier)
 
 
 def add_renewals(case: RotationContext, share: NodePlan) -> NodePlan:
@@ -181,9 +188,41 @@ def describe_end(left_s: float) -> str:
     return f"expired {amount} ago" if left_s < 0 else f"expires in {amount}"
 
 
-def list_rotation_followups(request: RestoreRequest) -> Iterator[str]:
+def list_rotation_followups(case: RotationContext) -> Iterator[str]:
+    request, ends = case.request, case.list_ends()
+    yield from summarize_ends(ends, request.cluster)
+    if (last := max((each.old for each in ends), default=0.0)) > case.seen.asked_at:
+        yield (
+            f"the old pairs stay valid, the last until {format_time(last)}. If a key may have been copied, run "
+            f"`quorate rotate-authority {request.cluster}`"
+        )
+    yield from describe_control_plane(case)
+    for name, node in sorted(case.found.items()):
+        users = list_users_of(node, {leaf.place.cert for leaf in node.leaves})
+        for title in sorted(users.keys() - {each.unit for each in node.other_etcds}):
+            yield f"{title} on {name} uses {', '.join(users[title])}: restart it, unless it reads that file again"
     if request.settings.kubernetes and not request.settings.api_processes:
         yield "the API servers run on no node of this cluster: renew their client certificates for etcd there"
+
+
+def describe_control_plane(case: RotationContext) -> Iterator[str]:
+    """Name the certificates of Kubernetes that are not renewed. Those of kubeadm end together with etcd's."""
+    renewed = {leaf.certificate for _, leaf in case.leaves}
+    staying = [
+        (name, path, found.not_after)
+        for name in sorted(case.found)
+        for path, found in list_control_plane_certificates(case.seen, name)
+        if found not in renewed
+    ]
+    if not staying:
+        return
+    files, first = group_paths(each[:2] for each in staying), format_time(min(each[2] for each in staying))
+    advice = (
+        "Run `kubeadm certs renew all` on each node, which renews admin.conf too, and restart its static pods"
+        if any(process.startswith("/") for process in case.request.settings.api_processes)
+        else "Renew them as they were made"
+    )
+    yield f"not renewed, since they belong to Kubernetes: {files}. The first ends {first}. {advice}"
 
 
 RUNBOOK = Runbook(

@@ -12,13 +12,15 @@ from quorate.backup.bundle import QUORATE_FILES
 from quorate.engine.plan import Plan
 from quorate.node.authority_files import add_authority, drop_authority, format_staged_key
 from quorate.node.certificates import Certificate
+from quorate.node.file_users import FileUse, FileUser
 from quorate.node.leaf_files import LeafCertificate, LeafPlace, NodeLeaves
 from quorate.node.leaf_renewal import AuthorityKey
+from quorate.node.other_etcd import OtherEtcd
 from quorate.rolling.authority_gates import AuthorityContext
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.runbooks.rotate_authority import plan_authority
 from tests.support.cluster_states import NO_ANSWER
-from tests.support.demo_cluster import LIVE
+from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.rolling_states import (
     API_UNIT,
     KUBERNETES,
@@ -28,6 +30,7 @@ from tests.support.rolling_states import (
     observe,
     refused,
     request,
+    row,
     settings,
     step_keys,
     url,
@@ -101,3 +104,58 @@ def test_other_authorities_in_a_file_stay() -> None:
 def test_no_bundle_takes_the_keys_that_lie_beside_that_of_the_authority() -> None:
     assert QUORATE_FILES.search(format_staged_key("/pki/ca.key", "rotate-authority-01M7"))
     assert QUORATE_FILES.search("/pki/ca.key.before-rotate-authority-01M7")
+
+
+EVENTS = "etcd-events.service"
+
+
+def plan_beside_events(*, down: str = "", users: tuple[FileUser, ...] = (), api=API) -> Plan:
+    """Plan with a second etcd on every member's node that uses the member's pair."""
+    asked, seen = request(settings(kubernetes=OUTSIDE)), observe(nodes={"api": api})
+    usual = NodeLeaves((LEAF,), {"ca": KEY}, "OpenSSL 3", {"/ca.crt": ("ca",)}, frozenset({"ca"}))
+    others = {name: OtherEtcd(name, EVENTS, url(name, 2383), url(name, 2382)) for name in "abc"}
+    user = FileUser(7, "etcd", (FileUse("/a.crt", "ETCD_CERT_FILE"),), EVENTS)
+    beside = {"/admin.pem": "ca", "/front-proxy.pem": "other"}
+    found = {"api": usual} | {
+        name: replace(usual, users=(user, *users), other_etcds=(each,), beside=beside)
+        for name, each in others.items()
+    }
+    rows = tuple(replace(row(name), client_urls=(each.client_url,)) for name, each in others.items())
+    statuses = {each: NO_ANSWER if name == down else etcd_status(name, members=rows) for name, each in others.items()}
+    certificates = RotationContext(asked, seen, found)
+    return plan_authority(AuthorityContext(asked, seen, {}, certificates=certificates, others=statuses))
+
+
+def with_overrides(server: str):
+    argv = (*API.units[API_UNIT].argv, f"--etcd-servers-overrides=/events#{url('a', 2383)};{server}")
+    return replace(API, units={API_UNIT: replace(API.units[API_UNIT], argv=argv)})
+
+
+def test_second_etcd_is_restarted_in_both_phases_and_files_that_stay_are_named() -> None:
+    made = plan_beside_events(api=with_overrides(url("b", 2383)))
+    assert refused(made) == []
+    for key in ("trust:b", "accepted", "distrust:b", "refused"):
+        assert [(each.node, each.unit) for each in made.at(key).detail.other_etcds] == [(n, EVENTS) for n in "abc"]
+    assert made.afterwards[0].endswith("whoever uses them: /admin.pem on a, b, c")
+    assert any(each.startswith(f"{EVENTS} does not answer for about") for each in made.losses)
+
+
+@pytest.mark.parametrize(
+    ("changes", "evidence"),
+    [
+        ({"down": "c"}, f"{EVENTS} on a uses /a.crt, and its cluster also has c, which is down"),
+        (
+            {"users": (FileUser(8, "calico", (FileUse("/admin.pem", "ETCD_CERT_FILE"),), pod="kube-system/calico"),)},
+            "pod kube-system/calico on a uses /admin.pem, and Quorate does not restart it",
+        ),
+        ({"api": with_overrides("https://10.9.9.9:2383")}, "also uses the etcd at https://10.9.9.9:2383"),
+    ],
+)
+def test_process_that_would_be_locked_out_is_refused_by_name(changes, evidence) -> None:
+    (gate,) = plan_beside_events(**changes).refusals
+    assert gate.id == "shared-files"
+    assert evidence in gate.evidence
+
+
+def test_plan_without_second_etcd_has_no_new_field_in_its_digest() -> None:
+    assert all("other_etcds" not in step.get("detail", {}) for step in plan().chosen.covered()["steps"])

@@ -8,7 +8,8 @@ import pytest
 from quorate.cluster.state import ClusterState
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Refusal
-from quorate.node.certificates import DAY_S, YEAR_S, Certificate, Validity, choose_validity
+from quorate.node.certificates import DAY_S, YEAR_S, Certificate, Validity, choose_successor_validity, choose_validity
+from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.leaf_files import LeafCertificate, LeafPlace, NodeLeaves, list_leaf_places
 from quorate.node.leaf_renewal import AuthorityKey, list_key_options
 from quorate.node.probe import NodeState, UnitState
@@ -163,7 +164,8 @@ def test_pairs_are_found_in_flags_and_configuration_files(dry: OperationsOnFakes
     ("old", "authority", "lasts_s"),
     [
         (Validity(NOW - 100, NOW + 500), Validity(0, NOW * 2), 600),
-        (Validity(0, NOW + 5), Validity(0, NOW * 2), YEAR_S),  # kubeadm's begin with their authority
+        (Validity(NOW - 9, NOW - 9 + 50 * YEAR_S), Validity(NOW - 400, NOW * 2), 50 * YEAR_S),
+        (Validity(NOW - 400, NOW - 400 + 50 * YEAR_S), Validity(NOW - 400, NOW * 2), 50 * YEAR_S),  # as by cfssl
         (Validity(NOW - YEAR_S, NOW), Validity(0, NOW + 1000), 1300),
     ],
 )
@@ -174,8 +176,79 @@ def test_new_certificate_lasts_like_the_old_one_within_its_authority(
     assert (new.begins, new.ends - new.begins) == (NOW - 300, lasts_s)
 
 
+@pytest.mark.parametrize(("left_s", "lasts_s"), [(5, YEAR_S), (9 * YEAR_S, 9 * YEAR_S + 300)])
+def test_certificate_of_kubeadm_that_begins_with_its_authority_lasts_a_year_or_to_its_old_end(
+    left_s, lasts_s
+) -> None:
+    new = choose_validity(Validity(0, NOW + left_s), Validity(0, NOW * 2), NOW, kubeadm=True)
+    assert new.ends - new.begins == lasts_s
+
+
+@pytest.mark.parametrize(("meant_s", "left_s"), [(YEAR_S, 20 * DAY_S), (10 * YEAR_S, 3 * YEAR_S)])
+def test_cut_by_the_authority_is_not_inherited_under_the_next_one(meant_s: float, left_s: float) -> None:
+    authority = Validity(NOW + left_s - 10 * YEAR_S, NOW + left_s)
+    cut = choose_validity(Validity(NOW + 9 - meant_s, NOW + 9), authority, NOW)
+    assert cut.ends == authority.ends
+    new = choose_validity(cut, authority, NOW, successor=choose_successor_validity(authority, NOW))
+    assert new.ends - new.begins == meant_s
+
+
 def test_new_key_is_of_the_kind_of_the_old_one() -> None:
     assert "rsa_keygen_bits:4096" in list_key_options("rsa:4096")
     assert "rsa_keygen_bits:2048" in list_key_options("rsa:1024")
     assert "ec_paramgen_curve:P-384" in list_key_options("ec:secp384r1")
     assert list_key_options("ed25519") == ("-algorithm", "ED25519")
+
+
+def with_authority(ends: float, *found: LeafCertificate) -> dict[str, NodeLeaves]:
+    authority = Certificate("CN=etcd-ca", NOW - 9 * YEAR_S, ends, authority=True, public_key="etcd-ca")
+    return dict.fromkeys("abc", replace(leaves(*found), authorities={"etcd-ca": authority}))
+
+
+def yearly(use: str, ends: float) -> LeafCertificate:
+    found = leaf(use, ends)
+    return replace(found, certificate=replace(found.certificate, not_before=ends - YEAR_S))
+
+
+def plan_now(dry: OperationsOnFakes, found: dict[str, NodeLeaves], **changes: object) -> Plan:
+    return plan(dry, found, replace(observe(dry, **changes), asked_at=NOW))
+
+
+def test_plan_shows_both_ends_and_that_the_old_pairs_stay_valid(dry: OperationsOnFakes) -> None:
+    made = plan_now(dry, with_authority(NOW + 2 * YEAR_S, yearly("peer", NOW + DAY_S)))
+    assert made.changes[0] == f"a: {PKI}/peer.crt ends 2028-01-15 07:55:00Z instead of 2027-01-16 08:00:00Z"
+    assert made.afterwards[0] == "the first of the new certificates ends 2028-01-15 07:55:00Z"
+    assert made.afterwards[1].startswith("the old pairs stay valid, the last until 2027-01-16 08:00:00Z")
+    assert "quorate rotate-authority demo" in made.afterwards[1]
+
+
+@pytest.mark.parametrize(
+    ("authority_days", "pair_days", "refuses"), [(20, 20, True), (100, 20, False), (20, -1, False)]
+)
+def test_authority_that_cuts_is_named_and_refuses_if_it_ends_soon(dry, authority_days, pair_days, refuses) -> None:
+    made = plan_now(dry, with_authority(NOW + authority_days * DAY_S, yearly("peer", NOW + pair_days * DAY_S)))
+    assert (
+        f"3 of 3 end with their authority, which shortens them by up to {365 - authority_days} days"
+        in (made.afterwards[0])
+    )
+    assert ("quorate rotate-authority demo" in refusals(made).get("authority-ends", "")) is refuses
+
+
+def test_earlier_end_is_a_loss_of_the_plan(dry: OperationsOnFakes) -> None:
+    made = plan_now(dry, with_authority(NOW + 100 * DAY_S, yearly("peer", NOW + 200 * DAY_S)))
+    assert made.losses[1].startswith(f"a: {PKI}/peer.crt will end on 2027-04-25 08:00:00Z; the present one")
+
+
+def test_certificates_of_kubernetes_that_stay_are_named(dry: OperationsOnFakes) -> None:
+    client = yearly("client", NOW + DAY_S)
+    files = {client.place.cert: (client.certificate,), "/k/apiserver.crt": (Certificate("CN=api", 0, NOW + DAY_S),)}
+    seen = observe(dry)
+    node = replace(seen.reachable["a"], signs=NodeDiagnostics(control_plane=frozenset(files)))
+    seen = replace(seen, nodes={**seen.nodes, "a": node}, certificates={"a": files}, asked_at=NOW)
+    made = plan(dry, with_authority(NOW + 2 * YEAR_S, client), seen)
+    assert "Kubernetes: /k/apiserver.crt on a. The first ends 2027-01-16 08:00:00Z" in made.afterwards[2]
+
+
+def test_certificate_that_is_its_own_authority_is_not_renewed(dry: OperationsOnFakes) -> None:
+    own = replace(leaf("server"), certificate=replace(leaf("server").certificate, public_key="etcd-ca"))
+    assert "is its own authority" in refusals(plan(dry, dict.fromkeys("abc", leaves(own))))["signer"]

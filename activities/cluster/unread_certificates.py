@@ -1,0 +1,30 @@
+"""Complete a survey with the certificates that only the effective settings of a member reveal.
+
+The survey's script finds absolute paths in what it can read without interpreting it. A relative path, a start script
+or the mounts of a pod take a second call.
+"""
+
+from dataclasses import replace
+
+from quorate.inventory.models import Cluster
+from quorate.node.authority_files import PEM_BLOCK
+from quorate.node.leaf_files import build_leaf_listing, get_unit, parse_leaf_listing
+from quorate.node.probe import NodeState
+from quorate.node.tls_files import list_certificate_files
+from quorate.ports import RemoteNodes
+from quorate.remote.command import Node
+
+
+def add_unread_certificates(hosts: RemoteNodes, node: Node, settings: Cluster, seen: NodeState) -> NodeState:
+    wanted, signs = list_certificate_files(get_unit(settings.etcd.process, seen)), seen.signs
+    read = {*signs.pems.keys() - signs.control_plane, *signs.absent}
+    if not (unread := [path for path in wanted if path not in read]):
+        return seen
+    files = parse_leaf_listing(b"".join(hosts.read(node, build_leaf_listing(unread, ()))).decode(errors="replace"))
+    complete = replace(
+        signs,
+        pems=signs.pems | {path: tuple(PEM_BLOCK.findall(text)) for path, text in files.pems.items()},
+        control_plane=signs.control_plane - set(wanted),
+        absent=tuple(path for path in wanted if path in signs.absent or (path in unread and path not in files.reals)),
+    )
+    return replace(seen, signs=complete)
