@@ -57,12 +57,20 @@ class CertificateComposer(Protocol):
         """Describe the kind of a certificate's key, such as `rsa:2048`, `ec:secp256r1` or `ed25519`."""
 
     def compose(
-        self, old: str, public_key: bytes, authorities: str, adds: Iterable[str], now: float, successor: str = ""
+        self,
+        old: str,
+        public_key: bytes,
+        authorities: str,
+        adds: Iterable[str],
+        now: float,
+        successor: str = "",
+        *,
+        kubeadm: bool = False,
     ) -> UnsignedCertificate:
         """Compose a certificate like `old` for another key; `adds` are further names and addresses.
 
         Its issuer is `successor`, or else the authority of `old`. Refusal if that is not among `authorities`, or if
-        the issuer has expired.
+        the issuer has expired. `kubeadm` says that kubeadm has made the old one, which decides how long it was for.
         """
 
     def make_authority(self, old: str, now: float) -> tuple[bytes, str]:

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TypeVar
 
 from activities.cluster.api_rights import read_kubeadm_config, require_kubeadm_rights
-from activities.cluster.certificate_survey import CertificateSurveyor
+from activities.cluster.certificate_survey import CertificateSurveyor, ask_other_etcds
 from activities.cluster.membership_survey import survey_changing_nodes
 from activities.cluster.queries import PARALLEL, ask_all, ask_any_member, try_asking
 from activities.cluster.survey import ClusterSurveyor
@@ -115,7 +115,9 @@ class RollingSurveyor:
             read_hashes(self.surveyor.etcds, request, seen),
             self._survey_certificates(request, seen),
         )
-        return rotate_authority.plan_authority(AuthorityContext(request, seen, hashes, certificates=certificates))
+        others = ask_other_etcds(self.surveyor.etcds, request, certificates.found)
+        case = AuthorityContext(request, seen, hashes, certificates=certificates, others=others)
+        return rotate_authority.plan_authority(case)
 
     def _survey(self, request: RestoreRequest) -> ClusterState:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)

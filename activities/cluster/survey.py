@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.queries import PARALLEL, ask_all, collect_answers, try_asking
+from activities.cluster.unread_certificates import add_unread_certificates
 from activities.streams.compression import decompress_any
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.manifest_signature import find_signature_problem
@@ -301,7 +302,9 @@ class ClusterSurveyor:
         return {path: tuple(filter(None, map(self.certificates.read, each))) for path, each in pems.items()}
 
     def _node(self, name: str, cluster: Cluster, member: Member) -> NodeState:
-        return self.hosts.survey(build_node(name, cluster, member), build_survey_probe(cluster))
+        node = build_node(name, cluster, member)
+        seen = self.hosts.survey(node, build_survey_probe(cluster))
+        return add_unread_certificates(self.hosts, node, cluster, seen)
 
     def _etcd(self, member: EtcdTarget) -> EtcdStatus:
         with self.etcds.at(member) as etcd:

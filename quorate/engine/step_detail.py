@@ -8,6 +8,7 @@ from quorate.node.etcd_release import EtcdRelease
 from quorate.node.flag_edit import SettingsEdit
 from quorate.node.kubeadm_settings import JoinSettings
 from quorate.node.member_join import JoiningEtcd
+from quorate.node.other_etcd import OtherEtcd
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,3 +36,4 @@ class StepDetail:
     drains: tuple[ApiDrain, ...] = ()  # API servers that use other members during the step
     join: JoinSettings | None = None  # of a node that kubeadm joins
     accepted: tuple[str, ...] = ()  # differences between a new node and the present ones that a person has accepted
+    other_etcds: tuple[OtherEtcd, ...] = ()  # on all nodes; each restarts after the member beside it

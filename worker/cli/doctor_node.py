@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from worker.runtime.wiring import Wiring
 
 from worker.cli.doctor_check import DoctorCheck, run_check
+from worker.cli.doctor_supervision import check_supervision
 
 KEY_KINDS = {"host-key-changed", "host-key-unknown"}
 SSH_KINDS = {"unreachable", "denied", *KEY_KINDS}
@@ -56,6 +57,7 @@ def check_node(
     yield DoctorCheck("sudo", name, ok=True, said="without a password" if cluster.ssh.sudo else "not needed")
     yield check_forwarding(at, seen)
     if not cluster.distribution:  # a distribution restores with its own program
+        yield from check_supervision(cluster, name, there)
         yield check_restore_tool(wiring, at, cluster, seen)
         yield from check_crictl_installed(at, cluster, seen)
         yield from check_node_disk_space(cluster, name, seen)
