@@ -34,6 +34,7 @@ class Product:
     """The command line with the inventory of one lab."""
 
     lab: Lab
+    timeout_s: float = COMMAND_S
 
     @property
     def state(self) -> Path:
@@ -42,7 +43,7 @@ class Product:
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         argv = [str(PROGRAM), "--config", self.lab.config, *words]
         return subprocess.run(
-            argv, capture_output=True, text=True, timeout=COMMAND_S, check=False, stdin=subprocess.DEVNULL
+            argv, capture_output=True, text=True, timeout=self.timeout_s, check=False, stdin=subprocess.DEVNULL
         )
 
     def json(self, *words: str) -> dict[str, Any]:

@@ -1,0 +1,125 @@
+"""Sequences of steps: which steps are possible one after another, how a seed draws them, and how they are written."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from deploy.year.labs import LABS, MEMBERS, SPARES, count_fixed_members
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+LENGTH = 15
+KINDS = (
+    "backup",
+    "maintain",
+    "certificates",
+    "authority",
+    "upgrade",
+    "scale",
+    "migrate",
+    "lose-member",
+    "lose-quorum",
+    "edit",
+    "restart",
+    "restore",
+)
+CHOICES = {"edit": ("schedule", "recipient"), "restart": ("stop", "kill")}
+
+
+class SequenceError(ValueError):
+    """A given sequence has a step that does not exist, or is not possible in its place."""
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One operation or fault. docs/year.md says what the argument of each kind means."""
+
+    kind: str
+    argument: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.kind}:{self.argument}" if self.argument else self.kind
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    """What decides which steps are possible next."""
+
+    lab: str
+    steps_done: int = 0
+    members: int = MEMBERS
+    upgraded: bool = False
+
+    def list_steps(self, kind: str) -> list[Step]:
+        """List the steps of one kind that are possible now."""
+        return [Step(kind, str(argument)) for argument in self._list_arguments(kind)]
+
+    def _list_arguments(self, kind: str) -> Iterable[object]:
+        positions, fixed = range(1, self.members + 1), count_fixed_members(LABS[self.lab][1])
+        by_kind: dict[str, Iterable[object]] = {
+            **CHOICES,
+            "upgrade": () if self.upgraded else ("",),
+            "scale": [size for size in (self.members - 2, self.members + 2) if 1 <= size <= MEMBERS + SPARES],
+            "migrate": positions[fixed:] if self.members < MEMBERS + SPARES else (),
+            "lose-member": positions if self.members > 1 else (),
+            "lose-quorum": ("backup", "member") if self.members > 1 else ("backup",),
+            "restore": range(self.steps_done + 1),
+        }
+        return by_kind.get(kind, ("",))
+
+    def apply_step(self, step: Step) -> Situation:
+        return replace(
+            self,
+            steps_done=self.steps_done + 1,
+            members=int(step.argument) if step.kind == "scale" else self.members,
+            upgraded=self.upgraded or step.kind == "upgrade",
+        )
+
+
+def draw_sequence(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]:
+    """Draw steps that are possible one after another. A sequence of 12 or more has every kind."""
+    chance = random.Random(f"{lab} {seed}")
+    while len(steps := tuple(draw_steps(lab, draw_kinds(chance, length), chance))) < length:
+        continue
+    return steps
+
+
+def draw_kinds(chance: random.Random, length: int) -> list[str]:
+    """Draw every kind once, then a second restore and a second scaling, since those depend most on the past."""
+    if length <= len(KINDS):
+        return chance.sample(KINDS, length)
+    repeatable = [kind for kind in KINDS if kind != "upgrade"]
+    kinds = [*KINDS, "restore", "scale", *chance.choices(repeatable, k=length)][:length]
+    return chance.sample(kinds, length)
+
+
+def draw_steps(lab: str, kinds: Iterable[str], chance: random.Random) -> Iterator[Step]:
+    """Draw a step of each kind, up to the first kind that is not possible in its place."""
+    situation = Situation(lab)
+    for kind in kinds:
+        if not (possible := situation.list_steps(kind)):
+            return
+        yield (step := chance.choice(possible))
+        situation = situation.apply_step(step)
+
+
+def format_sequence(steps: Iterable[Step]) -> str:
+    return ",".join(map(str, steps))
+
+
+def parse_sequence(lab: str, text: str) -> tuple[Step, ...]:
+    """Parse what `format_sequence` writes. SequenceError names the first step that is not possible."""
+    situation, steps = Situation(lab), []
+    for number, word in enumerate(text.split(","), 1):
+        kind, _, argument = word.strip().partition(":")
+        if kind not in KINDS:
+            raise SequenceError(f"step {number}, {word!r}, is of no known kind; there are {', '.join(KINDS)}")
+        if (step := Step(kind, argument)) not in (possible := situation.list_steps(kind)):
+            instead = f"possible are {', '.join(map(str, possible))}" if possible else f"no {kind} is"
+            raise SequenceError(f"step {number}, {step}, is not possible in its place; {instead}")
+        steps.append(step)
+        situation = situation.apply_step(step)
+    return tuple(steps)

@@ -1,0 +1,112 @@
+"""One lab with Quorate, and what is known of it after the steps so far."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import time
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any
+
+from deploy.robustness.product import parse_object
+from deploy.year.checker import judge_overview
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+    from pathlib import Path
+
+    from deploy.lab.binaries import Recipe
+    from deploy.lab.spec import Lab, Node
+    from deploy.robustness.product import Product
+    from deploy.year.observations import Data, Expected
+
+REASON = "a step of make year"
+OVERVIEW_S = 60
+POLL_S = 2.0
+
+
+class CommandError(Exception):
+    """A command of Quorate did not end as its documents promise."""
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """A backup, and what was written when it was taken."""
+
+    snapshot: str
+    data: Data
+
+
+@dataclass(slots=True)
+class Site:
+    """What the steps work on. Each of them brings `expected` up to date when its command has succeeded."""
+
+    product: Product
+    expected: Expected
+    release: Recipe
+    free: tuple[Node, ...]  # machines without a member; the one that has been free longest comes first
+    record: Path | None = None  # gets every command and its answer, as lines of JSON
+    number: int = 0  # of the present step
+    backups: dict[int, Backup] = field(default_factory=dict)  # by the number of the step
+    identities: list[Path] = field(default_factory=list)  # keys that were added, and have to open new backups
+    flaws: list[str] = field(default_factory=list)  # of the present step
+
+    @property
+    def lab(self) -> Lab:
+        """The lab with the expected members as its nodes."""
+        return replace(self.product.lab, nodes=self.expected.members, spares=self.free)
+
+    @property
+    def cluster(self) -> str:
+        return self.product.lab.name
+
+    def ask(self, *words: str) -> tuple[int, dict[str, Any]]:
+        """Run a command, and return its exit code and its JSON."""
+        try:
+            ran = self.product.run(*words, "-o", "json")
+        except subprocess.TimeoutExpired as error:
+            raise CommandError(f"`quorate {' '.join(words)}` did not end in {error.timeout:.0f} s") from error
+        answer = parse_object(ran.stdout) or {"error": {"message": ran.stderr.strip()[-500:]}}
+        if self.record:
+            with self.record.open("a") as file:
+                print(json.dumps({"step": self.number, "words": words, "exit": ran.returncode, **answer}), file=file)
+        return ran.returncode, answer
+
+    def require(self, *words: str, outcome: str | None = None) -> dict[str, Any]:
+        """Run a command that has to end with exit 0, and with this outcome if one is given."""
+        code, answer = self.ask(*words)
+        if code or (outcome and answer.get("outcome") != outcome):
+            raise CommandError(f"`quorate {' '.join(words)}` ended with exit {code}: {describe_answer(answer)}")
+        return answer
+
+    def operate(self, runbook: str, *words: str, outcome: str, gates: Sequence[str] = ()) -> str:
+        """Run an operation that changes nodes. Return all that its result says, except the list of steps."""
+        overrides = [word for gate in gates for word in ("--override-gate", gate)]
+        reason = ("--reason", REASON) if gates else ()
+        approval = ("--confirm", self.cluster)
+        answer = self.require(runbook, self.cluster, *words, *overrides, *reason, *approval, outcome=outcome)
+        return json.dumps({name: value for name, value in answer.items() if name != "steps"})
+
+    def check_overview(self, *, lost: Sequence[Node] = (), snapshot: str = "", known: Collection[str] = ()) -> None:
+        """Add to the flaws what `quorate` says wrongly."""
+
+        def judge() -> list[str]:
+            code, overview = self.ask()
+            members, names = len(self.expected.members), [each.name for each in lost]
+            return judge_overview(overview, code, members=members, lost=names, snapshot=snapshot)
+
+        self.flaws += poll_flaws(judge, OVERVIEW_S, known)
+
+
+def describe_answer(answer: dict[str, Any]) -> str:
+    gates = [f"{each['id']}: {each['evidence']}" for each in answer.get("refusals") or ()]
+    parts = [answer.get("outcome"), (answer.get("error") or {}).get("message"), answer.get("reason"), *gates]
+    return "; ".join(map(str, filter(None, [*parts, *(answer.get("findings") or ())])))
+
+
+def poll_flaws(judge: Callable[[], list[str]], deadline_s: float, known: Collection[str] = ()) -> list[str]:
+    """Judge until nothing is wrong or the time is over. Flaws of earlier steps are `known`, and left out."""
+    deadline = time.monotonic() + deadline_s
+    while (flaws := [each for each in judge() if each not in known]) and time.monotonic() < deadline:
+        time.sleep(POLL_S)
+    return flaws

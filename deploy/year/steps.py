@@ -1,0 +1,171 @@
+"""One function for each kind of step. Quorate is used only through its command line and its inventory.
+
+A gate is overridden only where the runbook says that it refuses in this situation.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from pyrage import x25519
+
+from deploy.lab.binaries import ETCD
+from deploy.lab.pki import write_secret
+from deploy.lab.wreck import wipe_data
+from deploy.year import administrator
+from deploy.year.inventory import add_members, edit_cluster, format_distant_cron
+from deploy.year.labs import NEXT_ETCD, count_fixed_members
+from deploy.year.site import Backup, poll_flaws
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from deploy.lab.spec import Node
+    from deploy.year.site import Site
+
+SHARED_MACHINE = ("disk-slow", "far")  # all nodes of a lab share one disk and the processors
+RELOAD_S = 30
+
+
+def take_backup(site: Site, _: str) -> None:
+    snapshot = site.require("backup", site.cluster, outcome="verified")["snapshot"]
+    site.backups[site.number] = Backup(snapshot, site.expected.data)
+
+
+def maintain_cluster(site: Site, _: str) -> None:
+    site.operate("maintain", outcome="maintained", gates=("not-worth-it", *list_restart_gates(site)))
+
+
+def list_restart_gates(site: Site) -> tuple[str, ...]:
+    return ("single-member",) if len(site.expected.members) == 1 else ()
+
+
+def rotate_certificates(site: Site, _: str) -> None:
+    site.operate("rotate-certificates", outcome="rotated")
+    site.expected = replace(site.expected, new_certificates=True)
+
+
+def rotate_authority(site: Site, _: str) -> None:
+    advice = site.operate("rotate-authority", outcome="rotated", gates=list_restart_gates(site))
+    site.expected = replace(site.expected, new_certificates=True, new_authority=True)
+    administrator.renew_named_pairs(site.lab, advice)
+
+
+def upgrade_etcd(site: Site, _: str) -> None:
+    release = ETCD[NEXT_ETCD]
+    source = () if site.lab.spec.control_plane == "static-pods" else ("--release", str(release.folder))
+    site.operate("upgrade", release.version, *source, outcome="upgraded", gates=list_restart_gates(site))
+    site.release, site.expected = release, replace(site.expected, version=release.version)
+
+
+def scale_cluster(site: Site, size: str) -> None:
+    """Add two free machines, or remove the two oldest members that can leave."""
+    members = site.expected.members
+    if int(size) > len(members):
+        change_members(site, "scale", "scaled", added=site.free[:2])
+    else:
+        change_members(
+            site, "scale", "scaled", removed=members[count_fixed_members(site.lab.spec.control_plane) :][:2]
+        )
+
+
+def migrate_member(site: Site, position: str) -> None:
+    change_members(site, "migrate", "migrated", added=site.free[:1], removed=(get_member(site, position),))
+
+
+def get_member(site: Site, position: str) -> Node:
+    return site.expected.members[int(position) - 1]
+
+
+def change_members(
+    site: Site, runbook: str, outcome: str, *, added: tuple[Node, ...] = (), removed: tuple[Node, ...] = ()
+) -> None:
+    for node in added:
+        administrator.prepare_node(site.lab, node, site.release)
+    add_members(site.lab, added)
+    removals = [word for node in removed for word in ("--remove", node.name)]
+    site.operate(runbook, *removals, outcome=outcome, gates=SHARED_MACHINE if added else ())
+    members = (*(each for each in site.expected.members if each not in removed), *added)
+    site.expected, site.free = replace(site.expected, members=members), (*site.free[len(added) :], *removed)
+    administrator.follow_members(site.lab, removed)
+
+
+def lose_member(site: Site, position: str) -> None:
+    node = get_member(site, position)
+    wipe_members(site, [node])
+    site.operate("replace-member", node.name, outcome="replaced")
+
+
+def wipe_members(site: Site, nodes: Sequence[Node]) -> None:
+    for node in nodes:
+        wipe_data(site.lab, node)
+    site.check_overview(lost=nodes)
+
+
+def lose_quorum(site: Site, source: str) -> None:
+    """Wipe a majority. Restore the newest backup, or the data of the last member, which has every write."""
+    members = site.expected.members
+    wipe_members(site, members[: len(members) // 2 + 1])
+    if source == "member":
+        run_restore(site, "--from-member", members[-1].name)
+    else:
+        run_restore(site)
+        site.expected = replace(site.expected, data=site.backups[max(site.backups)].data)
+
+
+def restore_backup(site: Site, number: str) -> None:
+    """Restore the backup of that step. If the step has failed to take one, take the one before it."""
+    backup = site.backups[max(each for each in site.backups if each <= int(number))]
+    run_restore(site, "--snapshot", backup.snapshot, gates=("quorum-healthy",))
+    site.expected = replace(site.expected, data=backup.data)
+
+
+def run_restore(site: Site, *words: str, gates: tuple[str, ...] = ()) -> None:
+    events = ("second-etcd",) if site.lab.spec.shape == "kubespray" else ()
+    advice = site.operate("restore", *words, outcome="restored", gates=(*gates, *events))
+    site.expected = replace(site.expected, new_cluster=True)
+    administrator.follow_restore(site.lab, advice)
+
+
+def edit_inventory(site: Site, what: str) -> None:
+    """Move the schedule, and for `recipient` add a key too. No command tells the daemon."""
+    cron = format_distant_cron(site.number)
+    with edit_cluster(site.lab) as cluster:
+        cluster["backup"]["schedule"] = {"cron": cron}
+        if what == "recipient":
+            identity, path = x25519.Identity.generate(), site.lab.folder / f"age-{site.number}.key"
+            write_secret(path, f"{identity}\n".encode())
+            cluster["backup"]["recipients"].append(str(identity.to_public()))
+            site.identities.append(path)
+
+    def judge() -> list[str]:
+        timings = [each["timing"] for each in site.ask("schedule", "ls")[1].get("schedules") or ()]
+        return [] if any(cron in each for each in timings) else [f"the schedule is {timings}, not {cron!r}"]
+
+    site.flaws += poll_flaws(judge, RELOAD_S)
+
+
+def restart_daemon(site: Site, how: str) -> None:
+    if how == "kill":
+        site.product.kill("daemon")
+        site.product.kill("temporal")
+    else:
+        site.require("down")
+    site.product.up()
+
+
+STEPS: dict[str, Callable[[Site, str], None]] = {
+    "backup": take_backup,
+    "maintain": maintain_cluster,
+    "certificates": rotate_certificates,
+    "authority": rotate_authority,
+    "upgrade": upgrade_etcd,
+    "scale": scale_cluster,
+    "migrate": migrate_member,
+    "lose-member": lose_member,
+    "lose-quorum": lose_quorum,
+    "edit": edit_inventory,
+    "restart": restart_daemon,
+    "restore": restore_backup,
+}
