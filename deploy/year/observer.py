@@ -105,7 +105,7 @@ def write_probe(lab: Lab, url: str) -> Caller:
 
 def probe_member(lab: Lab, node: Node) -> Server:
     etcd = write_probe(lab, node.client_url)
-    certificate = hashlib.sha256(etcd.connection.sock.getpeercert(binary_form=True)).hexdigest()
+    certificate = hashlib.sha256(etcd.connection.sock.getpeercert(binary_form=True) or b"").hexdigest()
     (quota,) = re.findall(r"^etcd_server_quota_backend_bytes (\S+)", etcd.call("GET", "/metrics"), re.MULTILINE)
     return Server(etcd.call("GET", "/version")["etcdserver"], int(float(quota)), certificate)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from deploy.lab.errors import LabError
 from deploy.lab.etcd_release import get_release
@@ -124,7 +124,7 @@ def run_scheduled_backup(site: Site) -> str:
     """Let the schedule start its next run now, and return the snapshot once the whole run has ended."""
     operation = site.require("schedule", "run-now", site.cluster)["operation"]
     snapshot: str = site.require("watch", operation, outcome="verified")["snapshot"]
-    runs = []
+    runs: list[dict[str, Any]] = []
 
     def has_ended() -> bool:
         runs[:] = site.require("schedule", "history", site.cluster, "--limit", "1")["runs"]

@@ -1,0 +1,167 @@
+"""The parts of `make year` that need no lab: its sequences, and its checker on made-up observations."""
+
+import ast
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+
+from deploy.lab.spec import Node
+from deploy.robustness.readings import Listed, MemberReading, NodeReading, Reading
+from deploy.year.checker import judge_cluster, judge_overview
+from deploy.year.labs import LABS, build_spec
+from deploy.year.observations import Certificate, Data, Expected, KubeadmState, Machine, Observation, Server
+from deploy.year.sequence import KINDS, SequenceError, draw_sequence, format_sequence, parse_sequence
+from deploy.year.steps import STEPS
+from tests.support.repository import ROOT
+
+NODE = Node("a", "10.0.0.1", "container-a")
+KEY, CERT, NAMES = "/quorate-year/latest", "/etc/etcd/pki/server.crt", frozenset({"a"})
+ENDS = datetime(2076, 1, 1, tzinfo=UTC)
+SERVICES = frozenset({"running unit etcd.service", "running unit etcd-events.service"})
+EXPECTED = Expected((NODE,), "3.6.14", 8 << 30, Data({KEY: "hash"}, {"latest": "value"}), SERVICES)
+LISTED = Listed("a", "1", (NODE.peer_url,), (NODE.client_url,))
+MEMBER = MemberReading("7", "1", (LISTED,), 100, 1, {KEY: "hash", "/registry/other": "not judged"})
+SOUND = Observation(
+    Reading({"a": NodeReading({}, tables=("ip filter",))}, {"a": MEMBER}),
+    {"a": Machine(SERVICES, {CERT: Certificate(ENDS, trusted=True)})},
+    {"a": Server("3.6.14", 8 << 30, "fingerprint")},
+    "authority",
+    ("a",),
+    {"a": {"latest": "value"}},
+    KubeadmState("3.6.14-0", NAMES, NAMES, frozenset({NODE.client_url})),
+)
+
+
+@pytest.mark.parametrize("lab", LABS)
+def test_drawn_sequence_has_fifteen_possible_steps_of_every_kind(lab: str) -> None:
+    for seed in range(30):
+        steps = draw_sequence(lab, seed)
+        assert len(steps) == 15
+        assert {each.kind for each in steps} == set(KINDS) == set(STEPS)
+        assert parse_sequence(lab, format_sequence(steps)) == steps
+
+
+def test_seed_decides_the_sequence() -> None:
+    assert draw_sequence("cfssl", 1) == draw_sequence("cfssl", 1) != draw_sequence("cfssl", 2)
+
+
+@pytest.mark.parametrize(
+    ("sequence", "message"),
+    [
+        ("backup,reboot", "step 2, 'reboot', is of no known kind"),
+        ("restore:1", "possible are restore:0$"),
+        ("upgrade,upgrade", "no upgrade is"),
+        ("scale:5,migrate:2", "no migrate is"),
+        ("scale:1,lose-member:1", "no lose-member is"),
+        ("migrate:1", "possible are migrate:2, migrate:3"),
+    ],
+)
+def test_impossible_sequence_is_refused_with_its_step(sequence: str, message: str) -> None:
+    with pytest.raises(SequenceError, match=message):
+        parse_sequence("kubeadm", sequence)
+
+
+def test_whole_sequence_on_kubeadm_gets_three_members_spares_and_two_versions() -> None:
+    spec = build_spec("year", "kubeadm", draw_sequence("kubeadm", 1))
+    assert (spec.members, spec.spares, spec.etcd, spec.next_etcd) == (3, 2, "3.5", "3.6")
+
+
+def test_year_imports_nothing_of_the_product() -> None:
+    nodes = [node for path in (ROOT / "deploy/year").glob("*.py") for node in ast.walk(ast.parse(path.read_text()))]
+    modules = {node.module or "" for node in nodes if isinstance(node, ast.ImportFrom)}
+    modules |= {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
+    assert not {name.partition(".")[0] for name in modules} & {"quorate", "activities", "workflows", "worker"}
+
+
+def with_member(**changes: Any) -> Observation:
+    return replace(SOUND, reading=replace(SOUND.reading, members={"a": replace(MEMBER, **changes)}))
+
+
+def with_part(field: str, **changes: Any) -> Observation:
+    return replace(SOUND, **{field: {"a": replace(getattr(SOUND, field)["a"], **changes)}})
+
+
+def with_kubeadm(**changes: Any) -> Observation:
+    return replace(SOUND, kubeadm=replace(SOUND.kubeadm, **changes))
+
+
+def test_checker_accepts_a_sound_cluster() -> None:
+    renewed = with_part("machines", certificates={CERT: Certificate(ENDS - timedelta(minutes=23), trusted=True)})
+    assert judge_cluster(EXPECTED, SOUND, renewed) == []
+
+
+HARMS = {
+    "keys are missing": with_member(keys={}),
+    "keys should be gone": with_member(keys={KEY: "hash", f"{KEY}-2": "hash"}),
+    "keys have another value": with_member(keys={KEY: "older"}),
+    "Secrets have another value": replace(SOUND, secrets={"a": {"latest": "older"}}),
+    "lists other members": with_member(members=(LISTED, replace(LISTED, name="dead"))),
+    "has alarms": with_member(alarms=("NOSPACE",)),
+    "another cluster id": with_member(cluster_id="8"),
+    "revision went back": with_member(revision=99),
+    "the inventory has other members": replace(SOUND, inventory_members=("a", "removed")),
+    "runs etcd 3.5.33": with_part("servers", version="3.5.33"),
+    "has a quota": with_part("servers", quota_bytes=2 << 30),
+    "no running unit etcd-events": with_part("machines", services=frozenset({"running unit etcd.service"})),
+    "ends on 2027": with_part("machines", certificates={CERT: Certificate(ENDS.replace(2027), trusted=True)}),
+    "no authority of the node": with_part("machines", certificates={CERT: Certificate(ENDS, trusted=False)}),
+    "server.crt is gone": with_part("machines", certificates={}),
+    "still has the claim": replace(SOUND, reading=replace(SOUND.reading, nodes={"a": NodeReading({}, claim="x")})),
+    "serves no client": replace(SOUND, reading=replace(SOUND.reading, silent={"a": "refused"})),
+    "takes no write": replace(SOUND, failures=("a: the etcd for events takes no write",)),
+    "kubeadm would start etcd 3.5.33": with_kubeadm(image_tag="3.5.33-0"),
+    "lacks the label": with_kubeadm(labelled=frozenset()),
+    "lacks the taint": with_kubeadm(tainted=frozenset()),
+    "is no member": with_kubeadm(labelled=NAMES | {"retired"}),
+    "would not find the member": with_kubeadm(etcd_urls=frozenset()),
+}
+
+
+@pytest.mark.parametrize("harm", HARMS)
+def test_checker_notices_each_harm_and_nothing_else(harm: str) -> None:
+    (flaw,) = judge_cluster(EXPECTED, SOUND, HARMS[harm])
+    assert harm in flaw
+
+
+@pytest.mark.parametrize(
+    ("effect", "flaw"),
+    [
+        ("new_cluster", "a has the same cluster id as before the step"),
+        ("new_certificates", "a still shows its old certificate"),
+        ("new_authority", "the old authority is still trusted"),
+    ],
+)
+def test_checker_notices_an_operation_without_effect(effect: str, flaw: str) -> None:
+    assert judge_cluster(replace(EXPECTED, **{effect: True}), SOUND, SOUND) == [flaw]
+
+
+def build_overview(answering: int = 3, *findings: str, holds: bool = True) -> dict[str, Any]:
+    cluster = {
+        "state": "WARN" if findings else "OK",
+        "quorum": {"holds": holds, "answering": answering, "voters": 3},
+        "newest_backup": {"snapshot": "prod/2"},
+        "findings": [{"id": "member-down", "message": each} for each in findings],
+    }
+    return {"daemon": True, "clusters": [cluster], "findings": []}
+
+
+def test_true_overview_is_accepted() -> None:
+    assert judge_overview(build_overview(), 0, members=3, snapshot="prod/2") == []
+    assert judge_overview(build_overview(2, "etcd-2 is down"), 3, members=3, lost=["etcd-2"]) == []
+
+
+@pytest.mark.parametrize(
+    ("overview", "exit_code", "truth", "flaw"),
+    [
+        (build_overview(), 0, {"snapshot": "prod/3"}, "gives prod/2 for the newest backup"),
+        (build_overview(), 0, {"lost": ["etcd-2"]}, "gives True for that the state is OK"),
+        (build_overview(3, "etcd-2 is down"), 3, {}, "has the finding member-down"),
+        (build_overview(2, "etcd-1 is down"), 3, {"lost": ["etcd-2"]}, "no finding names the lost etcd-2"),
+        (build_overview(2, "etcd-2 is down", holds=False), 3, {"lost": ["etcd-2"]}, "that the quorum holds"),
+        ({"error": {"message": "broken"}}, 1, {}, "shows no cluster"),
+    ],
+)
+def test_false_overview_is_noticed(overview: dict, exit_code: int, truth: dict, flaw: str) -> None:
+    assert flaw in "\n".join(judge_overview(overview, exit_code, members=3, **truth))
