@@ -16,12 +16,15 @@ FAULTS ?= 1
 WITH ?= none
 LOST ?=
 PART ?= 1/1
+ON ?= kubeadm
+SEQUENCE ?=
+NEXT_ETCD ?=
 BIN := .venv/bin
 # Bytecode is kept, whatever the shell says: without it each worker compiles every test module with every run.
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help setup tools check lint types fast test test-long demo bench robustness lab-up lab-down runbooks clean
+.PHONY: help setup tools check lint types fast test test-long demo bench robustness year lab-up lab-down runbooks clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
@@ -88,9 +91,12 @@ robustness: setup  ## restores with a fault or two each, judged by the cluster a
 	@$(BIN)/python -m deploy.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost)
 
-lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved) SANDBOX= SPARES=0
+year: setup  ## 15 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, kubespray, cfssl) SEED=1 SEQUENCE=
+	@$(BIN)/python -m deploy.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE))
+
+lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved, kubespray, cfssl) SANDBOX= SPARES=0 NEXT_ETCD=
 	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) \
-		$(if $(CONTROL_PLANE),--control-plane $(CONTROL_PLANE)) $(if $(SANDBOX),--sandbox)
+		$(if $(CONTROL_PLANE),--control-plane $(CONTROL_PLANE)) $(if $(SANDBOX),--sandbox) $(if $(NEXT_ETCD),--next-etcd $(NEXT_ETCD))
 
 lab-down: setup  ## remove it: LAB=demo
 	@$(BIN)/python -m deploy.lab down $(LAB)
