@@ -16,6 +16,7 @@ from quorate.remote.command import Command
 MISSING, NOT_MOUNTED = "is missing", "is not mounted into the pod"  # in place of a file's hash
 FILE_FLAGS = re.compile(r"(file|config)$")  # their values may be relative paths
 LOG_FLAGS = re.compile(r"log-(path|file|outputs?)$")  # they name files that the process writes
+OVERRIDES_FLAG = "etcd-servers-overrides"  # its resources count; its lists of members grow with every node
 # kubeadm mounts those directories of the system's authorities that the node's distribution has.
 SYSTEM_MOUNTS = re.compile(r"^/etc/pki(/|$)|/ca-certificates$")
 
@@ -93,6 +94,8 @@ def get_program_key(role: str, unit: UnitState) -> str:
 def read_flags(role: str, unit: UnitState) -> dict[str, str]:
     """Return the flags that have a value, each under one name."""
     flags = unify_etcd_flags(unit.flags) if role == ETCD_PROGRAM else join_repeated_flags(unit.argv)
+    if overrides := flags.get(OVERRIDES_FLAG):
+        flags[OVERRIDES_FLAG] = ",".join(each.partition("#")[0] for each in overrides.split(","))
     return {flag: value for flag, value in flags.items() if value}
 
 

@@ -178,7 +178,8 @@ def test_kubeadm_node_takes_over_with_the_key_the_taints_and_a_list_of_living_me
     with edit_kubeadm_config(stacked) as config:
         config["apiServer"]["extraArgs"].append({"name": "encryption-provider-config", "value": KEY_FILE})
     on_node(stacked, old, f"kubectl --kubeconfig /etc/kubernetes/admin.conf taint node {old.name} own=yes:NoSchedule")
-    work.assert_whole(stacked, run_runbook(stacked, "migrate", *BUSY_MACHINE), "migrated")
+    result = run_runbook(stacked, "migrate", *BUSY_MACHINE)
+    work.assert_whole(stacked, result, "migrated")
     assert call_api(stacked, "GET", f"{SYSTEM}/secrets/kept")["data"] == SECRET_DATA
     taints = call_api(stacked, "GET", f"/api/v1/nodes/{new.name}")["spec"]["taints"]
     assert {"own", "node-role.kubernetes.io/control-plane"} <= {each["key"] for each in taints}
@@ -186,6 +187,7 @@ def test_kubeadm_node_takes_over_with_the_key_the_taints_and_a_list_of_living_me
     with edit_kubeadm_config(stacked) as config:
         assert config["apiServer"]["extraArgs"][0] == {"name": "etcd-servers", "value": new.client_url}
     assert not list_invitations(stacked)
+    assert result["worse"] == []
 
 
 def add_encryption_to_unit(quorate: QuorateCli, node: Node) -> None:

@@ -68,7 +68,8 @@ def with_override(case: MembershipContext, gate: str) -> MembershipContext:
         ("--audit-log-path=/log/n2.log", "--audit-log-path=/log/n1.log"),
         ("--advertise-address=192.168.0.2", "--advertise-address=192.168.0.1"),
         ("--event-ttl=60m", "--event-ttl=1h"),
-        ("--overrides=/events#https://10.0.0.1:1;https://10.0.0.2:1",) * 2,
+        ("--peers=10.0.0.1,10.0.0.2",) * 2,
+        ("--etcd-servers-overrides=/events#https://a:1;https://b:1", "--etcd-servers-overrides=/events#https://a:1"),
         ("--issuer=a --issuer=b", "--issuer=a --issuer=b"),
     ],
 )
