@@ -186,13 +186,17 @@ def _build_settings_query(process: str) -> str:
 
 
 def build_dial_script(targets: tuple[str, ...]) -> str:
-    """Test whether each `host:port` accepts a connection from this node: all at once, for at most one second."""
+    """Test whether each `host:port` accepts a connection from this node: all at once, for at most one second.
+
+    On a busy node the second may be over before the test has begun. That is no sign of a firewall.
+    """
     tries = "\n".join(f"dial {shlex.quote(host)} {port} &" for host, _, port in (t.rpartition(":") for t in targets))
     return rf"""
 dial() {{
-  said=$(timeout {DIAL_S} bash -c ": </dev/tcp/$1/$2" 2>&1); code=$?
+  said=$(timeout {DIAL_S} bash -c "echo began; : </dev/tcp/$1/$2" 2>&1); code=$?
   case "$code $said" in
-    0*) how=open ;; *refused*) how=refused ;; 124*) how=silent ;; 127*|126*) how=untried ;; *) how=unreachable ;;
+    0*) how=open ;; *refused*) how=refused ;; "124 began"*) how=silent ;; 124*|127*|126*) how=untried ;;
+    *) how=unreachable ;;
   esac
   printf 'dial\t%s:%s\t%s\n' "$1" "$2" "$how"
 }}
