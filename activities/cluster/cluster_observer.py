@@ -55,6 +55,8 @@ class ClusterObserver:
             each.name: build_node(cluster, settings, each) for each in (*settings.members, *settings.api_servers)
         }
         names = select_sources(nodes, earlier, lambda each: each.node if each.kind in NODE_KINDS else "")
+        if not names and any(each.kind is Kind.KUBEADM for each in earlier or ()):
+            names = list(nodes)  # for the images that run
         with ThreadPoolExecutor(1) as pool:
             api_look = pool.submit(self._observe_api_servers, settings, tuple(nodes.values()), earlier, within_s)
             answers = ask_all(names, lambda name: self._observe_node(settings, nodes[name], earlier), within_s)

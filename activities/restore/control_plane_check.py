@@ -73,7 +73,10 @@ class ControlPlaneActivities:
         nodes = self._until(deadline, "its nodes cannot be listed", one.nodes)
         # Unreadable Secrets are only reported, because the cluster is restored all the same.
         secrets = self._until(deadline, "its Secrets cannot be listed", one.unreadable_secrets)
-        return first | {"workers": ", ".join(list_worker_nodes(task, nodes)), "secrets": secrets}
+        others = list_other_nodes(task, nodes)
+        retired = [each.name for each in others if {each.name, *each.addresses} & set(task.former_hosts)]
+        workers = [each.name for each in others if each.name not in retired]
+        return first | {"workers": ", ".join(workers), "retired": " ".join(retired), "secrets": secrets}
 
     def _serving(
         self, task: ClusterStepInput, apis: dict[str, ApiServerClient], deadline: float
@@ -181,10 +184,10 @@ def check_readable_secrets(api: ApiServerClient) -> None:
         )
 
 
-def list_worker_nodes(task: ClusterStepInput, nodes: tuple[KubeNode, ...]) -> Iterator[str]:
+def list_other_nodes(task: ClusterStepInput, nodes: tuple[KubeNode, ...]) -> list[KubeNode]:
     """List nodes that are no members' machines: their kubelets are not restarted."""
     hosts = {each for share in task.shares for each in (share.node.host, share.node.name)}
-    return (node.name for node in nodes if not hosts & {node.name, *node.addresses})
+    return [node for node in nodes if not hosts & {node.name, *node.addresses}]
 
 
 def is_stale(lease: ControllerLease, restored: int) -> bool:

@@ -32,6 +32,7 @@ from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Ticket
 
 LIST_S = 20.0
+STOPPED_BEFORE = "etcd was stopped before the restore"
 KEYS_FILE = "keys-before.zst"
 
 
@@ -92,7 +93,9 @@ class KeyListActivities:
         seen = read_member_states(self.services.etcds, task.shares, ticket)
         answers = [(share.target, each) for share, each in seen if isinstance(each, EtcdStatus)]
         if not answers:
-            raise Unreachable("; ".join(str(error) for _, error in seen))
+            stopped = all(share.etcd.before not in {"active", "activating"} for share in task.shares)
+            errors = "; ".join(str(error) for _, error in seen)
+            raise Unreachable(STOPPED_BEFORE if stopped else f"no member answered before the restore: {errors}")
         return max(answers, key=lambda each: each[1].revision)
 
     def _keys(self, etcd: EtcdClient, revision: int, tick: Heartbeat) -> list[KeyRecord]:

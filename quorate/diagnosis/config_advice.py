@@ -14,6 +14,7 @@ from quorate.node import effective_flags
 from quorate.node.probe import UnitState
 from quorate.node.unknown_flags import format_flag_edit, is_renamed_flag, list_unknown_flags
 from quorate.node.unknown_flags import list_dropped_flags as dropped
+from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.command import format_root_shell
 
 GIB, MIB = 2**30, 2**20
@@ -105,6 +106,15 @@ def diagnose_dropped_flags(case: DiagnosisContext) -> Iterator[Finding]:
         )
         evidence = f"on {join_names(found)}; {at[0]}.{at[1]} still accepts them{later}"
         yield Finding("flag-ending", "NOTE", message, evidence, format_flag_removal(case, first, found[first][0]))
+
+
+def diagnose_v2_api(case: DiagnosisContext) -> Iterator[Finding]:
+    versions = get_etcd_versions(case)
+    names = [name for name, unit in get_etcd_units(case).items() if serves_v2_api(unit.flags, versions.get(name, ""))]
+    if names:
+        message = f"keys of the v2 API are in no backup: etcd runs with --{V2_FLAG} on {join_names(names)}"
+        evidence = "a restore removes them all; move their clients to the v3 API, then remove the setting"
+        yield Finding("v2-keys", "NOTE", message, evidence, format_flag_removal(case, names[0], V2_FLAG))
 
 
 def diagnose_dangerous_flags(case: DiagnosisContext) -> Iterator[Finding]:

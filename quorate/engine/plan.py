@@ -81,7 +81,8 @@ class Plan:
     recent_backup: str = ""  # so young that the step `backup` takes no other; measured
     changes: tuple[str, ...] = ()  # what is different afterwards, for the person who approves
     announced: tuple[Announcement, ...] = ()  # what will be worse afterwards, and is then not reported
-    retired: tuple[str, ...] = ()  # names and addresses of machines that the snapshot knows and that are no members
+    added_members: tuple[str, ...] = ()  # that the snapshot does not know
+    former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
 
     def announce(self, announcements: Iterable[Announcement]) -> "Plan":
         """Return the plan with these changes among its losses. The comparison at its end accepts them."""
@@ -245,5 +246,6 @@ class Plan:
             member=step.member,
             members=step.detail.serving if step.detail else self.members,
             detail=step.detail or StepDetail(),
-            retired=self.retired,
+            added_members=self.added_members,
+            former_hosts=self.former_hosts,
         )

@@ -165,7 +165,8 @@ class ClusterStepInput:
     members: tuple[str, ...] = ()  # those that serve during the step, in the order of their turns
     detail: StepDetail = field(default_factory=StepDetail)
     settings: Cluster | None = None  # only for a step in the sandbox
-    retired: tuple[str, ...] = ()  # names and addresses of machines that the snapshot knows and that are no members
+    added_members: tuple[str, ...] = ()  # that the snapshot does not know
+    former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
 
     def get_share(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""

@@ -77,10 +77,10 @@ def correct_versions(text: str, running: RunningImages, snapshot_version: str) -
     return set_etcd_image(text, running.etcd) if outdated else text
 
 
-def correct_server_list(text: str, member_urls: tuple[str, ...], retired_hosts: Collection[str]) -> str:
+def correct_server_list(text: str, member_urls: tuple[str, ...], former_hosts: Collection[str]) -> str:
     """Record the present members in the list for API servers. One that names no member's machine stays as it is."""
     recorded = read_etcd_servers(text)
-    hosts = {*retired_hosts, *(urlsplit(url).hostname for url in member_urls)}
+    hosts = {*former_hosts, *(urlsplit(url).hostname for url in member_urls)}
     direct = any(urlsplit(url).hostname in hosts for url in recorded)
     outdated = member_urls and direct and set(recorded) != set(member_urls)
     return set_etcd_servers(text, member_urls) if outdated else text

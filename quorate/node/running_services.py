@@ -22,7 +22,7 @@ if all=$(systemctl list-units --type=service --state=running,activating,reloadin
   set -f; set -- $(printf '%s\n' "$all" | cut -d' ' -f1); set +f
   [ $# = 0 ] || {{ systemctl show --property={PROPERTIES} -- "$@"; echo; }}
 fi
-if command -v crictl >/dev/null && pidof -s kubelet >/dev/null; then
+if command -v crictl >/dev/null && pidof -s containerd crio cri-dockerd >/dev/null; then
   printf 'containers\t'; crictl ps -o json 2>/dev/null | tr -d '\n\t'; echo
   printf 'sandboxes\t'; crictl pods --state ready -o json 2>/dev/null | tr -d '\n\t'; echo
 fi
@@ -66,7 +66,7 @@ class UsedFile:
 
 @dataclass(frozen=True, slots=True)
 class RunningServices:
-    """`services` is None if systemd did not answer. `pods` is None if no kubelet runs, or its runtime is silent."""
+    """`services` is None if systemd did not answer. `pods` is None if no runtime of containers answers."""
 
     services: tuple[Service, ...] | None
     pods: tuple[Pod, ...] | None

@@ -82,8 +82,11 @@ class ReportInput:
 
     @property
     def own(self) -> tuple[str, ...]:
-        """Findings of the operation itself."""
-        return self.drill.findings if self.drill else tuple(map(str, self.outcome.get("findings") or ()))
+        """Findings of the operation itself; first what it has left worse."""
+        if self.drill:
+            return self.drill.findings
+        worse = (f"worse than before: {each['message']}" for each in self.outcome.get("worse") or ())
+        return (*worse, *map(str, self.outcome.get("findings") or ()))
 
     @cached_property
     def acts(self) -> tuple[RecordedAct, ...]:

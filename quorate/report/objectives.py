@@ -137,7 +137,7 @@ def build_compared_operation(
 ) -> ComparedOperation:
     """Summarise one operation for the comparison; with empty `chains` some times are unknown."""
     told = ReportInput(operation, "", outcome, chains)
-    findings = outcome.get("findings") or ()
+    findings = told.own
     word, lost = told.word, told.drill.lost if told.drill and is_drill_proof(told.drill) else DataLoss()
     try:
         began = parse_operation_time(operation)

@@ -11,15 +11,16 @@ from quorate.cluster.power import find_power_doubts
 from quorate.cluster.state import ClusterState
 from quorate.engine.plan import Gate
 from quorate.errors import LoginRefused
-from quorate.etcd.members import can_bump_revision, get_minor_version
+from quorate.etcd.members import can_bump_revision, get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data_directory import is_inside
 from quorate.node.effective_flags import CONFIG_FILE_FLAG, UNKNOWN_FLAG_KEY, UNREADABLE_FLAG_KEY
-from quorate.node.flag_comparison import list_changed_flags
+from quorate.node.flag_comparison import list_changed_flags, record_flags
 from quorate.node.flag_values import is_same_value
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.restore_tool import describe_missing_tool, find_restore_tool
+from quorate.node.unknown_flags import FLAG_ADDED_IN, FLAG_DROPPED_IN, is_renamed_flag
 from quorate.restore import environment_gates
 from quorate.restore.canary_writes import PUTS_MAX, count_canary_writes, is_canary_practical
 from quorate.restore.disk_space import check_disk_space
@@ -117,17 +118,20 @@ def check_causes_removed(cluster: Cluster, seen: ClusterState) -> str:
 
 
 def check_configuration(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+    upgraded = bool(find_upgraded_version(cluster, seen, origin))
     found = [
         difference
         for member in cluster.members
         if isinstance(node := seen.nodes.get(member.name), NodeState)
-        for difference in list_configuration_differences(cluster, member, node, origin.flags.get(member.name, {}))
+        for difference in list_configuration_differences(
+            cluster, member, node, origin.flags.get(member.name, {}), upgraded=upgraded
+        )
     ]
     return "; ".join(found)
 
 
 def list_configuration_differences(
-    cluster: Cluster, member: Member, node: NodeState, then: Mapping[str, str]
+    cluster: Cluster, member: Member, node: NodeState, then: Mapping[str, str], *, upgraded: bool = False
 ) -> Iterator[str]:
     """Compare the flags of the process, or else of its unit, with the inventory and with those at the backup."""
     name, unit = member.name, node.units.get(cluster.etcd.process)
@@ -136,7 +140,17 @@ def list_configuration_differences(
         return
     yield from (f"{name}: {each}" for each in list_inventory_differences(cluster, member, unit, node))
     if then and unit.flags:
+        then = adopt_upgraded_flags(then, record_flags(unit)) if upgraded else then
         yield from (f"{name}: {each}" for each in list_changed_flags(unit, then))
+
+
+def adopt_upgraded_flags(then: Mapping[str, str], now: Mapping[str, str]) -> dict[str, str]:
+    """Take the present value of each flag that an upgrade drops, renames or brings along: it had to change."""
+    experimental = {name for name in (*then, *now) if is_renamed_flag(name)}
+    successors = {name.removeprefix("experimental-") for name in experimental}
+    changing = {*FLAG_DROPPED_IN, *FLAG_ADDED_IN, *experimental, *successors}
+    kept = {name: value for name, value in then.items() if name not in changing}
+    return kept | {name: value for name, value in now.items() if name in changing}
 
 
 def list_inventory_differences(cluster: Cluster, member: Member, unit: UnitState, node: NodeState) -> Iterator[str]:
@@ -282,6 +296,8 @@ def check_restore_tools(cluster: Cluster, seen: ClusterState, _: RestoreOrigin) 
 
 
 def check_tool_versions(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+    if find_upgraded_version(cluster, seen, origin):
+        return ""
     wanted = get_minor_version(origin.version)
     other = [
         f"{name} has {found}"
@@ -289,6 +305,33 @@ def check_tool_versions(cluster: Cluster, seen: ClusterState, origin: RestoreOri
         if found and get_minor_version(found) != wanted
     ]
     return f"the snapshot is from etcd {origin.version}, but {', '.join(other)}" if other else ""
+
+
+def find_upgraded_version(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+    """Return etcd's minor version if it is the one after that of the data, and all tools have it too; else "".
+
+    Each version opens the data of the one before: that is how a member is upgraded.
+    """
+    if not origin.version:
+        return ""
+    major, minor, _ = parse_vendor_version(origin.version)
+    tools = (find_restore_tool(cluster.etcd, node) for node in seen.reachable.values())
+    running = [each.version for each in seen.answering.values()] or [
+        tool.version if tool.image else get_newest_version(seen) for tool in tools
+    ]
+    versions = {each and get_minor_version(each) for each in (*running, *list_tool_versions(cluster, seen).values())}
+    following = f"{major}.{minor + 1}"
+    return following if versions == {following} else ""
+
+
+def get_newest_version(seen: ClusterState) -> str:
+    """Return etcd's version at the newest backup. Every upgrade ends with one."""
+    return seen.manifests[-1].source.version if seen.manifests else ""
+
+
+def describe_newer_etcd(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> Iterator[str]:
+    if version := find_upgraded_version(cluster, seen, origin):
+        yield f"etcd was upgraded from {origin.version} to {version}; it stays at {version}, which opens this data"
 
 
 def check_login(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:

@@ -36,6 +36,7 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
     api = merge_facts(receipts.get("verify-api", ()))
     disarmed = facts.get("disarmed", "")
     released = (*receipts.get("undo-claim", ()), *receipts.get("release", ()))
+    corrections = (*receipts.get("record", ()), *receipts.get("roles", ()))
     listed, differs = merge_facts(receipts.get("list", ())), merge_facts(receipts.get("differ", ()))
     down = "; ".join(receipt.facts["down"] for receipt in released if "down" in receipt.facts)
     return RestoreMeasurements(
@@ -47,6 +48,8 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
             *((f"the snapshot contained alarms, which were disarmed: {disarmed}",) if disarmed else ()),
             *(describe_unreadable_secrets(said) if (said := api.get("secrets", "")) else ()),
             *(describe_phantom_pods(workers) if (workers := api.get("workers", "")) else ()),
+            *(describe_retired_nodes(retired) if (retired := api.get("retired", "")) else ()),
+            *(line for each in corrections for line in each.facts.get("left", "").splitlines()),
             *((f"ran before the restore and does not run now: {down}",) if down else ()),
         ),
         differences=DIFFERENCES_ADAPTER.validate_json(differs["differs"]) if "differs" in differs else None,
@@ -65,6 +68,11 @@ def describe_unreadable_secrets(said: str) -> Iterable[str]:
 def describe_phantom_pods(workers: str) -> Iterable[str]:
     """Report nodes whose kubelets keep pods that are younger than the snapshot, until the kubelets restart."""
     yield f"pods that are younger than the snapshot may still run; on each of {workers}: `systemctl restart kubelet`"
+
+
+def describe_retired_nodes(nodes: str) -> Iterable[str]:
+    """Report the Nodes of former members. `kubeadm upgrade` refuses while one of them is not ready."""
+    yield f"the restored data has Nodes of machines that are no members any more: `kubectl delete node {nodes}`"
 
 
 def find_first_stop_time(receipts: Iterable[Receipt]) -> float | None:

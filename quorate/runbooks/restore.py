@@ -18,6 +18,7 @@ from quorate.cluster.history import find_cluster_id
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.revision_loss import describe_lost_revisions
 from quorate.cluster.state import ClusterState
+from quorate.comparison.announcements import Announcement
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import RestoreRequest, RestoreResult
 from quorate.engine.plan import Plan, split_gates
@@ -38,10 +39,12 @@ from quorate.node.client_firewall import NFT_PATH
 from quorate.node.diagnostics import DiagnosticsRequest
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.systemd import FENCE_DIRECTORY
+from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.disk_sync import get_parent
 from quorate.restore import environment_gates
 from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
-from quorate.restore.gates import list_old_tools, list_restore_gates
+from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
+from quorate.restore.gates import describe_newer_etcd, list_old_tools, list_restore_gates
 from quorate.restore.kept_data import choose_kept_data
 from quorate.restore.kept_data import describe_kept_data_losses as given_up
 from quorate.restore.login_rehearsal import choose_rehearsal_source
@@ -154,6 +157,11 @@ UNLIST_STEP = Step(
     undo="nodes.list_again",
     patience_s=30,
 )
+# Added if the restored data may describe another control plane than the one that runs.
+RECORD_STEP = Step("record", "Correct kubeadm's record", "kubernetes.correct_record", "cluster", may_skip=True)
+ROLES_STEP = Step(
+    "roles", "Give new nodes their role again", "kubernetes.restore_roles", "cluster", expected_s=5, may_skip=True
+)
 # Added if an aborted operation still claims the nodes.
 INHERIT_STEP = Step("inherit", "Take the nodes over from who was aborted", "nodes.inherit", patience_s=30)
 
@@ -223,6 +231,10 @@ class RestoreContext:
     def settings(self) -> Cluster:
         return self.request.settings
 
+    @property
+    def member_changes(self) -> MemberChanges:
+        return compare_members(self.origin, self.settings.members)
+
 
 def plan_restore(request: RestoreRequest, seen: ClusterState) -> Plan:
     """Plan one request on an observed cluster. The digest leaves out what was only measured."""
@@ -239,7 +251,12 @@ def plan_restore(request: RestoreRequest, seen: ClusterState) -> Plan:
         high_water=aim.seen.high_water(),
         had_quorum=aim.seen.has_quorum,
         mark=compute_revision_mark(aim.seen) if needs_canary_writes(aim) else 0,
+        changes=(*describe_member_changes(aim.member_changes), *describe_newer_etcd(aim.settings, seen, aim.origin)),
+        added_members=aim.member_changes.added,
+        former_hosts=(*aim.member_changes.former_hosts, *(host for each in aim.gone for host in each.hosts)),
+        announced=tuple(Announcement(node=each.name) for each in aim.gone),
         afterwards=(
+            *(f"lost with this restore: {each}" for each in describe_v2_loss(aim)),
             *list_removed_node_followups(
                 aim.settings, request.cluster, aim.gone, {each.member: each.unlists for each in chosen.shares}
             ),
@@ -273,6 +290,9 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
     request, settings, seen = aim.request, aim.settings, aim.seen
     trial = choose_rehearsal_source(settings, seen, aim.origin)
     shares = tuple(build_node_plan(request, member, seen, aim.source or trial, aim.gone) for member in aim.staying)
+    steps = select_restore_steps(settings, aim.source, aim.gone, shares, trial, lifts=has_earlier_block(aim))
+    for step in list_correction_steps(aim):
+        steps = insert_before("differ", step, steps)
     return ApprovedPlan(
         runbook="restore",
         cluster=request.cluster,
@@ -280,11 +300,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         snapshot=aim.snapshot,
         store=request.store,
         shares=shares,
-        steps=tuple(
-            extend_step_times(
-                select_restore_steps(settings, aim.source, aim.gone, shares, trial, lifts=has_earlier_block(aim)), aim
-            )
-        ),
+        steps=tuple(extend_step_times(steps, aim)),
         bump=compute_restore_bump(aim),
         overrides=tuple(sorted(set(request.overrides))),
         people=settings.approval.people,
@@ -300,6 +316,27 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
     )
 
 
+def list_correction_steps(aim: RestoreContext) -> Iterator[Step]:
+    """List the steps that correct what older data says about versions and nodes. A member's present data is true."""
+    settings, changes = aim.settings, aim.member_changes
+    if settings.kubernetes is None or (aim.source and not aim.source.operation):
+        return
+    if any(each.manifest for each in (settings.etcd, *settings.control_plane)) or changes != MemberChanges():
+        yield RECORD_STEP
+    if settings.control_plane and changes.added:
+        yield ROLES_STEP
+
+
+def describe_v2_loss(aim: RestoreContext) -> Iterator[str]:
+    """Name the keys of the v2 API if a member serves it, or did so at the backup."""
+    now = (node.units.get(aim.settings.etcd.process, UnitState("")).flags for node in aim.seen.reachable.values())
+    if any(serves_v2_api(flags, aim.origin.version) for flags in (*now, *aim.origin.flags.values())):
+        yield (
+            f"every key of the v2 API (etcd runs with --{V2_FLAG}): no snapshot has them, so their clients have to "
+            "write them again; the kept data directory has them until `quorate tidy`"
+        )
+
+
 def compute_restore_bump(aim: RestoreContext) -> int:
     """Return by how much the restore tool raises the revision.
 
@@ -313,6 +350,7 @@ def compute_restore_bump(aim: RestoreContext) -> int:
 def describe_restore_costs(aim: RestoreContext) -> Iterator[str]:
     """Describe what will be lost and what may go wrong."""
     yield from describe_losses(aim.origin, aim.source, aim.seen)
+    yield from describe_v2_loss(aim)
     yield from describe_open_ports(aim.staying, aim.seen)
     if needs_canary_writes(aim):
         yield describe_canary_writes(aim.seen, aim.origin.revision)

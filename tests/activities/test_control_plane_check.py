@@ -12,7 +12,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.audit_files import FileJournals
 from activities.cluster.tunnels import ForwardedApis
-from activities.restore.control_plane_check import ControlPlaneActivities, is_stale, list_worker_nodes
+from activities.restore.control_plane_check import ControlPlaneActivities, is_stale, list_other_nodes
 from quorate.converge import Receipt
 from quorate.errors import Denied, DidNotConverge, Forbidden, Refusal, Unreachable
 from quorate.node.controller_leases import LeaderElection
@@ -154,7 +154,7 @@ def test_undecryptable_secrets_are_a_finding_with_next_step(tmp_path: Path) -> N
 
 def test_worker_nodes_are_named_for_kubelet_restart(tmp_path: Path) -> None:
     """Told apart by address, since a node may be called otherwise than its member."""
-    assert list(list_worker_nodes(verification_input(), FakeApiServer({}, 1).nodes())) == ["w1"]
+    assert [each.name for each in list_other_nodes(verification_input(), FakeApiServer({}, 1).nodes())] == ["w1"]
     times = measure_restore({"verify-api": [Receipt(facts={"workers": "w1"})]})
     assert "on each of w1: `systemctl restart kubelet`" in times.findings[0]
     assert measure_restore({"verify-api": [Receipt(facts={"workers": ""})]}).findings == ()

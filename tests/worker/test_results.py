@@ -16,7 +16,7 @@ PODS = KeyDifference("pods", 2, 0, 1, ("-/registry/pods/a/x", "</registry/pods/a
     [
         ({}, []),
         ({"differences": ()}, ["  differences  none"]),
-        ({"undiffered": "nobody answered"}, ["  differences  unknown (nobody answered)"]),
+        ({"undiffered": "nobody answered"}, ["  differences  unknown: nobody answered"]),
         (
             {"differences": (PODS,)},
             ["  differences  from before:", "    pods: 2 gone, 1 older  -a/x <a/y"],

@@ -77,6 +77,7 @@ def render_restore_plan(plan: "Plan", here: CliContext) -> str:
         f"{colour('RESTORE ' + chosen.cluster, 'bold')}  cluster {chosen.cluster_id or 'id unknown'}",
         format_source(plan),
         "seen now:\n" + "\n".join(f"  {line}" for line in plan.seen),
+        *["since the backup:" + "".join(f"\n  {line}" for line in plan.changes)] * bool(plan.changes),
         f"what happens on each host:\n{format_hosts(plan)}",
         colour("what will be lost:", "yellow") + "\n" + "\n".join(f"  {line}" for line in plan.losses),
         "steps:\n" + format_steps(plan),

@@ -155,7 +155,7 @@ def format_regressions(result: "RestoreResult", here: CliContext) -> "Iterator[s
 def format_differences(result: "RestoreResult") -> "Iterator[str]":
     """Yield the removed and the returned objects by kind; nothing if the restore ended earlier."""
     if result.undiffered:
-        yield f"  differences  unknown ({result.undiffered})"
+        yield f"  differences  unknown: {result.undiffered}"
     elif result.differences is not None:
         yield f"  differences  {'from before:' if result.differences else 'none'}"
         for each in result.differences:

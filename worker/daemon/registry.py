@@ -23,6 +23,7 @@ from activities.engine.approvals import ApprovalActivities, PreapprovalActivitie
 from activities.restore.cluster_verification import ClusterActivities
 from activities.restore.control_plane_check import ControlPlaneActivities
 from activities.restore.key_lists import KeyListActivities
+from activities.restore.kubernetes_corrections import CorrectionActivities
 from activities.restore.lost_node_files import LostFilesActivities
 from activities.restore.member_replacement import MemberReplacementActivities
 from activities.restore.member_snapshot import MemberSnapshotActivities
@@ -70,6 +71,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
     listings = KeyListActivities(services)
     apis = ForwardedApis(wiring.kube_apis, wiring.hosts)
     kubernetes = ControlPlaneActivities(services, apis)
+    corrections = CorrectionActivities(services, apis)
     comparison = ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificates))
     approvals = ApprovalActivities(services)
     prompt = (wiring.prompt_etcds, ForwardedApis(wiring.prompt_apis, wiring.hosts))
@@ -100,6 +102,8 @@ def list_step_activities(wiring: Wiring) -> Activities:
         listings.differ,
         kubernetes.verify,
         kubernetes.ready,
+        corrections.correct_record,
+        corrections.restore_roles,
         drilling.look,
         drilling.steady,
         drilling.lay,

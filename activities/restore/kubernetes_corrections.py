@@ -1,0 +1,130 @@
+"""Correct what an older backup says about the control plane: kubeadm's record, and the roles of Nodes.
+
+A failure here never fails the restore; it becomes a finding with the command to run by hand.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from itertools import cycle
+
+from temporalio import activity
+
+from activities.cluster.queries import ask_all
+from activities.cluster.tunnels import ForwardedApis
+from activities.engine.audited import AuditWriter
+from activities.engine.services import Services
+from activities.restore.node_activities import build_node_ticket
+from activities.streams.pipeline import run_with_heartbeat
+from quorate.comparison.descriptions import EDIT_RECORD
+from quorate.comparison.kubernetes_observations import find_kube_node, find_running_images
+from quorate.converge import Receipt
+from quorate.engine.approved_plan import NodePlan
+from quorate.engine.step_input import ClusterStepInput
+from quorate.errors import Denied, QuorateError, Unreachable
+from quorate.kubernetes.kubeadm_fields import correct_server_list, correct_versions, list_record_fields
+from quorate.node.probe import NodeState, Probe
+from quorate.ports import ApiServerClient
+from quorate.remote.command import Ticket
+from quorate.restore.former_members import find_control_plane_role, has_control_plane_role, list_url_hosts
+
+POLL_S = 1.0
+Correction = Callable[[ApiServerClient, AuditWriter], None]
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    task: ClusterStepInput
+    ticket: Ticket
+    deadline: float
+
+
+@dataclass(frozen=True)
+class CorrectionActivities:
+    services: Services
+    apis: ForwardedApis
+
+    @activity.defn(name="kubernetes.correct_record", no_thread_cancel_exception=True)
+    def correct_record(self, task: ClusterStepInput) -> Receipt:
+        """Record the versions that run and the present members: kubeadm would start the recorded ones."""
+        return self._run(task, self._correct_record)
+
+    @activity.defn(name="kubernetes.restore_roles", no_thread_cancel_exception=True)
+    def restore_roles(self, task: ClusterStepInput) -> Receipt:
+        """Give the Nodes that the backup does not know the role of those that it knows: they register as workers."""
+        return self._run(task, self._restore_roles)
+
+    def _run(self, task: ClusterStepInput, work: Callable[[Attempt], list[str]]) -> Receipt:
+        clock = self.services.clock
+        started, began = clock.time(), clock.monotonic()
+        attempt = Attempt(task, build_node_ticket(task), began + task.patience_s)
+        findings = run_with_heartbeat(lambda _tick: work(attempt), self.services.tick)
+        return Receipt(started=started, duration_s=clock.monotonic() - began, facts={"left": "\n".join(findings)})
+
+    def _correct_record(self, attempt: Attempt) -> list[str]:
+        task = attempt.task
+        nodes = {share.member: share.node for share in task.shares}
+        states = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], Probe(running=True)))
+        images = find_running_images(each for each in states.values() if isinstance(each, NodeState))
+
+        def correct(api: ApiServerClient, audit: AuditWriter) -> None:
+            old = api.read_kubeadm_config()
+            new = correct_versions(old, images, task.snapshot.etcd_version)
+            if task.added_members or task.former_hosts:
+                new = correct_server_list(new, tuple(share.target.url for share in task.shares), task.former_hosts)
+            if changed := list_record_fields(new).items() - list_record_fields(old).items():
+                argv = ("configmap", "kube-system/kubeadm-config", *sorted(map("=".join, changed)))
+                audit.called(argv, lambda: api.write_kubeadm_config(new))
+
+        if error := self._insist(attempt, correct):
+            return [
+                f"kubeadm's record may name the versions and members of the backup, and was not corrected: {error}; "
+                f"compare it with what runs: `{EDIT_RECORD}`"
+            ]
+        return []
+
+    def _restore_roles(self, attempt: Attempt) -> list[str]:
+        added = (share for share in attempt.task.shares if share.member in attempt.task.added_members)
+        return [finding for share in added if (finding := self._restore_role(attempt, share))]
+
+    def _restore_role(self, attempt: Attempt, share: NodePlan) -> str:
+        commands = "kubeadm init phase mark-control-plane"
+
+        def mark(api: ApiServerClient, audit: AuditWriter) -> None:
+            nonlocal commands
+            nodes = api.nodes()
+            role, node = find_control_plane_role(nodes), find_kube_node(nodes, list_node_hosts(share))
+            if role is None or (node and has_control_plane_role(node)):
+                return
+            commands = role.format_commands(node.name if node else share.member)
+            if node is None:
+                raise Unreachable("its kubelet has not registered it")
+            argv = ("node", node.name, *map("=".join, role.labels.items()), *role.taints)
+            audit.called(argv, lambda: api.mark_node(node.name, role.labels, role.taints))
+
+        error = self._insist(attempt, mark)
+        return error and (
+            f"the Node of {share.member} has not got the role of the control plane, so any pod may be scheduled "
+            f"there: {error}; give it the role: `{commands}`"
+        )
+
+    def _insist(self, attempt: Attempt, correction: Correction) -> str:
+        """Try one API server after another until the deadline. Return the last error, or "" after a success."""
+        task, clock = attempt.task, self.services.clock
+        nodes = [share.node for share in task.shares]
+        journal, urls = self.services.journals(task.operation), cycle(task.api_urls)
+        while True:
+            url = next(urls)
+            try:
+                with self.apis.at(task.kubeconfig, url, nodes) as api:
+                    correction(api, AuditWriter(journal, attempt.ticket, url, clock))
+            except QuorateError as error:
+                if isinstance(error, Denied) or clock.monotonic() >= attempt.deadline:
+                    return str(error)
+                clock.sleep(POLL_S)
+            else:
+                return ""
+
+
+def list_node_hosts(share: NodePlan) -> frozenset[str]:
+    """List the names and addresses by which Kubernetes may know a member's machine."""
+    return frozenset({share.member, share.node.host, *list_url_hosts((*share.peer_urls, share.target.url))})

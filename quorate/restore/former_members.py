@@ -1,0 +1,77 @@
+"""How the members have changed since a backup, and what its restore has to put right in Kubernetes because of that."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from quorate.backup.catalogue import Manifest
+from quorate.cluster.data_source import RestoreOrigin
+from quorate.inventory.machines import Member
+from quorate.ports import KubeNode
+
+ROLE_PREFIX = "node-role.kubernetes.io/"
+CONTROL_PLANE_LABELS = frozenset({f"{ROLE_PREFIX}control-plane", f"{ROLE_PREFIX}master"})
+LOAD_BALANCER_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"  # kubeadm sets it with the role
+
+
+@dataclass(frozen=True, slots=True)
+class MemberChanges:
+    """The differences between the members of a backup and those of the inventory."""
+
+    added: tuple[str, ...] = ()  # members that the backup does not know, or knows at another address
+    removed: tuple[str, ...] = ()  # members that only the backup knows
+    former_hosts: tuple[str, ...] = ()  # names and addresses that only the backup knows
+
+
+def compare_members(origin: RestoreOrigin, members: tuple[Member, ...]) -> MemberChanges:
+    """Compare with the members of a backup. Those of a member's own data are not known in advance."""
+    if not isinstance(origin, Manifest) or not origin.members:
+        return MemberChanges()
+    then = {each.name: list_url_hosts(each.peer_urls) for each in origin.members}
+    present = {host for each in members for host in (each.name, *each.hosts)}
+    return MemberChanges(
+        added=tuple(each.name for each in members if not then.get(each.name, set()) & set(each.hosts)),
+        removed=tuple(name for name in then if name and name not in present),
+        former_hosts=tuple(sorted(set(then).union(*then.values()) - present - {""})),
+    )
+
+
+def list_url_hosts(urls: Iterable[str]) -> set[str]:
+    return {urlsplit(url).hostname or "" for url in urls}
+
+
+def describe_member_changes(changes: MemberChanges) -> Iterator[str]:
+    for name in changes.added:
+        yield f"{name} has joined, or has got its address, after the backup; it stays a member"
+    for name in changes.removed:
+        yield f"{name} was a member at the backup; it does not become one again"
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRole:
+    """The labels and taints that make a Node one of the control plane."""
+
+    labels: dict[str, str]
+    taints: tuple[str, ...]
+
+    def format_commands(self, node: str) -> str:
+        label = f"kubectl label node {node} {' '.join(f'{key}={value}' for key, value in self.labels.items())}"
+        return f"{label} && kubectl taint node {node} {' '.join(self.taints)}" if self.taints else label
+
+
+def has_control_plane_role(node: KubeNode) -> bool:
+    return not CONTROL_PLANE_LABELS.isdisjoint(node.labels)
+
+
+def find_control_plane_role(nodes: Iterable[KubeNode]) -> NodeRole | None:
+    """Find what all control-plane Nodes have in common; None if no Node has that role."""
+    marked = [each for each in nodes if has_control_plane_role(each)]
+    if not marked:
+        return None
+    labels = {
+        key: value
+        for key, value in marked[0].labels.items()
+        if (key.startswith(ROLE_PREFIX) or key == LOAD_BALANCER_LABEL) and all(key in each.labels for each in marked)
+    }
+    taints = (each for each in marked[0].taints if each.startswith(ROLE_PREFIX))
+    return NodeRole(labels, tuple(taint for taint in taints if all(taint in each.taints for each in marked)))

@@ -1,0 +1,30 @@
+"""`quorate accept`: end the findings about what an operation has left worse."""
+
+import typer
+
+from quorate.errors import BadInput, Failed
+from worker.cli.options import OperationId, OutputForm, OutputOption, cli_context, json_errors, print_json, print_text
+
+FIELDS = ("operation", "accepted")
+
+
+def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = OutputForm.TABLE) -> int:
+    """Accept what is worse since an operation, so that it is no finding any more. Its record stays as it is."""
+    from worker.state.regression_records import RegressionRecords
+
+    here = cli_context(ctx)
+    with json_errors(here, output, {"operation": operation, "accepted": []}):
+        settings = here.settings()
+        records = RegressionRecords(settings.operations, settings.state)
+        if "/" in operation or not (left := records.list_open_of(operation)):
+            raise BadInput(f"nothing is known to be worse since {operation}", next="quorate")
+        try:
+            records.close(left)
+        except OSError as error:
+            raise Failed(f"the acceptance cannot be noted in {settings.state}: {error}") from error
+    messages = [each.regression.message for each in left]
+    if output is OutputForm.JSON:
+        print_json({"operation": operation, "accepted": messages})
+    else:
+        print_text("\n".join(f"accepted  {each}" for each in messages))
+    return 0

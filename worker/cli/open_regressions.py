@@ -1,0 +1,72 @@
+"""The finding `worse`: look again at what operations have left worse, until it is mended or accepted."""
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from quorate.comparison.descriptions import describe_difference
+from quorate.comparison.observations import OBJECT_KINDS, Look
+from quorate.comparison.regressions import Difference, Verdict, compare_looks
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.merge import merge_findings
+from worker.state.regression_records import OpenRegression, RegressionRecords
+
+if TYPE_CHECKING:
+    from activities.cluster.cluster_observer import ClusterObserver
+    from worker.runtime.wiring import Wiring
+
+ANSWER_S = 10.0
+START_S = 360.0  # a kubelet waits up to 300 s before it starts a container again
+
+
+def find_regression_findings(wiring: "Wiring", case: DiagnosisContext) -> tuple[Finding, ...]:
+    """Ask the cluster only if something is open, and not while an operation or a freeze stops its processes."""
+    records = RegressionRecords(wiring.settings.operations, wiring.settings.state)
+    if case.claim or case.frozen or not (due := select_due(records.list_open(case.name), case)):
+        return ()
+    from activities.cluster.cluster_observer import ClusterObserver
+    from activities.cluster.tunnels import ForwardedApis
+
+    observer = ClusterObserver(wiring.hosts, ForwardedApis(wiring.kube_apis, wiring.hosts), wiring.certificates)
+    return review_regressions(observer, records, case, due)
+
+
+def select_due(regressions: tuple[OpenRegression, ...], case: DiagnosisContext) -> tuple[OpenRegression, ...]:
+    """Leave out what may still start, and what belongs to a machine or a Kubernetes that the cluster has no more."""
+    settings = case.settings
+    machines = {"", *(each.name for each in (*settings.members, *settings.api_servers))} - set(case.seen.left_out_by)
+    return tuple(
+        each
+        for each in regressions
+        if each.regression.node in machines
+        and (settings.kubernetes or each.regression.kind not in OBJECT_KINDS)
+        and (not each.starting or case.now.timestamp() - each.ended > START_S)
+    )
+
+
+def review_regressions(
+    observer: "ClusterObserver", records: RegressionRecords, case: DiagnosisContext, due: tuple[OpenRegression, ...]
+) -> tuple[Finding, ...]:
+    """Close those that are mended, and report the others. Of several about the same thing the newest is reported."""
+    earlier = tuple(each.regression.observation for each in due)
+    now = observer.look_again(case.name, case.settings, earlier, within_s=ANSWER_S)
+    left = {each.before: each for each in compare_looks(Look(earlier), now)}
+    with suppress(OSError):  # whoever may only read the state directory looks again the next time
+        records.close(each for each in due if each.regression.observation not in left)
+    findings = {
+        each.line: build_finding(case, each, difference)
+        for each in due
+        if (difference := left.get(each.regression.observation))
+        and not (each.starting and difference.verdict is Verdict.UNKNOWN)
+    }
+    return merge_findings(findings.values())
+
+
+def build_finding(case: DiagnosisContext, entry: OpenRegression, difference: Difference) -> Finding:
+    unknown = difference.verdict is Verdict.UNKNOWN
+    regression = entry.regression if unknown else describe_difference(case.name, case.settings, difference)
+    evidence = (
+        f"since {entry.operation}{'; it cannot be seen now' if unknown else ''}; "
+        f"if it is meant to stay so: `quorate accept {entry.operation}`"
+    )
+    return Finding("worse", "WARN", regression.message, evidence, regression.next)

@@ -1,0 +1,84 @@
+"""Read from the records of operations what they have left worse, and note what is mended or accepted."""
+
+import json
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from activities.private_directory import make_private_directory
+from quorate.comparison.descriptions import Regression
+from quorate.engine.operation import RestoreResult
+from quorate.engine.operation_records import CLUSTER_FILE, get_type_adapter
+from quorate.engine.runbook import Lock, Outcome, get_lock
+
+CLOSED_DIRECTORY = "regressions"  # in the state directory; a file for each operation, a line for each closed entry
+LIST_BEGINNINGS = ('"worse":[{', '"starting":[{')  # text in an outcome, which is canonical JSON
+
+
+@dataclass(frozen=True, slots=True)
+class OpenRegression:
+    """A regression that was not seen mended yet. One that was `starting` at the end has not been reported."""
+
+    operation: str
+    cluster: str
+    ended: float
+    regression: Regression
+    starting: bool
+
+    @property
+    def line(self) -> str:
+        return json.dumps(self.regression.observation.key)
+
+
+@dataclass(frozen=True, slots=True)
+class RegressionRecords:
+    operations: Path
+    state: Path
+
+    def list_open(self, cluster: str) -> tuple[OpenRegression, ...]:
+        """List those of a cluster, the oldest operation first."""
+        names = [path.name for path in self.operations.iterdir()] if self.operations.is_dir() else []
+        changing = [name for name in names if get_lock(name.rpartition("-")[0]) is Lock.NODES]
+        changing.sort(key=lambda name: name.rpartition("-")[2])
+        return tuple(each for name in changing for each in self.list_open_of(name) if each.cluster == cluster)
+
+    def list_open_of(self, operation: str) -> tuple[OpenRegression, ...]:
+        try:
+            recorded = read_regressions(self.operations / operation)
+        except OSError:
+            return ()  # it has not ended yet
+        closed: list[str] = []
+        with suppress(OSError):
+            closed = (self.state / CLOSED_DIRECTORY / operation).read_text().splitlines() if recorded else []
+        return tuple(each for each in recorded if each.line not in closed)
+
+    def close(self, regressions: Iterable[OpenRegression]) -> None:
+        """Note that these need no further look; OSError if the state directory cannot be written."""
+        for each in regressions:
+            make_private_directory(self.state / CLOSED_DIRECTORY)
+            with (self.state / CLOSED_DIRECTORY / each.operation).open("a") as file:
+                file.write(f"{each.line}\n")
+
+
+@cache
+def read_regressions(home: Path) -> tuple[OpenRegression, ...]:
+    """Read an outcome, which never changes. An aborted operation is left out: it has the finding `claimed`."""
+    path = home / "outcome.json"
+    text = path.read_text(errors="replace")
+    if not any(each in text for each in LIST_BEGINNINGS):
+        return ()
+    try:
+        result = get_type_adapter(RestoreResult).validate_json(text)
+    except ValidationError:
+        return ()
+    if result.outcome == Outcome.HELD:
+        return ()
+    cluster, ended = (home / CLUSTER_FILE).read_text(), path.stat().st_mtime
+    return tuple(
+        OpenRegression(home.name, cluster, ended, each, starting=each in result.starting)
+        for each in (*result.worse, *result.starting)
+    )
