@@ -76,10 +76,11 @@ class CorrectionActivities:
                 audit.called(argv, lambda: api.write_kubeadm_config(new))
 
         if error := self._insist(attempt, correct):
-            return [
+            finding = (
                 f"kubeadm's record may name the versions and members of the backup, and was not corrected: {error}; "
                 f"compare it with what runs: `{EDIT_RECORD}`"
-            ]
+            )
+            return [finding]
         return []
 
     def _restore_roles(self, attempt: Attempt) -> list[str]:

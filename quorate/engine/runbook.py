@@ -121,7 +121,8 @@ class Runbook:
 
     def empty_result(self) -> dict[str, Any]:
         """Return the JSON fields without values, for a command that fails before there is a result."""
-        return dict.fromkeys(self.json_fields) | ({"steps": []} if "steps" in self.fields else {})
+        lists = ("steps",) * ("steps" in self.fields) + ("worse", "starting", "not_compared") * self.changes_nodes
+        return dict.fromkeys(self.json_fields) | {name: [] for name in lists}
 
     def ending(self, outcome: str) -> Ending:
         """Return the ending with this outcome; an unknown one of a later version counts as failed."""

@@ -6,6 +6,7 @@ from quorate.etcd.members import parse_vendor_version
 from quorate.node.flag_values import is_same_value
 
 V2_FLAG = "enable-v2"
+V2_NOTE = f"etcd runs with --{V2_FLAG}: keys of the v2 API are in no snapshot, and a restore removes them"
 V2_REMOVED_IN = (3, 6, 0)  # later versions ignore the setting in a variable or a file
 
 

@@ -1,4 +1,4 @@
-"""How the members have changed since a backup, and what its restore has to put right in Kubernetes because of that."""
+"""How the members have changed since a backup, and which role their Nodes need after its restore."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
