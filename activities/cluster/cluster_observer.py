@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.unread_certificates import add_unread_certificates
 from quorate.comparison import kubernetes_observations as kubernetes
 from quorate.comparison import node_observations as on_node
 from quorate.comparison.observations import (
@@ -15,13 +16,14 @@ from quorate.comparison.observations import (
     OBJECT_KINDS,
     READY,
     SERVING,
+    STARTING,
     Gap,
     Kind,
     Look,
     Observation,
     merge_looks,
 )
-from quorate.errors import NoAnswer, QuorateError, Unreachable
+from quorate.errors import Forbidden, NoAnswer, QuorateError, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.node.file_users import build_user_listing, parse_file_users
 from quorate.node.probe import NodeState
@@ -30,6 +32,7 @@ from quorate.ports import ApiServerClient, Certificates, RemoteNodes
 from quorate.remote.command import Command, Node, build_node
 
 T = TypeVar("T")
+ETCD_CHECK_PASSED = "[+]etcd ok"  # in the answer to /readyz
 OBJECTS_S = 10.0  # for an API server that has just answered
 Earlier = tuple[Observation, ...] | None  # the observations to look for again; None for a first look
 
@@ -62,12 +65,13 @@ class ClusterObserver:
             answers = ask_all(names, lambda name: self._observe_node(settings, nodes[name], earlier), within_s)
         seen = [each for each in answers.values() if not isinstance(each, NoAnswer)]
         gaps = (Gap(NODE_KINDS, name, each.reason) for name, each in answers.items() if isinstance(each, NoAnswer))
-        urls = [each.name for each in api_look.result().observations if each.value != NOT_READY]
+        urls = [each.name for each in api_look.result().observations if each.value in {READY, SERVING}]
         objects = self._observe_objects(settings, tuple(nodes.values()), urls, [state for state, _ in seen], earlier)
         return merge_looks((*(look for _, look in seen), Look(gaps=tuple(gaps)), api_look.result(), objects))
 
     def _observe_node(self, settings: Cluster, node: Node, earlier: Earlier) -> tuple[NodeState, Look]:
         state = self.hosts.survey(node, on_node.build_node_probe(settings, node.name))
+        state = add_unread_certificates(self.hosts, node, settings, state)
         certificates = {
             path: tuple(filter(None, map(self.certificates.read, pems))) for path, pems in state.signs.pems.items()
         }
@@ -157,12 +161,16 @@ def select_sources(sources: Iterable[str], earlier: Earlier, get_source: Callabl
 
 
 def check_api_server(api: ApiServerClient) -> tuple[str, str]:
-    """Return the state of an API server, and its error. A time-out is raised, since it shows no state."""
+    """Return the state of an API server, and its error. A time-out is raised, since it shows no state.
+
+    One that is starting has not read its permissions yet, or fails other checks than that of etcd.
+    """
     for check, state in ((api.ready, NOT_READY), (api.read_secret, READY)):
         try:
             check()
         except QuorateError as error:
             if isinstance(error, Unreachable) and error.late:
                 raise
-            return state, " ".join(str(error).split())
+            starting = state == NOT_READY and (isinstance(error, Forbidden) or ETCD_CHECK_PASSED in str(error))
+            return STARTING if starting else state, " ".join(str(error).split())
     return SERVING, ""

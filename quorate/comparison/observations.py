@@ -7,8 +7,8 @@ from enum import StrEnum
 
 TIME_FORMAT = "%Y-%m-%d %H:%M:%SZ"
 RUNNING, STARTING, STOPPED, MISSING = "running", "starting", "stopped", "missing"
-# States of an API server, from the worst to the best.
-API_STATES = NOT_READY, READY, SERVING = "not ready", "ready, but reads no Secret", "ready"
+NOT_READY, READY, SERVING = "not ready", "ready, but reads no Secret", "ready"
+API_STATES = (NOT_READY, STARTING, READY, SERVING)  # from the worst to the best
 
 
 class Kind(StrEnum):

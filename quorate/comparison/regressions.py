@@ -80,7 +80,9 @@ def judge_file_user(old: Observation, new: Observation | None) -> Verdict:
 
 
 def judge_api_server(old: Observation, new: Observation | None) -> Verdict:
-    return choose_verdict(worse=new is not None and API_STATES.index(new.value) < API_STATES.index(old.value))
+    if new is None or old.value == STARTING or API_STATES.index(new.value) >= API_STATES.index(old.value):
+        return Verdict.FINE
+    return Verdict.STARTING if new.value == STARTING else Verdict.WORSE
 
 
 def judge_certificate(old: Observation, new: Observation | None) -> Verdict:

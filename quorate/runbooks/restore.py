@@ -19,6 +19,7 @@ from quorate.cluster.power import parse_power_claims
 from quorate.cluster.revision_loss import describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
+from quorate.comparison.observations import Kind
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import RestoreRequest, RestoreResult
 from quorate.engine.plan import Plan, split_gates
@@ -254,7 +255,7 @@ def plan_restore(request: RestoreRequest, seen: ClusterState) -> Plan:
         changes=(*describe_member_changes(aim.member_changes), *describe_newer_etcd(aim.settings, seen, aim.origin)),
         added_members=aim.member_changes.added,
         former_hosts=(*aim.member_changes.former_hosts, *(host for each in aim.gone for host in each.hosts)),
-        announced=tuple(Announcement(node=each.name) for each in aim.gone),
+        announced=tuple(list_restore_announcements(aim)),
         afterwards=(
             *(f"lost with this restore: {each}" for each in describe_v2_loss(aim)),
             *list_removed_node_followups(
@@ -325,6 +326,13 @@ def list_correction_steps(aim: RestoreContext) -> Iterator[Step]:
         yield RECORD_STEP
     if settings.control_plane and changes.added:
         yield ROLES_STEP
+
+
+def list_restore_announcements(aim: RestoreContext) -> Iterator[Announcement]:
+    """Announce nodes that are left out, and API servers that the plan tells a person to restart."""
+    yield from (Announcement(node=each.name) for each in aim.gone)
+    if not aim.settings.control_plane:
+        yield Announcement(Kind.API_SERVER)
 
 
 def describe_v2_loss(aim: RestoreContext) -> Iterator[str]:

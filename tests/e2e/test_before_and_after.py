@@ -1,5 +1,6 @@
 """What an operation leaves worse is reported until it is mended, and an old backup leaves Kubernetes true."""
 
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,7 +11,6 @@ from deploy.lab.binaries import ETCD
 from deploy.lab.https import Caller
 from deploy.lab.ready import api_identity
 from tests.support.e2e import rolling_work as work
-from tests.support.e2e.next_commands import followed
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.rolling_work import list_members, override, run_runbook
 
@@ -63,7 +63,7 @@ def test_service_that_stops_with_etcd_is_a_finding_until_its_command_has_run(uni
     )
     (finding,) = list_worse_findings(units)
     assert (finding["message"], finding["next"]) == (worse["message"], worse["next"])
-    followed(units, finding["next"])
+    subprocess.run(["sh", "-c", finding["next"]], check=True, stdin=subprocess.DEVNULL, timeout=60)
     assert list_worse_findings(units) == []
     run_on_node(units.lab, "systemctl stop exporter")
     assert list_worse_findings(units) == []
