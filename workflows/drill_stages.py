@@ -147,7 +147,7 @@ class DrillStages:
         self.seen = replace(self.seen, restored=ended, approved=ended.approved_at or self.seen.approved)
         self.note(
             checks=(check_operation_outcome(f"stage {number}", ended),),
-            findings=(*ended.findings, *list_manual_decisions(ended)),
+            findings=(*(each.message for each in ended.worse), *ended.findings, *list_manual_decisions(ended)),
         )
 
     @property

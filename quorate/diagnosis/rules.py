@@ -197,6 +197,7 @@ ADVICE_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     cluster_size.diagnose_fragmentation,
     versions.diagnose_old_versions,
     versions.diagnose_mixed_kubernetes,
+    config_advice.diagnose_v2_api,
     config_advice.diagnose_ignored_flags,
     config_advice.diagnose_election_timing,
     config_advice.diagnose_compaction,

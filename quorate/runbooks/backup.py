@@ -29,6 +29,7 @@ from quorate.etcd.key_differences import LiveKeys
 from quorate.etcd.members import EtcdTarget, HashKV, ListedMember
 from quorate.node.flag_comparison import record_flags
 from quorate.node.probe import NodeState
+from quorate.node.v2_keys import V2_NOTE, serves_v2_api
 from quorate.runbooks.backup_shrink_check import BackupBaseline, list_shrink_suspicions
 
 BACKUP_WORKFLOW = "backup"
@@ -296,7 +297,9 @@ def list_backup_notes(task: BackupStepInput) -> tuple[str, ...]:
     """List notes, which do not degrade the backup."""
     assert task.choice is not None, "published before it was chosen"
     why_not = (task.request.bundle.why_not,) if task.request.bundle and task.request.bundle.why_not else ()
-    return (*get_node_information(task).notes, *task.choice.notes, *get_snapshot_measurements(task).notes, *why_not)
+    nodes = get_node_information(task)
+    v2_note = (V2_NOTE,) * any(serves_v2_api(flags, task.choice.version) for flags in nodes.flags.values())
+    return (*nodes.notes, *v2_note, *task.choice.notes, *get_snapshot_measurements(task).notes, *why_not)
 
 
 def build_backup_result(

@@ -8,6 +8,7 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli import (
+    accept,
     adopt,
     approve,
     audit,
@@ -144,6 +145,7 @@ app.command()(hold.rollback)
 app.command()(hold.abort)
 app.command()(hold.cancel)
 app.command()(adopt.adopt)
+app.command()(accept.accept)
 app.add_typer(operations.app, name="operations")
 app.add_typer(snapshots.app, name="snapshots")
 app.add_typer(drill.app, name="drill")

@@ -20,6 +20,7 @@ from quorate.errors import Failed, NoDaemon, QuorateError
 from quorate.etcd.readiness import SETTLED_S
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.monitoring.metrics import estimate_snapshot_loss
+from worker.cli.open_regressions import find_regression_findings
 from worker.daemon.operation_history import read_drill_coverage
 from worker.state.remedy_waits import read_remedy_waits
 
@@ -137,7 +138,8 @@ def build_cluster_health(
     case = DiagnosisContext(name, wiring.settings.cluster(name), seen, datetime.now(UTC), waited)
     held = tuple(each for each in every if each.cluster == name)
     waits = read_remedy_waits(wiring.settings.state, name, case.now.timestamp())
-    findings = (*(add_remedy_wait(each, waits) for each in collect_findings(case)), *find_due_drills(held))
+    diagnosed = (add_remedy_wait(each, waits) for each in collect_findings(case))
+    findings = (*diagnosed, *find_regression_findings(wiring, case), *find_due_drills(held))
     return ClusterHealth(case, findings, estimate_current_loss(wiring, case), drills=held)
 
 
