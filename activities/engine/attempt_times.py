@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 PAUSE_S = 5.0  # longest pause between two attempts while a daemon runs
+FORGOTTEN_S = 3600.0  # Temporal does not announce that a failed or cancelled attempt was the last one
 
 
 @dataclass(slots=True)
@@ -20,6 +21,9 @@ class ActivityTime:
     spent_s: float = 0.0
     began: float = 0.0
     ended: float | None = None
+
+    def is_abandoned(self, now: float) -> bool:
+        return self.ended is not None and now - self.ended > FORGOTTEN_S
 
 
 @dataclass(slots=True)
@@ -37,6 +41,7 @@ class AttemptTimes:
         """
         with self.lock:
             now = self.now()
+            self.works = {name: work for name, work in self.works.items() if not work.is_abandoned(now)}
             if work := self.works.get(key):
                 gone_s = now - (work.began if work.ended is None else work.ended)
                 work.spent_s += min(gone_s, attempt_s if work.ended is None else PAUSE_S)

@@ -1,5 +1,6 @@
 """Convert errors to Temporal's, with everything that a person needs to know. No other module does that."""
 
+import asyncio
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -43,7 +44,7 @@ class ErrorMapper(ActivityInboundInterceptor):
             )
         try:
             answer = await super().execute_activity(input)
-        except FailureError:  # Temporal's own errors, such as a cancel
+        except (FailureError, asyncio.CancelledError):  # Temporal's own errors, such as a cancel
             self.budgets.fail(key, info.attempt)
             raise
         except Exception as error:

@@ -66,3 +66,14 @@ def test_unreachable_target_is_retried_until_step_time_is_over() -> None:
     assert to_application_error(Unreachable("a"), 2, timed_out=True).non_retryable
     assert to_application_error(CommandFailed("a"), 3).non_retryable
     assert to_application_error(Refusal("a"), 1).non_retryable
+
+
+def test_activities_whose_last_attempt_failed_long_ago_are_forgotten() -> None:
+    clock = [0.0]
+    times = AttemptTimes(lambda: clock[0])
+    times.begin("runs for days", 1, 60.0)
+    for hour in range(100):
+        clock[0] = hour * 3600.0
+        times.begin(f"cancelled {hour}", 1, 60.0)
+        times.fail(f"cancelled {hour}", 1)
+    assert set(times.works) == {"runs for days", "cancelled 98", "cancelled 99"}
