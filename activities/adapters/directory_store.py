@@ -11,6 +11,7 @@ from io import FileIO
 from pathlib import Path
 from uuid import uuid4
 
+from activities.adapters.directory_marker import MARKER_FILE, DirectoryMarker
 from activities.private_directory import make_private_directory
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, BadInput, Denied, Missing, QuorateError, Unreachable
@@ -44,7 +45,10 @@ def map_disk_errors(what: str) -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True)
 class DirectoryStore:
+    """With a state directory, a store that this machine has used is unreachable while its disk is not mounted."""
+
     directory: str
+    state: Path | None = None
 
     @property
     def root(self) -> Path:
@@ -55,7 +59,7 @@ class DirectoryStore:
         target = self._path(key)
         part = target.with_name(f".{target.name}.{uuid4().hex}{PART_SUFFIX}")
         with map_disk_errors(f"put {target}"):
-            make_durable_directory(target.parent)
+            self._prepare_write(target.parent)
         try:
             size_bytes = self._write(part, chunks, tick)
             with map_disk_errors(f"put {target}"):
@@ -72,17 +76,20 @@ class DirectoryStore:
             file = path.open("rb", buffering=0)
         return read_chunks(path, file)
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         """List objects. The prefix need not end at a slash, as in S3."""
+        found = []
         with map_disk_errors(f"ls {self.root / prefix}"):
-            paths = [path for path in self._below(prefix) if not path.name.endswith(PART_SUFFIX)]
-            found = [build_stored(self._key(path), path.stat()) for path in paths]
-        return tuple(sorted((each for each in found if each.key.startswith(prefix)), key=lambda each: each.key))
+            for path in self._list_files(prefix, skip):
+                if not path.name.endswith(PART_SUFFIX) and (key := self._key(path)).startswith(prefix):
+                    with suppress(FileNotFoundError):  # removed since it was listed
+                        found.append(build_stored(key, path.stat()))
+        return tuple(sorted((each for each in found if each.key != MARKER_FILE), key=lambda each: each.key))
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         """List incomplete files: another process writes them, or a killed worker left them."""
         with map_disk_errors(f"ls {self.root / prefix}"):
-            parts = [path for path in self._below(prefix) if path.name.endswith(PART_SUFFIX)]
+            parts = [path for path in self._list_files(prefix) if path.name.endswith(PART_SUFFIX)]
             return tuple(
                 IncompleteUpload(self._whole(path), self._key(path), get_last_write(path)) for path in sorted(parts)
             )
@@ -116,14 +123,15 @@ class DirectoryStore:
             raise Missing(f"{path} does not exist")
         return ""
 
-    def hidden(self, prefix: str) -> tuple[str, ...]:
+    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:  # noqa: ARG002 - of the port
         """Return no hidden versions: a deleted file is gone."""
         self._path(prefix + "x")
         return ()
 
     def check(self) -> None:
         with map_disk_errors(f"directory {self.root}"):
-            make_durable_directory(self.root)
+            self._require_store()
+            self._prepare_write(self.root)
             probe = self.root / f".{uuid4().hex}{PART_SUFFIX}"
             probe.touch(0o600)
             probe.unlink()
@@ -145,15 +153,31 @@ class DirectoryStore:
             os.close(file)
         return size_bytes
 
-    def _below(self, prefix: str) -> tuple[Path, ...]:
-        """List files in the prefix's directory and below, with any name."""
-        return tuple(path for path in self._path(prefix + "x").parent.rglob("*") if path.is_file())
+    def _list_files(self, prefix: str, skip: str = "") -> Iterator[Path]:
+        """Yield the files in the prefix's directory, and in those of its folders that match the prefix."""
+        for folder, folders, files in os.walk(self._path(prefix + "x").parent):
+            home = Path(folder)
+            base = "" if home == self.root else f"{self._key(home)}/"
+            folders[:] = [name for name in folders if (key := f"{base}{name}/").startswith(prefix) and key != skip]
+            yield from (home / name for name in files)
 
     def _path(self, key: str) -> Path:
+        """Return the path of a key. Every use of the store begins here, so its presence is checked too."""
         path = self.root / key
         if ".." in path.parts or path == self.root or self.root not in path.parents:
             raise BadInput(f"{key!r} is not a valid key")
+        self._require_store()
         return path
+
+    def _require_store(self) -> None:
+        if self.state:
+            with map_disk_errors(f"directory {self.root}"):
+                DirectoryMarker(self.root, self.state).require_store()
+
+    def _prepare_write(self, folder: Path) -> None:
+        make_durable_directory(folder)
+        if self.state:
+            DirectoryMarker(self.root, self.state).mark_store()
 
     def _key(self, path: Path) -> str:
         return path.relative_to(self.root).as_posix()

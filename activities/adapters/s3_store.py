@@ -25,6 +25,7 @@ from botocore.credentials import (
 from botocore.loaders import JSONFileLoader, Loader
 
 from activities.adapters.s3_features import StoreFeatures
+from activities.adapters.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
 from activities.adapters.s3_upload import UPLOADERS, PartReader, PartUpload
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
@@ -339,13 +340,10 @@ class S3Store:
             raise Archived(str(error), next=f"aws s3api restore-object {where} --restore-request Days=7") from error
         return self._body(answer["Body"], answer["ContentLength"], what)
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
-        found: list[StoredObject] = []
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         with map_s3_errors(f"ls {self._url(prefix)}"):
-            pages = self.client.get_paginator("list_objects_v2")
-            for page in pages.paginate(**self._bucket(), Prefix=self._key(prefix)):
-                rows = page.get("Contents", [])
-                found += [StoredObject(self._relative(row["Key"]), row["Size"], row.get("ETag", "")) for row in rows]
+            rows = self._list_rows(OBJECT_LISTING, prefix, skip)
+            found = [StoredObject(self._relative(row["Key"]), row["Size"], row.get("ETag", "")) for row in rows]
         return tuple(sorted((each for each in found if each.key != CANARY_KEY), key=lambda stored: stored.key))
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
@@ -397,7 +395,9 @@ class S3Store:
     def _versions_of(self, key: str) -> list[str]:
         """List all version ids. Without the right to list them return the current one, which may have no id."""
         try:
-            return [each["VersionId"] for each in self._versions(key) if each["Key"] == self._key(key)]
+            return [
+                each["VersionId"] for each in self._list_rows(VERSION_LISTING, key) if each["Key"] == self._key(key)
+            ]
         except boto.ClientError as error:
             if get_error_kind(error) is not Denied:
                 raise
@@ -429,12 +429,12 @@ class S3Store:
             raise
         return answer
 
-    def hidden(self, prefix: str) -> tuple[str, ...]:
+    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
         with map_s3_errors(f"ls {self._url(prefix)}"):
             return tuple(
                 sorted(
                     self._relative(each["Key"])
-                    for each in self._versions(prefix)
+                    for each in self._list_rows(VERSION_LISTING, prefix, skip)
                     if each["IsLatest"] and "Size" not in each
                 )
             )
@@ -446,12 +446,9 @@ class S3Store:
         except Missing as error:
             raise Denied(f"there is no bucket {self.settings.bucket}") from error
 
-    def _versions(self, prefix: str) -> Iterator[Any]:
-        """Yield every version and every delete marker below the prefix; only a version has a size."""
-        pages = self.client.get_paginator("list_object_versions")
-        for page in pages.paginate(**self._bucket(), Prefix=self._key(prefix)):
-            yield from page.get("Versions", [])
-            yield from page.get("DeleteMarkers", [])
+    def _list_rows(self, kind: ListingKind, prefix: str, skip: str = "") -> Iterator[Any]:
+        where = {**self._bucket(), "Prefix": self._key(prefix)}
+        return list_rows(self.client, kind, where, skip and self._key(skip))
 
     def _put_parts(self, key: str, mark: str, first: bytearray, cutter: PartReader, tick: Heartbeat) -> int:
         def begin() -> str:

@@ -12,6 +12,7 @@ from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.backup.catalogue import MANIFEST_FILE, find_snapshot_directory, get_snapshot_id, strip_revision
+from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.marks import Mark, MarkKind
 from quorate.backup.marks import write_mark as put_mark
@@ -106,7 +107,7 @@ class PruneActivities:
     def _hidden(self, store: ObjectStore, cluster: str) -> tuple[str, ...]:
         """List keys with hidden versions; empty without the right to list versions, which prevents no removal."""
         try:
-            return store.hidden(f"{cluster}/")
+            return list_hidden_objects(store, cluster)
         except Denied:
             return ()
 

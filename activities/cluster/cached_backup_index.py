@@ -19,6 +19,7 @@ from quorate.backup.catalogue import (
     read_small_object,
     select_manifests,
 )
+from quorate.backup.cluster_listing import list_cluster_objects
 from quorate.errors import Archived, Corrupt, Missing, QuorateError
 from quorate.ports import CachedStore, ObjectStore, RememberedManifest, StoreCache, StoredObject
 
@@ -60,7 +61,7 @@ class CachedBackupIndex:
         if self.known is None:
             self.known = load_cached_manifests(self._recall())
         writes, at = self._tried(lambda: self.memory.writes(self.place, self.cluster), -1), self.clock()
-        listing = store.ls(f"{self.cluster}/")
+        listing = list_cluster_objects(store, self.cluster)
         there = {each.key: each for each in select_manifests(listing)}
         same = {key: each for key, each in self.known.items() if is_unchanged(each.noted.stored, there.get(key))}
         read_now = read_manifests(store, [each for key, each in there.items() if key not in same])

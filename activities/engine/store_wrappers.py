@@ -34,8 +34,8 @@ class StoreWrapper:
     def get(self, key: str) -> Iterator[bytes]:
         return self.store.get(key)
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
-        return self.store.ls(prefix)
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
+        return self.store.ls(prefix, skip=skip)
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         return self.store.unfinished(prefix)
@@ -52,8 +52,8 @@ class StoreWrapper:
     def locked(self, key: str) -> str:
         return self.store.locked(key)
 
-    def hidden(self, prefix: str) -> tuple[str, ...]:
-        return self.store.hidden(prefix)
+    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+        return self.store.hidden(prefix, skip=skip)
 
     def check(self) -> None:
         self.store.check()
@@ -101,8 +101,8 @@ class TimeLimitedStore(StoreWrapper):
         first, rest = self._answered(begun)
         return iter(()) if first is None else chain((first,), rest)
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
-        return self._answered(lambda: self.store.ls(prefix))
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
+        return self._answered(lambda: self.store.ls(prefix, skip=skip))
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         return self._answered(lambda: self.store.unfinished(prefix))
@@ -110,8 +110,8 @@ class TimeLimitedStore(StoreWrapper):
     def locked(self, key: str) -> str:
         return self._answered(lambda: self.store.locked(key))
 
-    def hidden(self, prefix: str) -> tuple[str, ...]:
-        return self._answered(lambda: self.store.hidden(prefix))
+    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+        return self._answered(lambda: self.store.hidden(prefix, skip=skip))
 
     def check(self) -> None:
         self._answered(self.store.check)

@@ -14,6 +14,7 @@ from quorate.backup.catalogue import (
     parse_manifest,
     read_small_object,
 )
+from quorate.backup.cluster_listing import list_cluster_objects
 from quorate.backup.marks import UNMARKED, MarkState, read_mark_states
 from quorate.engine.operation_records import load_lineages
 from quorate.errors import Archived, Corrupt
@@ -36,7 +37,7 @@ def find_backup_baseline(store: ObjectStore, cluster: str, cluster_id: str) -> B
 
     None for the first backup, and for the first one after a restore.
     """
-    listed = [each.key for each in store.ls(f"{cluster}/")]
+    listed = [each.key for each in list_cluster_objects(store, cluster)]
     marks = read_mark_states(listed)
     keys = [key for key in listed if key.endswith(f"/{MANIFEST_FILE}") and not is_set_aside(marks, key)]
     if same := find_newest_counting(store, (key for key in keys if key.startswith(f"{cluster}/{cluster_id}/"))):

@@ -38,9 +38,9 @@ class Counted(MemoryStore):
         self.got.append(key)
         return super().get(key)
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
-        self.listed += 1
-        return super().ls(prefix)
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
+        self.listed += prefix.count("/") == 1  # of the whole cluster
+        return super().ls(prefix, skip=skip)
 
 
 @dataclass
@@ -147,7 +147,7 @@ def test_unreachable_store_leaves_cached_index_unchanged() -> None:
 
     @dataclass
     class Away(Counted):
-        def ls(self, prefix: str) -> tuple[StoredObject, ...]:
+        def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
             raise Unreachable("away")
 
     with pytest.raises(Unreachable):

@@ -19,7 +19,7 @@ class Hung(MemoryStore):
         super().__init__()
         self.over = threading.Event()
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         self.over.wait(30)
         return ()
 

@@ -150,9 +150,9 @@ class Mortal(MemoryStore):
         self._live(key)
         return super().get(key)
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         self._live(prefix)
-        return super().ls(prefix)
+        return super().ls(prefix, skip=skip)
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         self._live(prefix)

@@ -12,6 +12,7 @@ from botocore import exceptions as boto
 from botocore.awsrequest import AWSRequest
 
 from activities.adapters.directory_store import ERROR_KINDS, DirectoryStore, map_disk_errors
+from activities.adapters.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
 from activities.adapters.s3_store import S3Store, get_error_kind
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
@@ -412,3 +413,24 @@ def test_every_s3_status_and_code_maps_to_an_error_kind(status: int, code: str, 
 def test_every_filesystem_error_maps_to_an_error_kind(number: int) -> None:
     with pytest.raises(ERROR_KINDS.get(number, Unreachable), match="put x: "), map_disk_errors("put x"):
         raise OSError(number, os.strerror(number))
+
+
+def test_listing_leaves_out_skipped_folder(store: ObjectStore) -> None:
+    for key in ("a/1/x", "a/operations/b-1/x", "a/operations/b-2/x", "a/operations0", "a/z/x"):
+        store.put(key, (b"x",), ignore)
+    assert [each.key for each in store.ls("a/", skip="a/operations/")] == ["a/1/x", "a/operations0", "a/z/x"]
+    assert store.hidden("a/", skip="a/operations/") == ()
+
+
+@pytest.mark.server
+@pytest.mark.parametrize("kind", [OBJECT_LISTING, VERSION_LISTING], ids=["objects", "versions"])
+def test_s3_listing_fetches_at_most_one_page_of_skipped_folder(real_s3: S3Store, kind: ListingKind) -> None:
+    for key in ("a/1/x", *(f"a/operations/b-{number}/x" for number in range(9)), "a/z/x"):
+        real_s3.put(key, (b"x",), ignore)
+    requests: list[object] = []
+    real_s3.client.meta.events.register("before-send.s3.*", lambda request, **_: requests.append(request))
+    home = f"{real_s3.settings.prefix}/a/"
+    where = {"Bucket": real_s3.settings.bucket, "Prefix": home, "MaxKeys": 2}
+    rows = list_rows(real_s3.client, kind, where, f"{home}operations/")
+    assert [row["Key"].removeprefix(home) for row in rows] == ["1/x", "z/x"]
+    assert len(requests) == 2

@@ -45,11 +45,11 @@ class MemoryStore:
         data = self.gives_back(key, self.objects[key])
         return iter([data[at : at + 65536] for at in range(0, len(data), 65536)])
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         return tuple(
             StoredObject(key, len(data), hashlib.sha256(data).hexdigest())
             for key, data in sorted(self.objects.items())
-            if key.startswith(prefix)
+            if key.startswith(prefix) and not (skip and key.startswith(skip))
         )
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
@@ -77,8 +77,9 @@ class MemoryStore:
         until = self.under_lock.get(key)
         return f"locked until {until:%Y-%m-%d %H:%M}Z" if until else ""
 
-    def hidden(self, prefix: str) -> tuple[str, ...]:
-        return tuple(sorted(key for key in self.hiding if key.startswith(prefix)))
+    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+        found = (key for key in self.hiding if key.startswith(prefix) and not (skip and key.startswith(skip)))
+        return tuple(sorted(found))
 
     def hide(self, key: str) -> None:
         """As whoever deletes by name."""

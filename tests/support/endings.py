@@ -299,7 +299,7 @@ async def backup_due_skipped(fakes: RestoreOnFakes) -> Handle:
 class ClosedStore(MemoryStore):
     """It lets nobody in."""
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         raise Denied(f"list {prefix}: access denied")
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
+from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.members import EtcdStatus
@@ -86,7 +87,7 @@ class StoreMonitor:
             yield from sample_copy(self.name, self.store, self.latest)
 
     def hidden(self) -> None:
-        found = len(self.there.hidden(f"{self.name}/"))
+        found = len(list_hidden_objects(self.there, self.name))
         told = MetricSample("quorate_hidden_objects", (self.name, self.store), found)
         self.board.tell(f"hidden of {self.place}", (told,))
 

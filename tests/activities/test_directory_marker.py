@@ -1,0 +1,77 @@
+"""A directory store whose disk is not mounted is unreachable, not new."""
+
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from activities.adapters.directory_marker import MARKER_FILE
+from activities.adapters.directory_store import DirectoryStore
+from quorate.errors import Unreachable
+
+USES: dict[str, Callable[[DirectoryStore], object]] = {
+    "ls": lambda store: store.ls("prod/"),
+    "get": lambda store: store.get("prod/a"),
+    "put": lambda store: store.put("prod/b", (b"x",), print),
+    "remove": lambda store: store.remove("prod/a"),
+    "check": lambda store: store.check(),
+}
+
+
+@pytest.fixture
+def store(tmp_path: Path) -> DirectoryStore:
+    (tmp_path / "state").mkdir()
+    return DirectoryStore(str(tmp_path / "mount" / "store"), tmp_path / "state")
+
+
+def unmount(store: DirectoryStore) -> Path:
+    disk = store.root.parent.rename(store.root.parent.with_name("disk"))
+    store.root.parent.mkdir()
+    return disk
+
+
+def list_keys(store: DirectoryStore) -> list[str]:
+    return [each.key for each in store.ls("")]
+
+
+@pytest.mark.parametrize("use", USES)
+def test_unmounted_store_is_unreachable_until_it_is_mounted_again(store: DirectoryStore, use: str) -> None:
+    assert list_keys(store) == []
+    store.put("prod/a", (b"x",), print)
+    disk = unmount(store)
+    with pytest.raises(Unreachable, match="is empty or missing; its disk may not be mounted"):
+        USES[use](store)
+    assert not store.root.exists()
+    disk.replace(store.root.parent)
+    assert list_keys(store) == ["prod/a"]
+
+
+def test_old_backups_below_mount_point_do_not_pass_for_the_store(store: DirectoryStore) -> None:
+    store.put("prod/a", (b"x",), print)
+    unmount(store)
+    DirectoryStore(store.directory).put("prod/hidden", (b"x",), print)
+    with pytest.raises(Unreachable, match=f"has lost its file {MARKER_FILE}"):
+        store.ls("prod/")
+
+
+def test_store_of_older_version_is_read_without_change_and_is_known_from_then_on(store: DirectoryStore) -> None:
+    DirectoryStore(store.directory).put("prod/a", (b"x",), print)
+    assert list_keys(store) == list_keys(store) == ["prod/a"]
+    assert not (store.root / MARKER_FILE).exists()
+    disk = unmount(store)
+    with pytest.raises(Unreachable):
+        store.ls("prod/")
+    disk.replace(store.root.parent)
+    store.put("prod/b", (b"x",), print)
+    assert (store.root / MARKER_FILE).exists()
+
+
+def test_command_in_the_error_begins_the_store_anew(store: DirectoryStore) -> None:
+    store.put("prod/a", (b"x",), print)
+    unmount(store)
+    with pytest.raises(Unreachable) as error:
+        store.check()
+    subprocess.run(["sh", "-c", error.value.next.partition("as it is: ")[2]], check=True)
+    store.put("prod/b", (b"x",), print)
+    assert list_keys(store) == ["prod/b"]
