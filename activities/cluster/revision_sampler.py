@@ -35,6 +35,12 @@ class ConnectionCache:
         connection = ExitStack()
         return self._ask(key, connection.enter_context(self.etcds.at(member)), connection, question)
 
+    def close(self, cluster: str) -> None:
+        """Close the connections of a cluster whose entry in the inventory has changed."""
+        for key in tuple(self.kept):
+            if key[0] == cluster and (kept := self.kept.pop(key, None)):
+                kept[1].close()
+
     def _ask(
         self,
         key: tuple[str, EtcdTarget],

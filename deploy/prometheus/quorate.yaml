@@ -64,6 +64,26 @@ groups:
           summary: "The last backup of {{ $labels.cluster }} failed or does not count"
           description: "The last backup attempt of {{ $labels.cluster }} is newer than its newest snapshot that counts."
           runbook: runbooks/alerts/QuorateBackupFailed.md
+      - alert: QuorateCannotBackUp
+        expr: >-
+          quorate_backup_possible == 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The daemon cannot take a backup of {{ $labels.cluster }}"
+          description: "For 15 minutes no backup of {{ $labels.cluster }} was possible. /readyz of {{ $labels.instance }} has the reason."
+          runbook: runbooks/alerts/QuorateCannotBackUp.md
+      - alert: QuorateStateDiskLow
+        expr: >-
+          quorate_state_free_bytes < 256 * 1024 * 1024
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of Quorate's state directory is nearly full"
+          description: "{{ $value | humanize1024 }}B are free on {{ $labels.instance }}. Without space no backup and no restore can start."
+          runbook: runbooks/alerts/QuorateStateDiskLow.md
       - alert: QuorateRPOBreached
         expr: >-
           quorate_rpo_current_seconds{bound="most"} > ignoring (bound) quorate_rpo_objective_seconds

@@ -126,10 +126,15 @@ METRICS = (
     ),
     Metric(
         "quorate_store_reachable",
-        "Whether the last attempt to read the catalogue from the store succeeded (1, 0). If not, the metrics "
-        "of snapshots have their last known values.",
+        "Whether the last attempt to read the catalogue from the store succeeded in time (1, 0). If not, the "
+        "metrics of snapshots have their last known values.",
         ("cluster", "store"),
     ),
+    Metric(
+        "quorate_backup_possible",
+        "Whether the daemon can take a backup of the cluster now (1, 0). If not, /readyz has the reason.",
+    ),
+    Metric("quorate_state_free_bytes", "Free space on the disk of the state directory.", ()),
     Metric(
         "quorate_catalogue_read_timestamp_seconds",
         "Time when the catalogue was last read from a store; absent if never.",
@@ -137,7 +142,7 @@ METRICS = (
     ),
     Metric(
         "quorate_runs",
-        "Operations recorded in the state directory, by outcome.",
+        "Operations recorded in the state directory, by outcome, with those whose records have expired.",
         ("cluster", "kind", "result"),
         "counter",
     ),
@@ -242,6 +247,9 @@ class RunOutcome:
     snapshot: str = ""
     scenario: str = ""  # of a drill with a verdict
     rto_s: float | None = None
+    error: str = ""  # the kind of its error
+    started: tuple[str, ...] = ()  # the operations that a drill has started
+    worse: tuple[tuple[str, str], ...] = ()  # message and next command of what was worse at its end
 
 
 def sample_settings(name: str, cluster: Cluster) -> Iterator[MetricSample]:
@@ -323,8 +331,10 @@ def sample_revision_clock(name: str, last: RevisionSample | None) -> Iterator[Me
         yield MetricSample("quorate_cluster_revision", (name,), last.revision)
 
 
-def sample_runs(runs: Iterable[RunOutcome], clusters: Iterable[str]) -> Iterator[MetricSample]:
-    """Count runs by outcome.
+def sample_runs(
+    runs: Iterable[RunOutcome], clusters: Iterable[str], removed: Mapping[tuple[str, str, str], int]
+) -> Iterator[MetricSample]:
+    """Count runs by outcome. `removed` counts those whose records have expired.
 
     Every outcome is exported from the first day, so that the first failure shows as a rise.
     """
@@ -335,13 +345,14 @@ def sample_runs(runs: Iterable[RunOutcome], clusters: Iterable[str]) -> Iterator
         for outcome in outcomes
     ]
     counts, last = Counter(dict.fromkeys(ways, 0)), dict.fromkeys(ways, 0.0)
+    counts.update(removed)
     for run in runs:
         way = (run.cluster, run.kind, run.result)
         counts[way] += 1
         last[way] = max(last.get(way, 0.0), run.began)
     for labels in sorted(counts):
         yield MetricSample("quorate_runs", labels, counts[labels])
-        yield MetricSample("quorate_run_last_timestamp_seconds", labels, last[labels])
+        yield MetricSample("quorate_run_last_timestamp_seconds", labels, last.get(labels, 0.0))
 
 
 def sample_credentials(name: str, expiries: Mapping[str, float]) -> Iterator[MetricSample]:

@@ -1,19 +1,23 @@
 """Notifications: which events of an operation are sent, and the body that each kind of webhook expects."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Literal
 
 from quorate.engine.approval import format_expiry
 from quorate.engine.operation import AwaitedApproval, Hold
+from quorate.monitoring.incidents import name_run_incident
 from quorate.monitoring.metrics import RunOutcome
+from quorate.monitoring.obstacles import BackupObstacle
 
 WebhookForm = Literal["json", "slack", "pagerduty"]
-Severity = Literal["critical", "warning"]
+Severity = Literal["critical", "warning", "info"]
 
 APPROVAL_OUTCOME = "awaiting-approval"
 PROPOSED_OUTCOME, MENDING_OUTCOME = "proposed", "mending"  # of a remedy
+BLOCKED_OUTCOME, RESOLVED_OUTCOME = "blocked", "resolved"  # of an obstacle to backups, and of an incident
+WORSE_OUTCOME = "worse"  # beside the outcome of an operation
 SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "failed": "critical",
     "suspect": "critical",
@@ -21,16 +25,27 @@ SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "held": "critical",
     "full": "critical",
     "fenced": "critical",
+    BLOCKED_OUTCOME: "critical",
     APPROVAL_OUTCOME: "warning",
     PROPOSED_OUTCOME: "warning",
     MENDING_OUTCOME: "warning",
+    WORSE_OUTCOME: "warning",
     "undone": "warning",
     "degraded": "warning",
     "incomplete": "warning",
     "passed-with-findings": "warning",
     "stopped": "warning",
 }
+TITLE_BY_OUTCOME = {
+    "held": "{kind} is held and waits for a person",
+    "fenced": "a node that a restore had left out came back and was stopped",
+    APPROVAL_OUTCOME: "{kind} waits for approval",
+    MENDING_OUTCOME: "the daemon has started {kind} as a remedy",
+    BLOCKED_OUTCOME: "the daemon cannot take a backup",
+    WORSE_OUTCOME: "something is worse after {kind}",
+}
 WHY_MAX = 2000
+REMIND_S = 86400.0  # an incident that stays open is sent again at this interval
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,23 +60,19 @@ class Notification:
     outcome: str
     why: str = ""
     snapshot: str = ""
-    command: str = ""  # of a proposal, which has no operation yet
+    command: str = ""  # of a proposal or an obstacle, which have no operation
+    incident: str = ""  # shared by events with one cause, if a success can resolve them
 
     @property
     def severity(self) -> Severity:
-        return SEVERITY_BY_OUTCOME[self.outcome]
+        return "info" if self.outcome == RESOLVED_OUTCOME else SEVERITY_BY_OUTCOME[self.outcome]
 
     @property
     def title(self) -> str:
-        if self.outcome == "held":
-            return f"{self.cluster}: {self.kind} is held and waits for a person"
-        if self.outcome == APPROVAL_OUTCOME:
-            return f"{self.cluster}: {self.kind} waits for approval"
-        if self.outcome == MENDING_OUTCOME:
-            return f"{self.cluster}: the daemon has started {self.kind} as a remedy"
-        if self.outcome == "fenced":
-            return f"{self.cluster}: a node that a restore had left out came back and was stopped"
-        return f"{self.cluster}: {self.kind} {self.outcome}"
+        if self.outcome == RESOLVED_OUTCOME:
+            return f"resolved: {self.why}"
+        event = TITLE_BY_OUTCOME.get(self.outcome, "{kind} {outcome}").format(kind=self.kind, outcome=self.outcome)
+        return f"{self.cluster or 'all clusters'}: {event}"
 
     @property
     def next(self) -> str:
@@ -74,13 +85,56 @@ class Notification:
 
 
 def build_run_notifications(runs: Iterable[RunOutcome]) -> Iterator[Notification]:
-    """Build notifications of failed or degraded runs. Refused and successful ones are not sent."""
+    """Build notifications of runs that failed, were degraded, or left something worse. Others are not sent."""
     for run in runs:
         if run.result in SEVERITY_BY_OUTCOME:
             id_ = f"{run.operation}/{run.file}"
             yield Notification(
-                id_, run.ended, run.cluster, run.operation, run.kind, run.result, run.why[:WHY_MAX], run.snapshot
+                id_,
+                run.ended,
+                run.cluster,
+                run.operation,
+                run.kind,
+                run.result,
+                run.why[:WHY_MAX],
+                run.snapshot,
+                incident=name_run_incident(run),
             )
+        if run.worse and run.result != "held":
+            id_, why = f"{run.operation}/{run.file}/worse", "; ".join(message for message, _ in run.worse)
+            yield Notification(
+                id_,
+                run.ended,
+                run.cluster,
+                run.operation,
+                run.kind,
+                WORSE_OUTCOME,
+                why[:WHY_MAX],
+                command=run.worse[0][1],
+            )
+
+
+def build_obstacle_notification(obstacle: BackupObstacle, incident: str, *, since: float, now: float) -> Notification:
+    """Build the notification of an obstacle. It is a new one for each day that the obstacle lasts."""
+    at = since + (now - since) // REMIND_S * REMIND_S
+    return Notification(
+        f"{incident}/{at:.0f}",
+        at,
+        obstacle.cluster,
+        "",
+        "backup",
+        BLOCKED_OUTCOME,
+        obstacle.message[:WHY_MAX],
+        command=obstacle.next,
+        incident=incident,
+    )
+
+
+def build_resolution(opening: Notification, now: float) -> Notification:
+    """Build the notification that the incident of `opening` is over."""
+    return replace(
+        opening, id=f"{opening.id}/resolved", at=now, outcome=RESOLVED_OUTCOME, why=opening.title, command="quorate"
+    )
 
 
 def build_hold_notification(cluster: str, kind: str, operation: str, hold: Hold) -> Notification:
@@ -117,24 +171,28 @@ def build_webhook_body(form: WebhookForm, notice: Notification, key: str = "") -
 
 def get_notification_fields(notice: Notification) -> dict[str, Any]:
     names = ("id", "time", "severity", "cluster", "operation", "kind", "outcome", "snapshot", "title", "why", "next")
-    return {name: getattr(notice, name) for name in names}
+    return {name: getattr(notice, name) for name in (*names, "incident")}
 
 
 def format_slack_text(notice: Notification) -> str:
     """Format a Slack message. Slack requires exactly these three characters to be escaped."""
+    if notice.outcome == RESOLVED_OUTCOME:
+        return f"*{notice.title}*"
     why = notice.why.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return "\n".join(filter(None, (f"*{notice.title}* ({notice.severity})", why, f"`{notice.next}`")))
 
 
 def build_pagerduty_event(notice: Notification, key: str) -> dict[str, Any]:
-    """Build an event for the Events API v2. All events of one operation share an incident."""
+    """Build an event for the Events API v2. All events of one cause, or else of one operation, share an incident."""
+    if notice.outcome == RESOLVED_OUTCOME:
+        return {"routing_key": key, "event_action": "resolve", "dedup_key": notice.incident}
     return {
         "routing_key": key,
         "event_action": "trigger",
-        "dedup_key": notice.operation or notice.id,
+        "dedup_key": notice.incident or notice.operation or notice.id,
         "payload": {
             "summary": notice.title,
-            "source": notice.cluster,
+            "source": notice.cluster or notice.incident,
             "severity": notice.severity,
             "timestamp": notice.time,
             "component": notice.kind,

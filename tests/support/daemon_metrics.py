@@ -146,6 +146,7 @@ class MetricsExporter:
         for watch in self.monitor.left_out:
             watch.look()
         self.monitor.records()
+        self.monitor.look_for_obstacles()
 
     def use(self, stores: ObjectStores) -> None:
         vars(self.monitor.wiring)["stores"] = stores

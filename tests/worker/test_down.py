@@ -93,3 +93,20 @@ def test_down_stops_temporal_server_of_killed_daemon(settings: Settings) -> None
         (settings.state / "temporal.json").write_text(json.dumps(record))
         assert down(settings) == 0
         assert server.wait(10) != 0
+
+
+@pytest.mark.parametrize("daemon", [[]], indirect=True)
+def test_down_stops_daemon_whose_inventory_is_broken(settings: Settings, daemon: "subprocess.Popen[str]") -> None:
+    settings.path.write_text(f"{settings.path.read_text()}\nclusters: [\n")
+    assert down(settings) == 0
+    assert daemon.wait(10) != 0
+
+
+@pytest.mark.parametrize("daemon", [[]], indirect=True)
+def test_down_says_how_to_stop_daemon_if_inventory_names_no_state_directory(
+    settings: Settings, daemon: "subprocess.Popen[str]", capsys: pytest.CaptureFixture[str]
+) -> None:
+    settings.path.write_text("clusters: [\n")
+    assert down(settings) == 2
+    assert "kill PID" in capsys.readouterr().err
+    assert daemon.poll() is None

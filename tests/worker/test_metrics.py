@@ -281,9 +281,6 @@ class TestRecords:
         trail = home / "audit" / "one.jsonl"
         trail.write_text(trail.read_text().replace('"ls"', '"rm"'))
         exporter.look()
-        assert exporter.figure("quorate_audit_chain_ok") == 1, "it is read again within the hour"
-        exporter.monitor.past.recheck_s = 0.0
-        exporter.look()
         assert exporter.figure("quorate_audit_chain_ok") == 0
 
     def test_open_audit_trail_is_not_checked(self, site: MonitoredCluster) -> None:

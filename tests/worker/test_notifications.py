@@ -108,6 +108,17 @@ class TestNotificationContent:
         send(exporter)
         assert hook.calls == []
 
+    def test_successful_operation_that_left_something_worse_is_notified(
+        self, tmp_path: Path, hook: WebhookServer
+    ) -> None:
+        site = told(tmp_path, hook)
+        exporter, worse = site.exporter(), [{"message": "b has lost its taint", "next": "kubectl taint node b"}]
+        site.record(make_operation_id("restore"), {"outcome": "restored", "worse": worse})
+        send(exporter)
+        (notification,) = hook.bodies
+        assert notification["title"] == "demo: something is worse after restore"
+        assert (notification["why"], notification["next"]) == ("b has lost its taint", "kubectl taint node b")
+
     def test_held_operation_is_notified_once(self, tmp_path: Path, hook: WebhookServer) -> None:
         exporter = told(tmp_path, hook).exporter()
         hold = Hold(2, "start", "b: etcd.service is failed", (HoldChoice.RETRY,), since=time.time())
@@ -162,7 +173,7 @@ class TestNotificationOutbox:
         exporter = site.exporter()
         site.record(first, {"outcome": "failed"})
         send(exporter)
-        site.record(second, {"outcome": "failed"})
+        site.record(second, {"outcome": "suspect"})
         send(site.exporter())
         assert [said["operation"] for said in hook.bodies] == [first, second]
 

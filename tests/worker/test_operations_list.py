@@ -13,7 +13,7 @@ from quorate.engine.plan import HoldChoice
 from quorate.operation_ids import format_operation_id
 from quorate.ssh_signatures import Signer
 from worker.cli.open_operation import format_waiting
-from worker.cli.operations_list import build_operation_rows, format_operation_cells
+from worker.cli.operations_list import build_operation_rows, choose_operations, format_operation_cells
 from worker.cli.options import CliContext
 from worker.cli.record_lookup import find_last_ended
 from worker.cli.watch import choose_main_operation
@@ -52,6 +52,15 @@ def test_operations_ls_shows_time_person_and_duration() -> None:
     name = operation("backup")
     (row,) = build_operation_rows([record(name, outcome="verified", snapshot="demo/1")], (), (), CliContext())
     assert format_operation_cells(row) == [name, "demo", "verified", "11-28 15:30", "ann", "1 min 15 s"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "limit", "shown", "older"), [("", 2, [0, 4, 5], 3), ("restore", 2, [1], 0), ("", 0, range(6), 0)]
+)
+def test_operations_ls_shows_the_newest_and_all_that_run(kind: str, limit: int, shown: list[int], older: int) -> None:
+    names = [operation(each, at_s) for at_s, each in enumerate(("scale", "restore", *["backup"] * 4))]
+    chosen = choose_operations(names, [running(names[0]).found], kind, limit)
+    assert chosen == ({names[number] for number in shown}, older)
 
 
 def test_operations_ls_prefers_recorded_duration() -> None:

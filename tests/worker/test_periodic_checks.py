@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Callable
+from functools import partial
 
 from quorate.errors import Unreachable
 from tests.support.waiting import wait_until
@@ -90,3 +91,15 @@ def test_periodic_check_waits_for_its_interval() -> None:
     wait_until(lambda: bool(ran), SOON_S)
     pool.close()
     assert ran == ["hourly"]
+
+
+def test_replaced_check_stops_and_new_one_starts_at_once() -> None:
+    ran: list[str] = []
+    old, new = (PeriodicCheck(name, partial(ran.append, name), 0.001) for name in ("old", "new"))
+    pool = CheckPool((old,))
+    pool.start()
+    wait_until(lambda: "old" in ran, SOON_S)
+    pool.replace_checks((new,))
+    wait_until(lambda: ran[-20:] == ["new"] * 20, SOON_S)
+    pool.close()
+    assert ran[-10:] == ["new"] * 10

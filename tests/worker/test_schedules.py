@@ -216,16 +216,16 @@ class TestFindings:
         ("result", "evidence"),
         [
             (DueResult("demo", "failed", reason="the store is away"), "the store is away"),
-            (
-                DueResult("demo", "skipped", reason="restore-1 has claimed the cluster"),
-                "restore-1 has claimed the cluster",
-            ),
             (DueResult("demo", "degraded"), "see its findings"),
         ],
     )
     def test_failed_last_scheduled_run_is_a_finding(self, tmp_path: Path, result: DueResult, evidence: str) -> None:
         last = replace(LAST, result=result)
         assert self.found(tmp_path, replace(NOW, last=last)) == [("schedule-run", evidence)]
+
+    def test_backup_that_was_skipped_for_another_operation_is_no_finding(self, tmp_path: Path) -> None:
+        last = replace(LAST, result=DueResult("demo", "skipped", reason="restore-1 has claimed the cluster"))
+        assert self.found(tmp_path, replace(NOW, last=last)) == []
 
     def test_timed_out_scheduled_run_is_a_finding(self, tmp_path: Path) -> None:
         last = replace(LAST, state="timed_out", result=None)
@@ -568,9 +568,11 @@ class TestDue:
                 task_queue=SLEEPING_QUEUE,
                 memo={"operation": operation, "hold": {"number": 1}},
             )
-            result = await (await due(client, tmp_path)).result()
+            result = await (handle := await due(client, tmp_path)).result()
             await holder.terminate()
-            assert (result.outcome, result.reason) == (outcome, reason)
+            started = ScheduleActionExecutionStartWorkflow(handle.id, handle.first_execution_run_id or "")
+            shown = await read_schedule_run(client, started, datetime.now(UTC))
+            assert (result.outcome, result.reason) == (shown.outcome, shown.reason) == (outcome, reason)
             assert bool(load_manifests(backup_run.store, "demo")) is (outcome == "verified")
 
     async def test_failed_scheduled_backup_has_sealed_record(self, client: Client, tmp_path: Path) -> None:

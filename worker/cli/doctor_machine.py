@@ -11,8 +11,12 @@ from worker.cli.doctor_check import DoctorCheck, run_check
 
 def check_own_machine(wiring: "Wiring") -> Iterator[DoctorCheck]:
     """Check what the daemon needs on this machine."""
+    from worker.state.health_file import read_daemon_obstacles
+
     yield from check_temporal(wiring)
     yield run_check("daemon", str(wiring.settings.state), lambda: describe_running_daemon(wiring), "")
+    for each in read_daemon_obstacles(wiring.settings):
+        yield DoctorCheck("daemon", "backups", ok=False, said=each.message, next=each.next)
     yield check_state_directory(wiring)
 
 

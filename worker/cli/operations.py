@@ -1,7 +1,7 @@
 """`quorate operations`, and the commands that steer one: watch, approve, retry, skip, rollback, abort, cancel."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
@@ -32,39 +32,62 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 FIELDS = ("operation", "done")
+OPERATIONS_SHOWN = 100
+
+LimitOption = Annotated[
+    int, typer.Option("--limit", metavar="N", min=1, help="Show only the newest operations, and all that run.")
+]
+AllOption = Annotated[bool, typer.Option("--all", help="Show every operation, without a limit.")]
+KindOption = Annotated[str, typer.Option("--kind", metavar="KIND", help="Show only one kind, such as restore.")]
 
 app = typer.Typer(help="List and show operations, past and running.", no_args_is_help=True, rich_markup_mode=None)
 
 
 @app.command()
-def ls(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
-    """List every operation that is recorded here, and those that run now, the newest first."""
+def ls(
+    ctx: typer.Context,
+    *,
+    limit: LimitOption = OPERATIONS_SHOWN,
+    everything: AllOption = False,
+    kind: KindOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """List the operations that are recorded here, and those that run now, the newest first."""
     from worker.cli.format import format_table
     from worker.cli.operations_list import (
         HEADING,
         build_operation_rows,
+        choose_operations,
         format_operation_cells,
         read_recent_operations,
     )
-    from worker.cli.record_lookup import list_local_records
+    from worker.cli.record_lookup import read_local_record
+    from worker.state.record_names import list_record_names
 
     settings = (here := cli_context(ctx)).settings()
     silence: QuorateError | None = None
     found: Sequence[OperationRun] = ()
     glimpses: Sequence[OperationStatus] = ()
     try:
-        found, glimpses = ask_server(settings, read_recent_operations)
+        found, glimpses = ask_server(
+            settings, lambda client: read_recent_operations(client, 0 if everything or kind else limit)
+        )
     except QuorateError as error:
         silence = error
-    newest_first = build_operation_rows(list_local_records(settings.operations), found, glimpses, here)
+    shown, older = choose_operations(list_record_names(settings.operations), found, kind, 0 if everything else limit)
+    glimpses = [each for each in glimpses if each.found.operation in shown]
+    records = filter(None, (read_local_record(settings.operations, name) for name in shown))
+    newest_first = build_operation_rows(records, (each for each in found if each.operation in shown), glimpses, here)
     if output is OutputForm.JSON:
-        print_json({"operations": newest_first, "daemon": silence is None})
+        print_json({"operations": newest_first, "older": older, "daemon": silence is None})
         return 0
     print_text(
         format_table([HEADING, *map(format_operation_cells, newest_first)])
         if newest_first
         else "no operation is on record"
     )
+    if older:
+        print_text(f"{older} older operations are not shown: add --all, or --kind KIND")
     for glimpse in glimpses:
         for line in format_waiting(glimpse, here):
             print_text(f"\n{glimpse.found.operation}: {line}")

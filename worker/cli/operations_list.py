@@ -4,7 +4,7 @@ import asyncio
 import calendar
 import json
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from worker.cli.open_operation import format_state, format_utc_time, open_operation_json
@@ -18,11 +18,24 @@ HEADING = ("OPERATION", "CLUSTER", "STATE", "WHEN", "WHO", "TOOK")
 
 
 async def read_recent_operations(
-    client: "OperationsClient",
+    client: "OperationsClient", limit: int
 ) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...]]":
-    """Return every operation that the server still knows, and the status of those that run."""
-    found = await client.recent()
+    """Return the operations that the server still knows, and the status of those that run. 0 means no limit."""
+    newest, running = await asyncio.gather(client.recent(limit), client.listed())
+    found = tuple({each.run: each for each in (*running, *newest)}.values())
     return found, tuple(await asyncio.gather(*(client.glimpse_of(each) for each in found if each.open)))
+
+
+def choose_operations(
+    recorded: Iterable[str], found: "Sequence[OperationRun]", kind: str, limit: int
+) -> tuple[set[str], int]:
+    """Return the ids of the newest operations and of all that run, and the number of the others. 0 means no limit."""
+    names = {
+        name for name in (*recorded, *(each.operation for each in found)) if kind in {"", name.rpartition("-")[0]}
+    }
+    oldest_first = sorted(names, key=lambda name: name.rpartition("-")[2])
+    shown = {*oldest_first[-limit:], *(each.operation for each in found if each.open and each.operation in names)}
+    return shown, len(names) - len(shown)
 
 
 def build_operation_rows(
@@ -50,6 +63,7 @@ def build_record_row(record: "OperationRecord") -> dict[str, Any]:
     return {
         "operation": record.operation,
         "cluster": plan.get("cluster") or outcome.get("cluster") or (snapshot or "").partition("/")[0] or None,
+        "kind": record.operation.rpartition("-")[0],
         "outcome": outcome.get("outcome"),
         "state": outcome.get("outcome", "no outcome on record"),
         "snapshot": snapshot,

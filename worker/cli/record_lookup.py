@@ -1,6 +1,7 @@
 """Records of operations: in the state directory, else in the stores of the clusters."""
 
 import json
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -11,6 +12,7 @@ from quorate.errors import BadInput, Failed, QuorateError
 from worker.state.operation_record import OperationRecord
 
 if TYPE_CHECKING:
+    from worker.inventory_file import Settings
     from worker.runtime.wiring import Wiring
 
 LATEST_OPERATION = "latest"
@@ -26,13 +28,6 @@ def read_local_record(root: Path, operation: str) -> OperationRecord | None:
     return OperationRecord(operation, str(home), files)
 
 
-def list_local_records(root: Path) -> tuple[OperationRecord, ...]:
-    """List every operation that is recorded here, the newest first."""
-    names = [path.name for path in root.iterdir() if path.is_dir()] if root.is_dir() else []
-    newest_first = sorted(names, key=lambda name: name.rpartition("-")[2], reverse=True)
-    return tuple(record for name in newest_first if (record := read_local_record(root, name)))
-
-
 def find_record(wiring: "Wiring", operation: str) -> OperationRecord:
     """Find a record here, else in the first store that has it.
 
@@ -46,7 +41,19 @@ def find_record(wiring: "Wiring", operation: str) -> OperationRecord:
     if stored:
         return stored
     asked = f" (not asked: {'; '.join(silent)})" if silent else ""
-    raise BadInput(f"there is no record of operation {operation}{asked}", next="quorate operations ls")
+    message = f"there is no record of operation {operation}{asked}{explain_expiry(wiring.settings, operation)}"
+    raise BadInput(message, next="quorate operations ls")
+
+
+def explain_expiry(settings: "Settings", operation: str) -> str:
+    """Return a remark if the retention would have removed the record of this operation."""
+    from quorate.inventory.fields import format_setting_duration
+    from quorate.record_retention import is_routine_before
+
+    records = settings.inventory.records
+    if not records or not is_routine_before(operation, time.time() - records.keep_routine):
+        return ""
+    return f"; records of routine runs are removed after {format_setting_duration(records.keep_routine)}"
 
 
 def find_stored_record(wiring: "Wiring", operation: str) -> tuple[OperationRecord | None, list[str]]:

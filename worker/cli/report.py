@@ -223,14 +223,22 @@ def trend(ctx: typer.Context, cluster: ClusterName, output: OutputOption = Outpu
     """
     from quorate.report.trends import build_trends
     from worker.cli.report_input import list_trend_rows
+    from worker.state.removed_records import read_removed_counts
 
     wiring = cli_context(ctx).wiring()
     settings = wiring.settings
     settings.cluster(cluster)
     found = build_trends(list_trend_rows(wiring, cluster))
+    removed = read_removed_counts(settings.state).items()
+    expired = sum(count for (owner, kind, _), count in removed if (owner, kind) == (cluster, "backup"))
     if output is OutputForm.JSON:
         print_json(
-            {"cluster": cluster, "where": str(settings.operations), "trends": [trend_json(each) for each in found]}
+            {
+                "cluster": cluster,
+                "where": str(settings.operations),
+                "trends": [trend_json(each) for each in found],
+                "expired_backups": expired,
+            }
         )
         return 0
     if not found:
@@ -239,6 +247,10 @@ def trend(ctx: typer.Context, cluster: ClusterName, output: OutputOption = Outpu
         if number:
             print_text()
         print_text(render_trend(each))
+    if expired:
+        print_text(
+            f"\nThe records of {expired} older backups have expired (records.keep_routine) and are not counted."
+        )
     return 0
 
 

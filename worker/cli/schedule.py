@@ -360,7 +360,7 @@ def render_schedules(rows: list[dict[str, Any]], here: CliContext) -> str:
     if not rows:
         return "nothing is scheduled: no backup, drill or maintenance in the inventory has a schedule"
     colour = get_colours()
-    cells = [["CLUSTER", "WHAT", "WHEN", "NEXT", "LAST", "", "MISSED", "SKIPPED"]]
+    cells = [["CLUSTER", "WHAT", "WHEN", "NEXT", "LAST", "", "MISSED", "OVERLAPS"]]
     for each in rows:
         last = each["last"] or {"at": "-", "outcome": "-", "reason": None}
         following = colour("paused", "yellow") if each["paused"] else each["next"] or "-"
@@ -384,7 +384,11 @@ def format_schedule_notes(row: dict[str, Any], here: CliContext) -> list[str]:
     said = [
         f"{each['message']}: {each['evidence']}\n  next: {here.command(each['next'])}" for each in row["findings"]
     ]
-    return said or ([f"{row['cluster']}: {row['note'] or 'paused'}"] if row["paused"] else [])
+    if not said and row["paused"]:
+        return [f"{row['cluster']}: {row['note'] or 'paused'}"]
+    if not said and row["last"] and row["last"]["outcome"] == "skipped":
+        return [f"{row['cluster']}: the last run was skipped: {row['last']['reason']}"]
+    return said
 
 
 def render_runs(runs: "tuple[ScheduleRun, ...]") -> str:

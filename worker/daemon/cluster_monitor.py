@@ -3,13 +3,14 @@
 import math
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
-from quorate.errors import NoAnswer, QuorateError
+from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import (
@@ -30,6 +31,7 @@ from worker.key_checks import check_encryption
 from worker.runtime.wiring import Wiring
 
 THIN_S = 3600.0
+READ_S = 20.0  # for a store to answer, or three times as long as its last answer took
 
 
 @dataclass(slots=True)
@@ -45,6 +47,15 @@ class StoreMonitor:
     catalogued: CachedBackupIndex
     latest: Manifest | None = None
     attempted: float = 0.0
+    index: BackupIndex | None = None  # of the last read that succeeded
+    error: QuorateError | None = None  # of the last read, or of the present one if it is overdue
+    failing_since: float = 0.0  # this and the next one are times of `time.monotonic()`
+    read_began: float | None = None  # of the read that is under way
+    read_s: float = READ_S  # duration of the last read; the first one fetches every manifest
+
+    @property
+    def is_readable(self) -> bool:
+        return self.index is not None and self.error is None
 
     @property
     def place(self) -> str:
@@ -62,22 +73,40 @@ class StoreMonitor:
 
     def read(self) -> None:
         """Read the store. If it does not answer, keep the known figures and report the failure."""
-        reachable = 0.0
+        self.read_began = began = time.monotonic()
+        error: QuorateError | None = Unreachable("the daemon's log has the reason")
         try:
             self.tell_catalogue()
-            reachable = 1.0
+            error, self.read_s = None, time.monotonic() - began
+        except QuorateError as raised:
+            error = raised
+            raise
         finally:
-            told = MetricSample("quorate_store_reachable", (self.name, self.store), reachable)
-            self.board.tell(f"store of {self.place}", (told,))
+            self.read_began = None
+            self._note_result(error, began)
+
+    def notice_silence(self) -> None:
+        """Count a read that is overdue as failed. It goes on: a dead file server never ends it."""
+        limit_s = max(READ_S, 3 * self.read_s)
+        if (began := self.read_began) is not None and time.monotonic() - began > limit_s:
+            self._note_result(Unreachable(f"{self.store} has not answered within {limit_s:.0f} s"), began)
+
+    def _note_result(self, error: QuorateError | None, began: float) -> None:
+        if self.error is None:
+            self.failing_since = began
+        self.error = error
+        reachable = MetricSample("quorate_store_reachable", (self.name, self.store), float(error is None))
+        self.board.tell(f"store of {self.place}", (reachable,))
 
     def tell_catalogue(self) -> None:
-        shelf = self.catalogued.look(self.there)
+        self.index = shelf = self.catalogued.look(self.there)
         doubted = self.catalogued.doubted(shelf, self.cluster.trust, self.doubt)
         self.latest = find_newest_backup(shelf.sound(doubted), ())
         self.attempted = max((each.created_at.timestamp() for each in shelf.manifests), default=0.0)
         figures = tuple(self.figures(shelf, doubted))
         self.board.tell(f"catalogue of {self.place}", figures)
-        self.kept.keep(self.place, self.latest, figures)
+        with suppress(OSError):  # a full disk of this machine says nothing about the store
+            self.kept.keep(self.place, self.latest, figures)
 
     def figures(self, shelf: BackupIndex, doubted: Mapping[str, str]) -> Iterator[MetricSample]:
         yield MetricSample("quorate_catalogue_read_timestamp_seconds", (self.name, self.store), time.time())

@@ -2,12 +2,17 @@
 
 import logging
 import sys
+import time
+import traceback
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Any
 
 import structlog
 from temporalio.exceptions import ApplicationError
 from temporalio.runtime import LoggingConfig, Runtime, TelemetryConfig
 
+REPEAT_S = 3600.0
 SHARED_PROCESSORS: list[Any] = [
     structlog.contextvars.merge_contextvars,
     structlog.stdlib.add_log_level,
@@ -16,6 +21,31 @@ SHARED_PROCESSORS: list[Any] = [
     structlog.processors.StackInfoRenderer(),
     structlog.processors.format_exc_info,
 ]
+
+
+@dataclass(slots=True)
+class RepeatedDefects:
+    """A filter that lets the same stack trace pass once an hour."""
+
+    now: Callable[[], float] = time.monotonic
+    logged: dict[str, float] = field(default_factory=dict)  # time by stack
+
+    def __call__(self, record: logging.LogRecord) -> bool:
+        if not (stack := get_stack(record)):
+            return True
+        now = self.now()
+        recent = {known: at for known, at in self.logged.items() if now - at < REPEAT_S}
+        self.logged = {stack: now, **recent}
+        return stack not in recent
+
+
+def get_stack(record: logging.LogRecord) -> str:
+    """Return the frames of the record's stack trace, without the error's message, which may differ each time."""
+    if isinstance(record.msg, dict):  # of structlog, which has formatted it
+        text = str(record.msg.get("exception", ""))
+    else:
+        text = "".join(traceback.format_tb(record.exc_info[2])) if record.exc_info else ""
+    return "\n".join(line for line in text.splitlines() if line.lstrip().startswith("File "))
 
 
 def configure_logging() -> None:
@@ -28,6 +58,7 @@ def configure_logging() -> None:
     )
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(formatter)
+    handler.addFilter(RepeatedDefects())
     root = logging.getLogger()
     root.handlers, root.level = [handler], logging.INFO
     logging.getLogger("temporalio.activity").addFilter(is_unforeseen)

@@ -30,14 +30,15 @@ FAMILIES = {"gauge": GaugeMetricFamily, "counter": CounterMetricFamily}
 class MetricBoard(Collector):
     """The last figures of every source. Each source replaces all of its figures at once."""
 
-    said: dict[str, tuple[MetricSample, ...]] = field(default_factory=dict)
+    figures: dict[str, tuple[MetricSample, ...]] = field(default_factory=dict)  # by source
+    parts: tuple["MetricBoard", ...] = ()  # one for each cluster, so that its figures go when it leaves the inventory
 
     def tell(self, source: str, figures: Iterable[MetricSample]) -> None:
-        self.said = {**self.said, source: tuple(figures)}
+        self.figures[source] = tuple(figures)
 
     def collect(self) -> Iterator[Metric]:
         by_name: dict[str, list[MetricSample]] = {}
-        for figures in self.said.values():
+        for figures in (each for board in (self, *self.parts) for each in board.figures.copy().values()):
             for figure in figures:
                 by_name.setdefault(figure.name, []).append(figure)
         for metric in METRICS:

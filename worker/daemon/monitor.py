@@ -1,9 +1,10 @@
 """Background monitoring: threads that poll clusters, stores and records and update the metrics.
 
-They change nothing.
+They change no cluster and no backup.
 """
 
 import asyncio
+import math
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
@@ -16,10 +17,11 @@ from typing import Any, TypeVar
 import structlog
 from temporalio.service import RPCError
 
-from quorate.drill.coverage import list_drill_coverage, sample_drill_coverage
-from quorate.drill.coverage import select_drill_runs as drilled
+from quorate.drill.coverage import DrillRun, list_drill_coverage, sample_drill_coverage, select_drill_runs
 from quorate.errors import Failed, Unreachable
 from quorate.etcd.revision_clock import SAMPLE_EVERY_S
+from quorate.inventory.models import Inventory
+from quorate.monitoring.incidents import find_open_incidents
 from quorate.monitoring.metrics import (
     MetricSample,
     RunOutcome,
@@ -28,27 +30,37 @@ from quorate.monitoring.metrics import (
     sample_runs,
 )
 from quorate.monitoring.notifications import (
+    BLOCKED_OUTCOME,
     Notification,
     build_approval_notification,
     build_hold_notification,
     build_run_notifications,
 )
+from quorate.monitoring.obstacles import OVERDUE_CAUSE
 from quorate.schedule.temporal_names import BACKUP_TASK, parse_schedule_task
 from worker.daemon.cluster_monitor import ClusterMonitor, build_cluster_monitor
+from worker.daemon.health import DaemonReadiness
 from worker.daemon.left_out_watch import LeftOutWatch
 from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard
-from worker.daemon.operation_history import OperationHistory, measure_audit
+from worker.daemon.obstacle_watch import ObstacleWatch
+from worker.daemon.operation_history import FinishedOperation, OperationHistory, measure_audit
 from worker.daemon.periodic_checks import CheckPool, PeriodicCheck, run_and_describe_failure, start_thread
+from worker.daemon.record_removal import RecordRemoval
 from worker.daemon.remedy_watch import LOOK_S, RemedyWatch, ServerOperations
 from worker.daemon.schedule_status import ScheduleStatus, survey_schedules
 from worker.daemon.wanted_schedules import WantedSchedule
-from worker.daemon.webhook_notifications import DeadMansSwitch, NotificationOutbox, WebhookReceiver
+from worker.daemon.webhook_notifications import GIVEN_UP_S, DeadMansSwitch, NotificationOutbox, WebhookReceiver
+from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import ask_few_at_once
 from worker.runtime.operations_client import OperationsClient, OperationStatus, get_version
 from worker.runtime.wiring import Wiring
+from worker.state.removed_records import read_removed_counts
+from worker.state.state_disk import get_free_bytes
 
 LEFT_OUT_S = 1.0
 CATALOGUE_S = 60.0
+RETRY_S = 10.0  # for a store that has failed
+OBSTACLES_S = 5.0
 HIDDEN_S = 600.0  # the store has to list every version for it
 RECORDS_S = 15.0
 ACTIVE_S = 10.0
@@ -61,6 +73,29 @@ T = TypeVar("T")
 log = structlog.get_logger("quorate.eyes")
 
 
+@dataclass(frozen=True, slots=True)
+class WatchedCluster:
+    """Everything that watches one cluster. It is built again when `entry` changes."""
+
+    entry: object  # the parts of the inventory that it depends on
+    monitor: ClusterMonitor
+    left_out: LeftOutWatch
+    remedies: RemedyWatch | None
+    checks: tuple[PeriodicCheck, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RecordSummary:
+    """What the records say. It is computed again only when one of them has changed."""
+
+    past: Mapping[str, FinishedOperation] | None = None  # None before the first read
+    runs: tuple[RunOutcome, ...] = ()
+    notices: tuple[Notification, ...] = ()
+    incidents: frozenset[str] = frozenset()  # those that are open
+    drills: tuple[DrillRun, ...] = ()
+    failed_backups: tuple[RunOutcome, ...] = ()  # the last one of each cluster
+
+
 @dataclass(slots=True)
 class DaemonMonitor:
     """All checks of one daemon."""
@@ -68,36 +103,40 @@ class DaemonMonitor:
     wiring: Wiring
     operations: OperationsClient
     loop: asyncio.AbstractEventLoop
+    readiness: DaemonReadiness = field(default_factory=DaemonReadiness)
     board: MetricBoard = field(default_factory=MetricBoard)
-    clusters: tuple[ClusterMonitor, ...] = ()
-    left_out: tuple[LeftOutWatch, ...] = ()
-    remedies: tuple[RemedyWatch, ...] = ()
+    watched: Mapping[str, WatchedCluster] = field(default_factory=dict)
     receivers: tuple[WebhookReceiver, ...] = ()
     past: OperationHistory = field(init=False)
-    runs: tuple[RunOutcome, ...] = ()
+    outbox: NotificationOutbox = field(init=False)
+    last_figures: LastCatalogueFigures = field(init=False)
+    obstacles: ObstacleWatch = field(init=False)
+    summary: RecordSummary = field(default_factory=RecordSummary)
+    summarized: Inventory | None = None  # the inventory that was in force then
     holds: tuple[Notification, ...] = ()
     answered: float = field(default_factory=time.monotonic)  # time of Temporal's last answer
+    pool: CheckPool = field(default_factory=lambda: CheckPool(()))
+    threads: dict[str, threading.Event] = field(default_factory=dict)  # by check, the event that ends its thread
 
     def __post_init__(self) -> None:
         settings = self.wiring.settings
-        outbox = NotificationOutbox(settings.state / "notices.json")
-        self.receivers = tuple(
-            WebhookReceiver(each, self.wiring.webhooks, self.wiring.secrets, outbox, self.notices)
-            for each in settings.inventory.notify.webhooks
-        )
         self.past = OperationHistory(settings.operations)
-        kept = LastCatalogueFigures(settings.state / "figures.json")
-        self.clusters = tuple(
-            build_cluster_monitor(self.wiring, self.board, kept, name, cluster)
-            for name, cluster in settings.inventory.clusters.items()
-        )
-        self.left_out = tuple(
-            LeftOutWatch(self.wiring, self.board, each.name, each.cluster) for each in self.clusters
-        )
-        server = ServerOperations(self.operations, self.asked, lambda: self.runs)
-        watches = (RemedyWatch(self.wiring, server, each.name, each.get_statuses) for each in self.clusters)
-        self.remedies = tuple(each for each in watches if each.is_needed)
+        self.outbox = NotificationOutbox(settings.state / "notices.json")
+        self.last_figures = LastCatalogueFigures(settings.state / "figures.json")
+        self.obstacles = ObstacleWatch(self.readiness)
         self.board.tell("build", [MetricSample("quorate_build_info", (get_version(),), 1.0)])
+
+    @property
+    def clusters(self) -> tuple[ClusterMonitor, ...]:
+        return tuple(each.monitor for each in self.watched.values())
+
+    @property
+    def left_out(self) -> tuple[LeftOutWatch, ...]:
+        return tuple(each.left_out for each in self.watched.values())
+
+    @property
+    def remedies(self) -> tuple[RemedyWatch, ...]:
+        return tuple(each.remedies for each in self.watched.values() if each.remedies)
 
     @property
     def looks(self) -> Iterator[tuple[str, Callable[[], None], float]]:
@@ -106,32 +145,64 @@ class DaemonMonitor:
         yield "records", self.records, RECORDS_S
         yield "operations", self.active, ACTIVE_S
         yield "schedules", self.scheduled, SCHEDULES_S
+        yield "obstacles", self.look_for_obstacles, OBSTACLES_S
         for receiver in self.receivers:
             yield f"webhook {receiver.name}", partial(self.tell, receiver), NOTICES_S
-        if url := self.wiring.settings.inventory.notify.deadman:
-            yield (
-                "dead man's switch",
-                DeadMansSwitch(url, self.wiring.webhooks, self.wiring.secrets, self.silent_s).ping,
-                PING_S,
+        if self.wiring.settings.inventory.notify.deadman:
+            yield "dead man's switch", self.ping_deadman, PING_S
+
+    def reload(self) -> None:
+        """Run the checks that the inventory in `wiring.settings` calls for. Unchanged clusters keep their state."""
+        self.begin()
+        self.pool.replace_checks([check for each in self.watched.values() for check in each.checks])
+        wanted = {name: PeriodicCheck(name, run, every_s) for name, run, every_s in self.looks}
+        for name in self.threads.keys() - wanted.keys():
+            self.threads.pop(name).set()
+        for name in wanted.keys() - self.threads.keys():
+            self.threads[name] = threading.Event()
+            start_thread(wanted[name], self.threads[name])
+
+    def close(self) -> None:
+        for closed in self.threads.values():
+            closed.set()
+        self.pool.close()
+
+    def begin(self) -> None:
+        """Build the watches of clusters and webhooks, with the figures that are available locally."""
+        inventory, before = self.wiring.settings.inventory, self.watched
+        self.watched = {name: self._watch_cluster(name) for name in inventory.clusters}
+        for name, each in before.items():
+            if self.watched.get(name) is not each:
+                self.wiring.clock.connections.close(name)
+        self.board.parts = tuple(each.board for each in self.clusters)
+        known = {each.settings: each for each in self.receivers}
+        self.receivers = tuple(
+            known.get(each)
+            or WebhookReceiver(
+                each, self.wiring.webhooks, self.wiring.secrets, self.outbox, self.notices, self.is_resolved
             )
+            for each in dict.fromkeys(inventory.notify.webhooks)
+        )
+        self.count_waiting()
 
-    @property
-    def cluster_checks(self) -> Iterator[PeriodicCheck]:
-        """Yield all checks that are repeated for each cluster.
-
-        The revision clocks are sampled and written together.
-        """
-        for each in self.clusters:
-            yield PeriodicCheck(f"clock of {each.name}", each.tick, SAMPLE_EVERY_S, f"members of {each.name}")
-            for stock in each.stocks:
-                yield PeriodicCheck(f"catalogue of {stock.place}", stock.read, CATALOGUE_S, stock.store, spread=True)
-                yield PeriodicCheck(
-                    f"what is hidden of {stock.place}", stock.hidden, HIDDEN_S, stock.store, spread=True
-                )
-            own = f"credentials of {each.name}"
-            yield PeriodicCheck(own, each.expiries, CREDENTIALS_S, own, spread=True)
-        for watch in self.remedies:  # one target, so that surveys never take all threads
-            yield PeriodicCheck(f"remedies of {watch.name}", watch.look, LOOK_S, "remedies")
+    def _watch_cluster(self, name: str) -> WatchedCluster:
+        settings = self.wiring.settings
+        cluster, inventory = settings.cluster(name), settings.inventory
+        stores = [inventory.stores[each] for each in cluster.backup.stores]
+        entry = cluster, stores, inventory.records, bool(inventory.notify.webhooks)
+        if (before := self.watched.get(name)) and before.entry == entry:
+            return before
+        monitor = build_cluster_monitor(self.wiring, MetricBoard(), self.last_figures, name, cluster)
+        if failure := run_and_describe_failure(monitor.begin):
+            log.warning("failing", what=name, error=failure)
+        server = ServerOperations(self.operations, self.asked, lambda: self.summary.runs)
+        watch = RemedyWatch(self.wiring, server, name, monitor.get_statuses)
+        remedies = watch if watch.is_needed else None
+        removal = RecordRemoval(monitor, self.past) if inventory.records else None
+        left_out = LeftOutWatch(self.wiring, monitor.board, name, cluster)
+        return WatchedCluster(
+            entry, monitor, left_out, remedies, tuple(list_cluster_checks(monitor, remedies, removal))
+        )
 
     def look_at_left_out(self) -> None:
         """Check the left-out nodes of all clusters at once, because each check reads the records.
@@ -145,22 +216,47 @@ class DaemonMonitor:
         if any(failures):
             raise Failed("; ".join(filter(None, failures)))
 
-    def begin(self) -> None:
-        """Load figures that are available locally before the metrics port opens. Old records are read later."""
-        looks: list[tuple[str, Callable[[], None]]] = [(each.name, each.begin) for each in self.clusters]
-        looks += [(each.name, partial(self.count, each)) for each in self.receivers]
-        for name, look in looks:
-            if failure := run_and_describe_failure(look):
-                log.warning("failing", what=name, error=failure)
-
     def records(self) -> None:
-        past = self.past.look()
-        self.runs = runs = tuple(run for told in past.values() for run in told.runs)
+        """Measure what the records in the state directory say."""
+        settings = self.wiring.settings
+        with self.past.lock:  # a record that is being removed is counted once
+            past = self.past.look()
+            if past is not self.summary.past or settings.inventory is not self.summarized:
+                self._summarize(past, settings)
         attempted = {each.name: each.stock.attempted for each in self.clusters}
-        self.board.tell("runs", (*sample_runs(runs, attempted), *sample_failed_backups(runs, attempted)))
-        self.board.tell("audit", measure_audit(past))
-        held = list_drill_coverage(self.wiring.settings.inventory, drilled(runs), datetime.now(UTC))
+        self.board.tell("attempts", sample_failed_backups(self.summary.failed_backups, attempted))
+        held = list_drill_coverage(settings.inventory, self.summary.drills, datetime.now(UTC))
         self.board.tell("drills", sample_drill_coverage(held))
+
+    def _summarize(self, past: Mapping[str, FinishedOperation], settings: Settings) -> None:
+        clusters, now = settings.inventory.clusters, time.time()
+        runs = tuple(sorted((run for each in past.values() for run in each.runs), key=lambda run: run.began))
+        backups = [run for run in runs if run.kind == "backup"]
+        self.board.tell("runs", sample_runs(runs, clusters, read_removed_counts(settings.state)))
+        self.board.tell("audit", measure_audit(past))
+        self.obstacles.last_backups = {run.cluster: run for run in backups}
+        self.summarized, self.summary = (
+            settings.inventory,
+            RecordSummary(
+                past,
+                runs,
+                notices=tuple(build_run_notifications(run for run in runs if now - run.ended < GIVEN_UP_S)),
+                incidents=find_open_incidents(
+                    runs, {name: len(each.backup.stores) for name, each in clusters.items()}
+                ),
+                drills=tuple(select_drill_runs(runs)),
+                failed_backups=tuple({run.cluster: run for run in backups if run.result == "failed"}.values()),
+            ),
+        )
+
+    def look_for_obstacles(self) -> None:
+        """Measure whether backups are possible."""
+        clusters = self.clusters
+        for stock in (stock for each in clusters for stock in each.stocks):
+            stock.notice_silence()
+        self.board.tell("obstacles", self.obstacles.look(clusters, time.time()))
+        free_bytes = get_free_bytes(self.wiring.settings.state)
+        self.board.tell("disk", [MetricSample("quorate_state_free_bytes", (), free_bytes)])
 
     def active(self) -> None:
         """Measure running operations, which Temporal knows."""
@@ -178,7 +274,11 @@ class DaemonMonitor:
     def scheduled(self) -> None:
         """Measure schedules and missed runs, which Temporal knows."""
         found = self.asked(survey_schedules(self.wiring.settings, self.operations.client))
-        self.board.tell("schedules", measure_schedules(found))
+        figures = tuple(measure_schedules(found))
+        self.obstacles.paused = {
+            each.labels[0] for each in figures if each.name == "quorate_schedule_paused" and each.value
+        }
+        self.board.tell("schedules", figures)
 
     def asked(self, question: Coroutine[Any, Any, T]) -> T:
         """Query Temporal from a thread: its client belongs to the daemon's event loop."""
@@ -193,23 +293,66 @@ class DaemonMonitor:
         return await ask_few_at_once(self.operations.glimpse_of, found)
 
     def notices(self) -> Iterator[Notification]:
-        """Yield all notifications that the records call for."""
-        yield from build_run_notifications(self.runs)
+        """Yield all notifications that the records and the present state call for."""
+        yield from self.summary.notices
+        yield from self.obstacles.notices
         yield from self.holds
         for watch in self.remedies:
             yield from watch.notices
+
+    def is_resolved(self, notice: Notification) -> bool:
+        """Whether the incident of a notification is seen to be over. Right after a start nothing has been seen."""
+        if notice.incident in self.obstacles.began or self.readiness.find_own_obstacle():
+            return False
+        if (watched := self.watched.get(notice.cluster)) is None:
+            return True
+        if notice.outcome == BLOCKED_OUTCOME and notice.incident.endswith(f"/{OVERDUE_CAUSE}"):
+            last = self.obstacles.last_backups.get(notice.cluster)
+            return last is not None and last.ended > notice.at
+        summary = self.summary
+        return (
+            summary.past is not None
+            and notice.incident not in summary.incidents
+            and watched.monitor.stock.is_readable
+        )
 
     def tell(self, receiver: WebhookReceiver) -> None:
         try:
             receiver.send()
         finally:
-            self.count(receiver)
+            self.count_waiting()
 
-    def count(self, receiver: WebhookReceiver) -> None:
-        self.board.tell(f"notices for {receiver.name}", receiver.figures)
+    def count_waiting(self) -> None:
+        self.board.tell("notices", (figure for each in self.receivers for figure in each.figures))
+
+    def ping_deadman(self) -> None:
+        if own := self.readiness.find_own_obstacle():
+            raise Failed(f"the dead man's switch is left alone: {own.message}")
+        if url := self.wiring.settings.inventory.notify.deadman:
+            DeadMansSwitch(url, self.wiring.webhooks, self.wiring.secrets, self.silent_s).ping()
 
     def silent_s(self) -> float:
         return time.monotonic() - self.answered
+
+
+def list_cluster_checks(
+    monitor: ClusterMonitor, remedies: RemedyWatch | None, removal: RecordRemoval | None
+) -> Iterator[PeriodicCheck]:
+    """Yield the checks that are repeated for one cluster. The revision clocks of all are sampled together."""
+    name = monitor.name
+    yield PeriodicCheck(f"clock of {name}", monitor.tick, SAMPLE_EVERY_S, f"members of {name}")
+    for stock in monitor.stocks:
+        yield PeriodicCheck(
+            f"catalogue of {stock.place}", stock.read, CATALOGUE_S, stock.store, spread=True, retry_s=RETRY_S
+        )
+        yield PeriodicCheck(f"what is hidden of {stock.place}", stock.hidden, HIDDEN_S, stock.store, spread=True)
+    yield PeriodicCheck(
+        f"credentials of {name}", monitor.expiries, CREDENTIALS_S, f"credentials of {name}", spread=True
+    )
+    if remedies:  # one target, so that surveys never take all threads
+        yield PeriodicCheck(f"remedies of {name}", remedies.look, LOOK_S, "remedies")
+    if removal:
+        yield PeriodicCheck(f"old records of {name}", removal.remove_when_due, RECORDS_S, "old records")
 
 
 def list_running_kinds(running: Iterable[OperationStatus]) -> list[tuple[str, str]]:
@@ -253,20 +396,20 @@ def measure_schedules(
 
 
 @contextmanager
-def start_monitor(wiring: Wiring, operations: OperationsClient) -> Iterator[DaemonMonitor]:
-    """Start all checks.
+def start_monitor(
+    wiring: Wiring, operations: OperationsClient, readiness: DaemonReadiness | None = None
+) -> Iterator[DaemonMonitor]:
+    """Start all checks of the active daemon.
 
     Those that concern every cluster have threads of their own, so that a slow cluster or store does not delay them.
     """
-    closed = threading.Event()
-    eyes = DaemonMonitor(wiring, operations, asyncio.get_running_loop())
-    eyes.begin()
-    pool = CheckPool(tuple(eyes.cluster_checks))
-    pool.start()
-    for look in eyes.looks:
-        start_thread(PeriodicCheck(*look), closed)
+    readiness = readiness or DaemonReadiness(worked=math.inf, answered=math.inf)
+    monitor = DaemonMonitor(wiring, operations, asyncio.get_running_loop(), readiness)
+    monitor.pool.start()
     try:
-        yield eyes
+        monitor.reload()
+        readiness.active = True
+        yield monitor
     finally:
-        closed.set()
-        pool.close()
+        monitor.close()
+        readiness.active, readiness.clusters = False, ()

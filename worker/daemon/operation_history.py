@@ -1,8 +1,11 @@
 """Read finished operations from the records in the state directory."""
 
 import json
-import time
-from collections.abc import Iterator
+import os
+import shutil
+import sys
+import threading
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -15,15 +18,19 @@ from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.drill.coverage import DrillCoverage, DrillRun, list_drill_coverage, select_drill_runs
 from quorate.engine.operation_records import CLUSTER_FILE, OUTCOME_KEY
 from quorate.engine.recovery_times import DrillVerdict, RecoveryTimes
+from quorate.engine.runbook import Outcome
 from quorate.inventory.models import Inventory
 from quorate.monitoring.metrics import MetricSample, RunOutcome, list_outcomes
 from quorate.operation_ids import parse_operation_time
 from worker.state.operation_record import OperationRecord
+from worker.state.record_names import RecordNames
+from worker.state.removed_records import RunCounts, add_removed_counts
 
 PROVEN_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)  # verdicts of drills whose recovery time counts
 TIME_LETTERS = 10  # time part of a ULID
 CLOCK_ADAPTER: TypeAdapter[RecoveryTimes] = TypeAdapter(RecoveryTimes)
-RECHECK_S = 3600.0  # sealed records are read again at this interval, or earlier if a file was added or removed
+CHECKED_IN_TURN = 120  # at each look; a year of hourly backups of one cluster then takes an hour
+REMOVING_DIRECTORY = "record.part"  # relative to the state directory
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,54 +40,104 @@ class FinishedOperation:
     runs: tuple[RunOutcome, ...] = ()
     sealed_at: float = 0.0  # 0: not sealed
     broken: tuple[str, ...] = ()
+    fingerprint: int = 0  # of its files when they were read
 
-
-@dataclass(frozen=True, slots=True)
-class CachedOperation:
-    told: FinishedOperation
-    changed: tuple[int, ...]  # modification times of its directories when it was read
-    read: float
+    @property
+    def may_change(self) -> bool:
+        """Whether it runs, can be adopted, or may get a missing chain from another daemon."""
+        return not self.sealed_at or bool(self.broken) or any(run.result == Outcome.HELD for run in self.runs)
 
 
 @dataclass(slots=True)
 class OperationHistory:
-    """A cache of finished operations.
+    """A cache of finished operations, of which there may be years.
 
-    It reads only records that may have changed, because there may be years of them.
+    A record is read again only if its files have changed. Each look checks that for the records that may change, and
+    for a fixed number of the others in turn, so that its cost does not depend on the age of the state directory.
     """
 
     root: Path
-    recheck_s: float = RECHECK_S
-    known: dict[str, CachedOperation] = field(default_factory=dict)
+    names: RecordNames = field(init=False)
+    listed: frozenset[str] = frozenset()
+    known: Mapping[str, FinishedOperation] = field(default_factory=dict)
+    watched: frozenset[str] = frozenset()  # those that may change
+    unchecked: list[str] = field(default_factory=list)  # the rest of the present round
+    lock: threading.RLock = field(default_factory=threading.RLock)
 
-    def look(self) -> dict[str, FinishedOperation]:
-        names = [path.name for path in self.root.iterdir() if path.is_dir()] if self.root.is_dir() else []
-        self.known = {name: self._again(self.root / name) for name in names}
-        return {name: known.told for name, known in self.known.items()}
+    def __post_init__(self) -> None:
+        self.names = RecordNames(self.root)
 
-    def _again(self, home: Path) -> CachedOperation:
-        now, changed = time.monotonic(), read_change_times(home)
-        before = self.known.get(home.name)
-        if before and before.told.sealed_at and before.changed == changed and now - before.read < self.recheck_s:
-            return before
-        return CachedOperation(read_finished_operation(home), changed, now)
+    def look(self) -> Mapping[str, FinishedOperation]:
+        """Return all operations by id. The result is the same object as long as nothing has changed."""
+        with self.lock:
+            names = self.names.read()
+            added, gone = ((), ()) if names is self.listed else (names - self.listed, self.listed - names)
+            self.unchecked = self.unchecked or list(self.known)
+            due = {*added, *self.watched, *self.unchecked[-CHECKED_IN_TURN:]} & names
+            changed = dict(filter(None, map(self._read_if_changed, due)))
+            del self.unchecked[-CHECKED_IN_TURN:]
+            if changed or gone:
+                self.known = {name: each for name, each in {**self.known, **changed}.items() if name in names}
+                self.watched = frozenset(name for name, each in self.known.items() if each.may_change)
+            self.listed = names
+            return self.known
+
+    def remove(self, operations: Sequence[str]) -> int:
+        """Remove records, and return their number. Each is first moved away, so that nobody reads half of it."""
+        state, removed = self.root.parent, RunCounts()
+        with self.lock:
+            known = self.look()
+            try:
+                for name in operations:
+                    shutil.rmtree(state / REMOVING_DIRECTORY, ignore_errors=True)
+                    shutil.move(self.root / name, state / REMOVING_DIRECTORY)
+                    removed.update((run.cluster, run.kind, run.result) for run in known[name].runs)
+            finally:
+                shutil.rmtree(state / REMOVING_DIRECTORY, ignore_errors=True)
+                if removed:
+                    add_removed_counts(state, removed)
+        return len(operations)
+
+    def _read_if_changed(self, name: str) -> tuple[str, FinishedOperation] | None:
+        home, before = self.root / name, self.known.get(name)
+        try:
+            files = stat_record_files(home)
+            if before and before.fingerprint == compute_fingerprint(files):
+                return None
+            return name, read_finished_operation(home, files)
+        except FileNotFoundError:
+            return name, FinishedOperation()  # a file was renamed just now; the next look reads it
 
 
-def read_change_times(home: Path) -> tuple[int, ...]:
-    return tuple(each.stat().st_mtime_ns for each in (home, home / "audit") if each.is_dir())
+def stat_record_files(home: Path) -> dict[str, os.stat_result]:
+    """Find outcomes and audit chains, by their path in the record. Plans and lists of keys are large and left out."""
+    found = {}
+    for folder, prefix, suffix in (("", "outcome", ".json"), ("audit/", "", ".jsonl")):
+        with suppress(FileNotFoundError), os.scandir(f"{home}/{folder}") as entries:
+            found |= {
+                folder + each.name: each.stat()
+                for each in entries
+                if each.name.startswith(prefix) and each.name.endswith(suffix)
+            }
+    return dict(sorted(found.items()))
 
 
-def read_finished_operation(home: Path) -> FinishedOperation:
-    """Read one operation without its plans and lists of keys, because they are large."""
-    paths = sorted([*home.glob("outcome*.json"), *home.glob("audit/*.jsonl")])
-    files = {str(path.relative_to(home)): path.read_text(errors="replace") for path in paths}
-    ended = {path.name: path.stat().st_mtime for path in paths}
-    record = OperationRecord(home.name, str(home), files)
-    runs = tuple(build_runs(record, read_operation_cluster(home), ended))
-    if not any(is_chain_sealed(lines) for lines in record.chains.values()):
-        return FinishedOperation(runs)  # the last line may be incomplete because it is being written
+def compute_fingerprint(files: Mapping[str, os.stat_result]) -> int:
+    """Return a number that every write changes: a program cannot set the change time of a file."""
+    return hash(tuple((name, each.st_size, each.st_ctime_ns) for name, each in files.items()))
+
+
+def read_finished_operation(home: Path, files: Mapping[str, os.stat_result]) -> FinishedOperation:
+    texts = {name: (home / name).read_text(errors="replace") for name in files}
+    record, fingerprint = OperationRecord(home.name, str(home), texts), compute_fingerprint(files)
+    ended = {name: each.st_mtime for name, each in files.items()}
+    runs, chains = tuple(build_runs(record, read_operation_cluster(home), ended)), record.chains
+    if not any(is_chain_sealed(lines) for lines in chains.values()):
+        return FinishedOperation(
+            runs, fingerprint=fingerprint
+        )  # the last line may be incomplete: it is being written
     return FinishedOperation(
-        runs, max(map(read_seal_time, record.chains.values())), find_broken_records(record.chains)
+        runs, max(map(read_seal_time, chains.values())), find_broken_records(chains), fingerprint
     )
 
 
@@ -97,17 +154,22 @@ def build_runs(record: OperationRecord, cluster: str, ended: dict[str, float]) -
     for name in record.files:
         if OUTCOME_KEY.search(f"/{name}") and (outcome := record.json(name)):
             yield RunOutcome(
-                cluster=cluster,
-                kind=kind,
-                result=str(outcome.get("outcome", "")),
+                cluster=sys.intern(cluster),  # a year of runs shares these few words
+                kind=sys.intern(kind),
+                result=sys.intern(str(outcome.get("outcome", ""))),
                 began=parse_start_time(record.operation),
                 operation=record.operation,
-                file=name,
+                file=sys.intern(name),
                 ended=ended.get(name, 0.0),
                 why=describe_failure(outcome),
                 snapshot=str(outcome.get("snapshot") or ""),
                 scenario=str(outcome.get("scenario") or ""),
                 rto_s=get_measured_s(outcome) if outcome.get("outcome") in PROVEN_VERDICTS else None,
+                error=str(error.get("kind") or "") if isinstance(error := outcome.get("error"), dict) else "",
+                started=tuple(map(str, outcome.get("operations") or ())),
+                worse=tuple(
+                    (str(each.get("message")), str(each.get("next") or "")) for each in outcome.get("worse") or ()
+                ),
             )
 
 
@@ -136,7 +198,7 @@ def parse_start_time(operation: str) -> float:
         return 0.0
 
 
-def measure_audit(past: dict[str, FinishedOperation]) -> Iterator[MetricSample]:
+def measure_audit(past: Mapping[str, FinishedOperation]) -> Iterator[MetricSample]:
     closed = [told for told in past.values() if told.sealed_at]
     yield MetricSample("quorate_audit_chain_ok", (), float(not any(told.broken for told in past.values())))
     yield MetricSample("quorate_audit_trails", ("sealed",), len(closed))

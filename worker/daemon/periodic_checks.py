@@ -1,10 +1,12 @@
 """Periodic checks: some on a thread of their own, those of clusters on a few threads that all clusters share."""
 
+import math
 import random
+import re
 import threading
 import time
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from queue import SimpleQueue
@@ -15,6 +17,7 @@ from quorate.errors import QuorateError
 
 THREADS = 16
 PER_TARGET = 4  # a store that hangs blocks at most so many threads
+NUMBER = re.compile(r"0x[0-9a-f]+|\d+")
 log = structlog.get_logger("quorate.eyes")
 
 
@@ -23,7 +26,8 @@ class PeriodicCheck:
     """One check and its interval.
 
     `target` is the part that it queries: a cluster, or a store that many clusters share. After a start all checks are
-    due at once. With `spread` the second runs are distributed over the interval.
+    due at once. With `spread` the second runs are distributed over the interval. `retry_s` is a shorter interval
+    after a failure.
     """
 
     name: str
@@ -31,6 +35,7 @@ class PeriodicCheck:
     every_s: float
     target: str = ""
     spread: bool = False
+    retry_s: float = math.inf
     failure: str = ""
     due: float = 0.0
 
@@ -38,8 +43,8 @@ class PeriodicCheck:
         return self.due < other.due
 
     def note(self, failure: str) -> None:
-        """Log when a failure begins and when it ends."""
-        if failure != self.failure:
+        """Log when a failure begins and when it ends. One that differs only in its numbers is the same."""
+        if NUMBER.sub("", failure) != NUMBER.sub("", self.failure):
             if failure:
                 log.warning("failing", what=self.name, error=failure)
             else:
@@ -84,21 +89,36 @@ class CheckPool:
     not the end of the process.
     """
 
-    checks: Sequence[PeriodicCheck]
+    checks: Collection[PeriodicCheck]
     asleep: list[PeriodicCheck] = field(init=False)  # a heap: the check that is due next comes first
     held_back: dict[str, deque[PeriodicCheck]] = field(default_factory=lambda: defaultdict(deque))  # by target
     under_way: Counter[str] = field(default_factory=Counter)  # by target
     ready: SimpleQueue[PeriodicCheck | None] = field(default_factory=SimpleQueue)
     changed: threading.Condition = field(default_factory=threading.Condition)
+    threads: int = 0
     closed: bool = False
 
     def __post_init__(self) -> None:
-        self.asleep = list(self.checks)
+        self.asleep, self.checks = list(self.checks), frozenset(self.checks)
 
     def start(self) -> None:
         threading.Thread(target=self._dispatch, name="checks", daemon=True).start()
-        for number in range(min(THREADS, len(self.checks))):
-            threading.Thread(target=self._work, name=f"checks-{number}", daemon=True).start()
+        self._add_threads()
+
+    def replace_checks(self, checks: Collection[PeriodicCheck]) -> None:
+        """Run these checks from now on. New ones are due at once, the others keep their times."""
+        with self.changed:
+            for check in checks:
+                if check not in self.checks:
+                    heappush(self.asleep, check)
+            self.checks = frozenset(checks)
+            self.changed.notify()
+        self._add_threads()
+
+    def _add_threads(self) -> None:
+        while self.threads < min(THREADS, len(self.checks)):
+            threading.Thread(target=self._work, name=f"checks-{self.threads}", daemon=True).start()
+            self.threads += 1
 
     def close(self) -> None:
         with self.changed:
@@ -116,6 +136,8 @@ class CheckPool:
                     self.changed.wait(wait_s)
                     continue
                 check = heappop(self.asleep)
+                if check not in self.checks:
+                    continue
                 if self.under_way[check.target] < PER_TARGET:
                     self._hand_out(check)
                 else:
@@ -128,12 +150,12 @@ class CheckPool:
     def _work(self) -> None:
         while (check := self.ready.get()) and not self.closed:
             began = time.monotonic()
-            failure = run_and_describe_failure(check.run)
+            failure = run_and_describe_failure(check.run) if check in self.checks else check.failure
             if self.closed:
                 return
             check.note(failure)
             interval_s = check.every_s * (random.random() if check.spread else 1.0)  # noqa: S311
-            check.due, check.spread = began + interval_s, False
+            check.due, check.spread = began + min(interval_s, check.retry_s if failure else math.inf), False
             with self.changed:
                 self._put_back(check)
 

@@ -195,10 +195,14 @@ def find_failed_runs(id_: str, want: WantedSchedule | None, now: ScheduleStatus 
 def needs_attention(id_: str, run: ScheduleRun) -> bool:
     """Tell whether somebody has to look at a run.
 
-    A maintenance is skipped when there is little to free, or for a reason that is a finding itself. One that
-    outlasts its run is held, which is told as well.
+    A backup is skipped while another operation has the cluster; if that lasts, its age becomes a finding. A
+    maintenance is skipped when there is little to free, or for a reason that is a finding itself. One that outlasts
+    its run is held, which is told as well.
     """
-    if parse_schedule_task(id_) == MAINTAIN_TASK and (run.outcome == SKIPPED_OUTCOME or run.is_outlasted):
+    task = parse_schedule_task(id_)
+    if run.outcome == SKIPPED_OUTCOME:
+        return task not in {BACKUP_TASK, MAINTAIN_TASK}
+    if task == MAINTAIN_TASK and run.is_outlasted:
         return False
     return run.outcome not in GOOD_OUTCOMES
 
@@ -256,8 +260,10 @@ async def read_schedule_run(client: Client, run: Any, at: datetime) -> ScheduleR
             raise
         return ScheduleRun(run.workflow_id, run.first_execution_run_id, at.timestamp(), "forgotten")
     operation = result.operation if result else str(await seen.memo_value("operation", default=""))
-    waits = not operation and any(
-        each.activity_type.name == PLACE_ACTIVITY for each in seen.raw_description.pending_activities
+    waits = (
+        state == "running"
+        and not operation
+        and any(each.activity_type.name == PLACE_ACTIVITY for each in seen.raw_description.pending_activities)
     )
     return ScheduleRun(run.workflow_id, run.first_execution_run_id, at.timestamp(), state, result, operation, waits)
 

@@ -4,15 +4,22 @@ import hashlib
 import json
 import threading
 import time
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
 from quorate.errors import Denied, Failed, QuorateError
 from quorate.inventory.daemon_settings import Webhook
 from quorate.monitoring.metrics import MetricSample
-from quorate.monitoring.notifications import Notification, build_webhook_body
+from quorate.monitoring.notifications import (
+    REMIND_S,
+    RESOLVED_OUTCOME,
+    Notification,
+    build_resolution,
+    build_webhook_body,
+)
 from quorate.ports import SecretResolver, WebhookSender
 from worker.runtime import temporal_server
 
@@ -23,40 +30,61 @@ SILENT_S = 90.0
 PAGERDUTY_URL = "https://events.pagerduty.com/v2/enqueue"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class NotificationOutbox:
-    """Records what each webhook has received, so that a restart neither loses nor repeats a notification."""
+    """Records what each webhook has received, so that a restart neither loses nor repeats a notification.
+
+    It works from memory, because a full disk has to be notified too.
+    """
 
     path: Path
     lock: threading.Lock = field(default_factory=threading.Lock)
+    receivers: dict[str, dict[str, Any]] = field(init=False)  # in the file's format
+    unsaved: bool = False
+
+    def __post_init__(self) -> None:
+        try:
+            self.receivers = dict(json.loads(self.path.read_text()))
+        except (OSError, ValueError, TypeError):
+            self.receivers = {}
 
     def waiting(self, receiver: str, notices: Iterable[Notification], now: float) -> tuple[Notification, ...]:
         """Return the pending notifications, the oldest first; none from before the webhook was configured."""
-        kept = self._of(receiver, now)
+        kept = self._get_entry(receiver, now)
         left = (each for each in notices if each.at >= kept["since"] and each.id not in kept["told"])
         return tuple(sorted((each for each in left if now - each.at < GIVEN_UP_S), key=lambda each: each.at))
 
-    def tell(self, receiver: str, notice: Notification, now: float) -> None:
+    def get_open_incidents(self, receiver: str, now: float) -> dict[str, Notification]:
+        """Return the last notification that was sent of every incident that the webhook still believes to be open."""
+        return {
+            name: Notification(**fields) for name, fields in self._get_entry(receiver, now).get("open", {}).items()
+        }
+
+    def tell(self, receiver: str, notice: Notification, now: float, *, sent: bool = True) -> None:
+        """Note a notification as done. One that was not sent repeats an open incident."""
+        kept = self._get_entry(receiver, now)
+        told = {id_: at for id_, at in kept["told"].items() if now - at < FORGOTTEN_S}
+        incidents = dict(kept.get("open", {}))
+        if notice.outcome == RESOLVED_OUTCOME:
+            del incidents[notice.incident]
+        elif notice.incident and sent:
+            incidents[notice.incident] = asdict(notice)
         with self.lock:
-            kept = self._read().get(receiver, {"since": now, "told": {}})
-            told = {id_: at for id_, at in kept["told"].items() if now - at < FORGOTTEN_S}
-            self._write(receiver, {**kept, "told": {**told, notice.id: notice.at}})
+            self.receivers[receiver] = {**kept, "told": {**told, notice.id: notice.at}, "open": incidents}
+            self._save()
 
-    def _of(self, receiver: str, now: float) -> dict[str, Any]:
+    def _get_entry(self, receiver: str, now: float) -> dict[str, Any]:
         with self.lock:
-            if (kept := self._read().get(receiver)) is None:
-                kept = {"since": now, "told": {}}
-                self._write(receiver, kept)
-            return kept
+            if receiver not in self.receivers or self.unsaved:
+                self.receivers.setdefault(receiver, {"since": now, "told": {}})
+                self._save()
+            return self.receivers[receiver]
 
-    def _read(self) -> dict[str, dict[str, Any]]:
-        try:
-            return dict(json.loads(self.path.read_text()))
-        except (OSError, ValueError, TypeError):
-            return {}
-
-    def _write(self, receiver: str, kept: dict[str, Any]) -> None:
-        temporal_server.replace_file(self.path, json.dumps({**self._read(), receiver: kept}))
+    def _save(self) -> None:
+        self.unsaved = True
+        with suppress(OSError):  # the next use tries again
+            temporal_server.replace_file(self.path, json.dumps(self.receivers))
+            self.unsaved = False
 
 
 @dataclass(slots=True)
@@ -68,6 +96,7 @@ class WebhookReceiver:
     secrets: SecretResolver
     outbox: NotificationOutbox
     notices: Callable[[], Iterable[Notification]]
+    is_resolved: Callable[[Notification], bool]  # whether the incident of a notification is over
     failures: int = 0
     quiet_until: float = 0.0
     trouble: QuorateError | None = None
@@ -99,7 +128,7 @@ class WebhookReceiver:
 
     def _send_all(self) -> QuorateError | None:
         refused: QuorateError | None = None
-        for notice in self.waiting:
+        for notice in self._list_due():
             try:
                 self._send(notice)
             except Denied as error:
@@ -108,10 +137,22 @@ class WebhookReceiver:
                 return error
         return refused
 
+    def _list_due(self) -> Iterator[Notification]:
+        """Yield what is new, without repetitions of open incidents; then the end of each incident that is over."""
+        for notice in self.waiting:
+            last = self.outbox.get_open_incidents(self.name, time.time()).get(notice.incident)
+            if last and notice.at - last.at < REMIND_S:
+                self.outbox.tell(self.name, notice, time.time(), sent=False)
+            else:
+                yield notice
+        for last in self.outbox.get_open_incidents(self.name, time.time()).values():
+            if self.is_resolved(last):
+                yield build_resolution(last, time.time())
+
     def _send(self, notice: Notification) -> None:
         settings = self.settings
         url = self.secrets.resolve(settings.url).decode() if settings.url else PAGERDUTY_URL
-        key = self.secrets.resolve(settings.key).decode() if settings.key else ""
+        key = self.secrets.resolve(settings.key).decode().strip() if settings.key else ""
         text = json.dumps(build_webhook_body(settings.form, notice, key)).encode()
         self.webhooks.call(f"webhook {self.name}", url.strip(), text)
         self.outbox.tell(self.name, notice, time.time())

@@ -313,8 +313,8 @@ class OperationsClient:
         query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND ExecutionStatus = 'Running'"
         return [await read_operation_run(each) async for each in self.client.list_workflows(query)]
 
-    async def recent(self) -> tuple[OperationRun, ...]:
-        """Return all operations that the server still has.
+    async def recent(self, limit: int = 0) -> tuple[OperationRun, ...]:
+        """Return the newest operations that the server still has: at most `limit`, and never more than LISTED.
 
         A scheduled run is represented by the operation that it started.
         """
@@ -322,8 +322,12 @@ class OperationsClient:
 
         due = " AND ".join(f"WorkflowType != '{each}'" for each in DUE_WORKFLOWS)
         query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND {due}"
+        limit = min(limit or LISTED, LISTED)
         return tuple(
-            [await read_operation_run(each) async for each in self.client.list_workflows(query, limit=LISTED)]
+            [
+                await read_operation_run(each)
+                async for each in self.client.list_workflows(query, limit=limit, page_size=limit)
+            ]
         )
 
     async def list_node_operations(self, cluster: str) -> tuple[OperationRun, ...]:

@@ -15,6 +15,7 @@ from quorate.cluster.left_out_members import (
 )
 from quorate.engine.runbook import Outcome
 from worker.state.operation_record import parse_turn
+from worker.state.record_names import RecordNames
 
 LEFT_OUT_TEXT = '"without":["'  # text in a plan, which is canonical JSON
 START_TEXT = '"step":"start"'  # text in the audit trail from the point of no return on
@@ -36,15 +37,17 @@ class LeftOutRecords:
     root: Path
     known: dict[str, KnownOperation] = field(default_factory=dict)
     leaves: dict[str, bool] = field(default_factory=dict)  # whether a plan leaves out a member
+    names: RecordNames = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.names = RecordNames(self.root, MEMBERSHIP_OPERATIONS)
 
     def of(self, cluster: str) -> Mapping[str, LeftOutMember]:
         return self.by_cluster().get(cluster, {})
 
     def by_cluster(self) -> Mapping[str, Mapping[str, LeftOutMember]]:
         """Return the left-out members of every cluster, from one reading of the records."""
-        there = self.root.iterdir() if self.root.is_dir() else ()
-        names = [path.name for path in there if path.name.startswith(MEMBERSHIP_OPERATIONS)]
-        names.sort(key=lambda name: name.rpartition("-")[2])
+        names = sorted(self.names.read(), key=lambda name: name.rpartition("-")[2])
         oldest_first = list(dropwhile(lambda name: not self._leaves(name), names))  # mostly empty
         known = {name: self._read(name) for name in oldest_first}
         self.known = known

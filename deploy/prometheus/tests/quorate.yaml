@@ -111,6 +111,38 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="QuorateBackupFailed",alertstate="firing",cluster="bad",severity="warning"}'
             value: 1
+  - name: QuorateCannotBackUp
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_possible{cluster="bad"}'
+        values: 0x60
+      - series: 'quorate_backup_possible{cluster="good"}'
+        values: 1x60
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuorateCannotBackUp",alertstate="firing"}'
+        eval_time: 10m
+        exp_samples: []
+      - expr: 'ALERTS{alertname="QuorateCannotBackUp",alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuorateCannotBackUp",alertstate="firing",cluster="bad",severity="critical"}'
+            value: 1
+  - name: QuorateStateDiskLow
+    interval: 1m
+    input_series:
+      - series: 'quorate_state_free_bytes{instance="bad"}'
+        values: 200000000x60
+      - series: 'quorate_state_free_bytes{instance="good"}'
+        values: 300000000x60
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuorateStateDiskLow",alertstate="firing"}'
+        eval_time: 3m
+        exp_samples: []
+      - expr: 'ALERTS{alertname="QuorateStateDiskLow",alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuorateStateDiskLow",alertstate="firing",instance="bad",severity="warning"}'
+            value: 1
   - name: QuorateRPOBreached
     interval: 1m
     input_series:

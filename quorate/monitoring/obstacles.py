@@ -1,0 +1,44 @@
+"""Reasons why the daemon cannot take a backup now."""
+
+from dataclasses import dataclass
+
+from quorate.errors import QuorateError
+from quorate.monitoring.metrics import RunOutcome
+
+STORE_FAILING_S = 30.0  # a shorter failure is over before a backup has used up its attempts
+OVERDUE_CAUSE = "overdue"
+OVERDUE_GRACE_S = 600.0  # for a backup that takes longer than its interval
+
+
+@dataclass(frozen=True, slots=True)
+class BackupObstacle:
+    """One reason. Without a cluster it lies in the daemon or its machine, and concerns every cluster."""
+
+    cause: str  # one word, which names the incident
+    message: str
+    next: str
+    cluster: str = ""
+    restart_helps: bool = False
+    operation: str = ""  # the backup that failed, which has a notification of its own
+
+
+def find_store_obstacle(cluster: str, error: QuorateError | None, failing_s: float) -> BackupObstacle | None:
+    """Judge the store that is written first. The cause is the one that a backup would fail with."""
+    if error is None or failing_s < STORE_FAILING_S:
+        return None
+    message = f"the store of {cluster} cannot be read: {error}"
+    return BackupObstacle(error.kind, message, error.next or f"quorate doctor {cluster}", cluster)
+
+
+def find_schedule_obstacle(
+    cluster: str, last: RunOutcome | None, *, waited_s: float, interval_s: float
+) -> BackupObstacle | None:
+    """Judge a running schedule by its last backup, and by how long it has waited for the next one to end."""
+    if last and last.result == "failed":
+        message = f"the last backup of {cluster} failed: {last.why}"
+        command = f"quorate operations show {last.operation}"
+        return BackupObstacle(last.error, message, command, cluster, operation=last.operation)
+    if waited_s > 2 * interval_s + OVERDUE_GRACE_S:
+        message = f"no scheduled backup of {cluster} has ended for {waited_s / 60:.0f} min"
+        return BackupObstacle(OVERDUE_CAUSE, message, f"quorate schedule history {cluster}", cluster)
+    return None

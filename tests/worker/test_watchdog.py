@@ -1,0 +1,87 @@
+"""The daemon feeds systemd's watchdog only while it works, and tells commands what prevents backups."""
+
+import asyncio
+import resource
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from quorate.monitoring.obstacles import BackupObstacle
+from tests.support.demo_cluster import INVENTORY
+from worker.daemon.health import DaemonReadiness, watch_health
+from worker.inventory_file import Settings, load_settings
+from worker.runtime.daemon_status import lock_state_directory
+from worker.state.health_file import read_daemon_obstacles
+
+
+@pytest.fixture
+def settings(tmp_path: Path) -> Settings:
+    (tmp_path / "state").mkdir(mode=0o700)
+    (tmp_path / "quorate.yaml").write_text(INVENTORY.format(state=tmp_path / "state", store=tmp_path / "store"))
+    return load_settings(tmp_path / "quorate.yaml")
+
+
+@pytest.fixture
+def systemd(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
+    address = str(tmp_path_factory.mktemp("s") / "notify")
+    monkeypatch.setenv("NOTIFY_SOCKET", address)
+    monkeypatch.setenv("WATCHDOG_USEC", "120000000")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as listener:
+        listener.bind(address)
+        yield listener
+
+
+@contextmanager
+def limit_open_files(spare: int) -> Iterator[None]:
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (len(list(Path("/proc/self/fd").iterdir())) + spare, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
+
+
+async def check_once(settings: Settings, systemd: socket.socket, spare_files: int = 100) -> tuple[bool, list[str]]:
+    """Return whether the watchdog was fed, and the causes that commands see."""
+    with lock_state_directory(settings), watch_health(settings, lambda: asyncio.sleep(0)):
+        with limit_open_files(spare_files):
+            await asyncio.sleep(0)
+        causes = [each.cause for each in read_daemon_obstacles(settings)]
+    try:
+        return systemd.recv(64) == b"WATCHDOG=1", causes
+    except BlockingIOError:
+        return False, causes
+
+
+async def test_working_daemon_feeds_watchdog(settings: Settings, systemd: socket.socket) -> None:
+    assert await check_once(settings, systemd) == (True, [])
+
+
+@pytest.mark.parametrize("spare_files", [18, -2])
+async def test_daemon_without_descriptors_says_so_and_starves_watchdog(
+    settings: Settings, systemd: socket.socket, spare_files: int
+) -> None:
+    assert await check_once(settings, systemd, spare_files) == (False, ["open-files"])
+
+
+async def test_daemon_that_cannot_write_says_so_and_is_not_restarted(
+    settings: Settings, systemd: socket.socket
+) -> None:
+    (settings.state / "probe.part").symlink_to("/dev/full")
+    assert await check_once(settings, systemd) == (True, ["state-disk"])
+
+
+@pytest.mark.parametrize(
+    ("embedded", "machine", "restarts"),
+    [(True, None, True), (False, None, False), (True, BackupObstacle("state-disk", "full", ""), False)],
+)
+def test_silent_temporal_restarts_daemon_only_where_that_helps(
+    embedded: bool, machine: BackupObstacle | None, restarts: bool
+) -> None:
+    readiness = DaemonReadiness(answered=time.monotonic() - 301, embedded=embedded, machine=machine)
+    assert bool(readiness.why_not_working()) is restarts
+    assert readiness.why_not_ready()

@@ -1,0 +1,35 @@
+"""List the operations that are recorded in the state directory, without reading their records."""
+
+import os
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+SETTLED_S = 2.0  # a second change within the resolution of the file system leaves the directory's time as it is
+
+
+def list_record_names(root: Path) -> list[str]:
+    """Return the ids in no particular order."""
+    try:
+        with os.scandir(root) as entries:
+            return [each.name for each in entries if each.is_dir()]
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+
+
+@dataclass(slots=True)
+class RecordNames:
+    """The ids that begin with one of `prefixes`, for callers that ask often. Only a changed directory is listed."""
+
+    root: Path
+    prefixes: tuple[str, ...] = ("",)
+    cached: tuple[float | None, frozenset[str]] = (None, frozenset())  # with the directory's time, once that is safe
+
+    def read(self) -> frozenset[str]:
+        changed = self.root.stat().st_mtime if self.root.is_dir() else 0.0
+        listed_at, names = self.cached
+        if changed != listed_at:
+            settled = abs(time.time() - changed) > SETTLED_S
+            names = frozenset(name for name in list_record_names(self.root) if name.startswith(self.prefixes))
+            self.cached = changed if settled else None, names
+        return names
