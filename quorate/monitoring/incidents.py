@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from quorate.monitoring.metrics import RunOutcome
-from quorate.record_retention import ROUTINE_KINDS
+from quorate.monitoring.record_retention import ROUTINE_KINDS
 
 FAILED_OUTCOME = "failed"
 SUCCESS_OUTCOMES = frozenset({"verified", "sound", "proved", "pruned"})

@@ -134,6 +134,7 @@ METRICS = (
         "quorate_backup_possible",
         "Whether the daemon can take a backup of the cluster now (1, 0). If not, /readyz has the reason.",
     ),
+    Metric("quorate_inventory_in_force", "Whether the daemon works by what its inventory file says now (1, 0).", ()),
     Metric("quorate_state_free_bytes", "Free space on the disk of the state directory.", ()),
     Metric(
         "quorate_catalogue_read_timestamp_seconds",

@@ -18,6 +18,7 @@ APPROVAL_OUTCOME = "awaiting-approval"
 PROPOSED_OUTCOME, MENDING_OUTCOME = "proposed", "mending"  # of a remedy
 BLOCKED_OUTCOME, RESOLVED_OUTCOME = "blocked", "resolved"  # of an obstacle to backups, and of an incident
 WORSE_OUTCOME = "worse"  # beside the outcome of an operation
+NOT_IN_FORCE_OUTCOME = "not-in-force"  # of an edit of the inventory
 SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "failed": "critical",
     "suspect": "critical",
@@ -30,6 +31,7 @@ SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     PROPOSED_OUTCOME: "warning",
     MENDING_OUTCOME: "warning",
     WORSE_OUTCOME: "warning",
+    NOT_IN_FORCE_OUTCOME: "warning",
     "undone": "warning",
     "degraded": "warning",
     "incomplete": "warning",
@@ -43,6 +45,7 @@ TITLE_BY_OUTCOME = {
     MENDING_OUTCOME: "the daemon has started {kind} as a remedy",
     BLOCKED_OUTCOME: "the daemon cannot take a backup",
     WORSE_OUTCOME: "something is worse after {kind}",
+    NOT_IN_FORCE_OUTCOME: "the inventory in force differs from the file",
 }
 WHY_MAX = 2000
 REMIND_S = 86400.0  # an incident that stays open is sent again at this interval

@@ -14,6 +14,7 @@ from quorate.monitoring.obstacles import BackupObstacle
 from quorate.operation_ids import format_operation_id
 from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster, UnreachableStores
 from tests.support.webhook_server import WebhookServer, run_webhook_server
+from worker.runtime.inventory_status import APPLIED, BROKEN, InventoryStatus, write_inventory_status
 
 FULL_DISK = BackupObstacle("state-disk", "the disk is full", "df -h")
 SUCCESS = {"backup": "verified", "verify": "sound", "prune": "pruned"}
@@ -151,6 +152,19 @@ def test_schedule_whose_backups_never_end_is_an_incident_unless_it_is_paused(
     assert daemon.send() == ([] if paused else [("trigger", "overdue")])
     daemon.record("backup")
     assert daemon.send() == ([] if paused else [("resolve", "overdue")])
+
+
+def test_broken_inventory_file_is_an_incident_after_a_minute(daemon: PagedDaemon) -> None:
+    state = daemon.site.settings.state
+    write_inventory_status(state, InventoryStatus("quorate.yaml", BROKEN, error="line 3: unknown field"))
+    assert daemon.send() == []
+    assert daemon.exporter.figure("quorate_inventory_in_force") == 0
+    monitor = daemon.exporter.monitor
+    monitor.inventory_notice.look(daemon.site.settings, time.time() + 60)
+    monitor.tell(monitor.receivers[0])
+    assert [each["payload"]["severity"] for each in daemon.hook.bodies] == ["warning"]
+    write_inventory_status(state, InventoryStatus("quorate.yaml", APPLIED))
+    assert daemon.send() == [("resolve", "inventory")]
 
 
 def test_reload_keeps_unchanged_cluster_and_drops_figures_of_removed_one(daemon: PagedDaemon) -> None:

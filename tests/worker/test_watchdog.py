@@ -15,7 +15,7 @@ from tests.support.demo_cluster import INVENTORY
 from worker.daemon.health import DaemonReadiness, watch_health
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.daemon_status import lock_state_directory
-from worker.state.health_file import read_daemon_obstacles
+from worker.runtime.health_file import read_daemon_obstacles
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.diagnosis.finding import Finding
 from worker.inventory_file import Settings
-from worker.state.health_file import read_daemon_obstacles
+from worker.runtime.health_file import read_daemon_obstacles
 
 if TYPE_CHECKING:
     from worker.cli.cluster_health import ClusterHealth

@@ -11,7 +11,7 @@ from worker.cli.doctor_check import DoctorCheck, run_check
 
 def check_own_machine(wiring: "Wiring") -> Iterator[DoctorCheck]:
     """Check what the daemon needs on this machine."""
-    from worker.state.health_file import read_daemon_obstacles
+    from worker.runtime.health_file import read_daemon_obstacles
 
     yield from check_temporal(wiring)
     yield run_check("daemon", str(wiring.settings.state), lambda: describe_running_daemon(wiring), "")

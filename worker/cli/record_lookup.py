@@ -48,7 +48,7 @@ def find_record(wiring: "Wiring", operation: str) -> OperationRecord:
 def explain_expiry(settings: "Settings", operation: str) -> str:
     """Return a remark if the retention would have removed the record of this operation."""
     from quorate.inventory.fields import format_setting_duration
-    from quorate.record_retention import is_routine_before
+    from quorate.monitoring.record_retention import is_routine_before
 
     records = settings.inventory.records
     if not records or not is_routine_before(operation, time.time() - records.keep_routine):

@@ -106,7 +106,8 @@ def find_settings_for_stop(here: CliContext) -> "Settings":
             ) from error
         print_warning(f"{path} is not valid, so only its state_dir is used: {state}")
     enter_state_directory(Path(state), path)
-    return Settings(path.resolve(), Inventory.model_construct(state_dir=state, stores={}, clusters={}))
+    inventory = Inventory.model_construct(apiVersion="quorate/v1", state_dir=state, stores={}, clusters={})
+    return Settings(path.resolve(), inventory)
 
 
 def search_state_directory(config: Path) -> str:

@@ -13,7 +13,7 @@ from worker.daemon.log_rotation import rotate_logs
 from worker.daemon.machine_checks import find_machine_obstacle
 from worker.daemon.systemd_notify import feed_watchdog
 from worker.inventory_file import Settings
-from worker.state.health_file import STUCK_S, build_stuck_obstacle, open_health_file
+from worker.runtime.health_file import STUCK_S, build_stuck_obstacle, open_health_file
 
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment

@@ -4,7 +4,6 @@ They change no cluster and no backup.
 """
 
 import asyncio
-import math
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
@@ -31,6 +30,7 @@ from quorate.monitoring.metrics import (
 )
 from quorate.monitoring.notifications import (
     BLOCKED_OUTCOME,
+    NOT_IN_FORCE_OUTCOME,
     Notification,
     build_approval_notification,
     build_hold_notification,
@@ -40,6 +40,7 @@ from quorate.monitoring.obstacles import OVERDUE_CAUSE
 from quorate.schedule.temporal_names import BACKUP_TASK, parse_schedule_task
 from worker.daemon.cluster_monitor import ClusterMonitor, build_cluster_monitor
 from worker.daemon.health import DaemonReadiness
+from worker.daemon.inventory_notice import InventoryNotice
 from worker.daemon.left_out_watch import LeftOutWatch
 from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard
 from worker.daemon.obstacle_watch import ObstacleWatch
@@ -111,6 +112,7 @@ class DaemonMonitor:
     outbox: NotificationOutbox = field(init=False)
     last_figures: LastCatalogueFigures = field(init=False)
     obstacles: ObstacleWatch = field(init=False)
+    inventory_notice: InventoryNotice = field(default_factory=InventoryNotice)
     summary: RecordSummary = field(default_factory=RecordSummary)
     summarized: Inventory | None = None  # the inventory that was in force then
     holds: tuple[Notification, ...] = ()
@@ -250,11 +252,12 @@ class DaemonMonitor:
         )
 
     def look_for_obstacles(self) -> None:
-        """Measure whether backups are possible."""
+        """Measure whether backups are possible, and whether they follow the inventory file."""
         clusters = self.clusters
         for stock in (stock for each in clusters for stock in each.stocks):
             stock.notice_silence()
         self.board.tell("obstacles", self.obstacles.look(clusters, time.time()))
+        self.board.tell("inventory", self.inventory_notice.look(self.wiring.settings, time.time()))
         free_bytes = get_free_bytes(self.wiring.settings.state)
         self.board.tell("disk", [MetricSample("quorate_state_free_bytes", (), free_bytes)])
 
@@ -296,12 +299,15 @@ class DaemonMonitor:
         """Yield all notifications that the records and the present state call for."""
         yield from self.summary.notices
         yield from self.obstacles.notices
+        yield from self.inventory_notice.notices
         yield from self.holds
         for watch in self.remedies:
             yield from watch.notices
 
     def is_resolved(self, notice: Notification) -> bool:
         """Whether the incident of a notification is seen to be over. Right after a start nothing has been seen."""
+        if notice.outcome == NOT_IN_FORCE_OUTCOME:
+            return self.inventory_notice.since is None
         if notice.incident in self.obstacles.began or self.readiness.find_own_obstacle():
             return False
         if (watched := self.watched.get(notice.cluster)) is None:
@@ -397,13 +403,12 @@ def measure_schedules(
 
 @contextmanager
 def start_monitor(
-    wiring: Wiring, operations: OperationsClient, readiness: DaemonReadiness | None = None
+    wiring: Wiring, operations: OperationsClient, readiness: DaemonReadiness
 ) -> Iterator[DaemonMonitor]:
     """Start all checks of the active daemon.
 
     Those that concern every cluster have threads of their own, so that a slow cluster or store does not delay them.
     """
-    readiness = readiness or DaemonReadiness(worked=math.inf, answered=math.inf)
     monitor = DaemonMonitor(wiring, operations, asyncio.get_running_loop(), readiness)
     monitor.pool.start()
     try:

@@ -111,7 +111,7 @@ class OperationHistory:
 
 def stat_record_files(home: Path) -> dict[str, os.stat_result]:
     """Find outcomes and audit chains, by their path in the record. Plans and lists of keys are large and left out."""
-    found = {}
+    found: dict[str, os.stat_result] = {}
     for folder, prefix, suffix in (("", "outcome", ".json"), ("audit/", "", ".jsonl")):
         with suppress(FileNotFoundError), os.scandir(f"{home}/{folder}") as entries:
             found |= {

@@ -12,8 +12,8 @@ import structlog
 
 from quorate.engine.operation_records import OUTCOME_KEY, get_record_directory, read_record
 from quorate.errors import Missing, QuorateError
+from quorate.monitoring.record_retention import find_needed_records, is_routine_before
 from quorate.ports import ObjectStore
-from quorate.record_retention import find_needed_records, is_routine_before
 from worker.daemon.cluster_monitor import ClusterMonitor
 from worker.daemon.operation_history import OperationHistory
 

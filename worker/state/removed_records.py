@@ -4,8 +4,6 @@ import json
 from collections import Counter
 from pathlib import Path
 
-from worker.runtime.temporal_server import replace_file
-
 REMOVED_FILE = "removed-records.json"  # relative to the state directory
 RunCounts = Counter[tuple[str, str, str]]  # by cluster, kind and outcome
 
@@ -20,4 +18,6 @@ def read_removed_counts(state: Path) -> RunCounts:
 
 def add_removed_counts(state: Path, counts: RunCounts) -> None:
     total = read_removed_counts(state) + counts
-    replace_file(state / REMOVED_FILE, json.dumps([[*key, count] for key, count in sorted(total.items())]))
+    part = (state / REMOVED_FILE).with_suffix(".part")
+    part.write_text(json.dumps([[*key, count] for key, count in sorted(total.items())]))
+    part.rename(state / REMOVED_FILE)
