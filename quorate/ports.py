@@ -298,8 +298,11 @@ class ObjectStore(Protocol):
     def get(self, key: str) -> Iterator[bytes]:
         """Stream an object; Missing if there is none."""
 
-    def ls(self, prefix: str) -> tuple[StoredObject, ...]:
-        """List every object under the prefix, sorted; empty if there is none."""
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
+        """List every object under the prefix, sorted; empty if there is none.
+
+        `skip` is a folder below the prefix, with its final slash. It is left out, and its size costs no time.
+        """
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         """List every unfinished upload under the prefix: running ones, and those whose process was killed."""
@@ -319,8 +322,8 @@ class ObjectStore(Protocol):
     def locked(self, key: str) -> str:
         """Describe until when the object is locked; "" if it is not. Missing if there is none."""
 
-    def hidden(self, prefix: str) -> tuple[str, ...]:
-        """List keys that were deleted by name but whose versions the store still holds, sorted."""
+    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+        """List keys that were deleted by name but whose versions the store still holds, sorted. See `ls`."""
 
     def check(self) -> None:
         """Raise Denied or Unreachable if nothing could be stored here."""

@@ -44,8 +44,8 @@ class Settings:
         return self.inventory.stores[name or stores[0]]
 
 
-def load_settings(option: Path | None) -> Settings:
-    """Load the first that exists of --config, QUORATE_CONFIG, ./quorate.yaml and /etc/quorate/quorate.yaml."""
+def find_inventory_path(option: Path | None) -> Path:
+    """Return the first that exists of --config, QUORATE_CONFIG, ./quorate.yaml and /etc/quorate/quorate.yaml."""
     named = option or (Path(value) if (value := os.environ.get("QUORATE_CONFIG")) else None)
     path = named or next((Path(place) for place in CONFIG_PLACES if Path(place).is_file()), None)
     if path is None:
@@ -53,6 +53,11 @@ def load_settings(option: Path | None) -> Settings:
             f"no inventory found: {', '.join(CONFIG_PLACES)} do not exist",
             next="quorate --config FILE …  # or set QUORATE_CONFIG; `quorate config schema` describes the file",
         )
+    return path
+
+
+def load_settings(option: Path | None) -> Settings:
+    path = find_inventory_path(option)
     try:
         data = read_user_file(path)
     except OSError as error:

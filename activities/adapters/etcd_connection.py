@@ -111,6 +111,11 @@ class EtcdLogin:
         try:
             with map_grpc_errors(what):
                 return call_etcd(self.channel, "Auth/Authenticate", request, rpc.AuthenticateResponse, CALL_S).token
+        except LoginRefused as error:
+            if self.password == self.password.strip():
+                raise
+            message = f"{error}; the password begins or ends with white space, which counts as a part of it"
+            raise LoginRefused(message, next=error.next) from error
         except Failed as error:
             if "authentication is not enabled" in str(error):
                 return ""

@@ -126,6 +126,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
         InventoryEntry("apiVersion", "quorate/v1"),
         *((InventoryEntry("id", given.id),) if given.id else ()),
         InventoryEntry("state_dir", given.state_dir),
+        InventoryEntry("records", fields=(InventoryEntry("keep_routine", "90d"),)),
         InventoryEntry(
             "temporal",
             fields=(InventoryEntry("namespace", "default"),),

@@ -38,6 +38,7 @@ def show_status(ctx: typer.Context, output: OutputForm) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
     from worker.cli.cluster_health import read_all_clusters, read_server_state
+    from worker.cli.daemon_obstacles import add_daemon_obstacles
     from worker.runtime.daemon_status import is_daemon_running
     from worker.runtime.inventory_status import find_inventory_findings
 
@@ -46,7 +47,7 @@ def show_status(ctx: typer.Context, output: OutputForm) -> int:
         asked = pool.submit(read_server_state, wiring.settings)
         seen = read_all_clusters(wiring)
     known = asked.result()
-    looked = tuple(map(known.told, seen))
+    looked = add_daemon_obstacles(wiring.settings, map(known.told, seen))
     troubles = (*find_disk_findings(wiring.settings), *find_inventory_findings(wiring.settings))
     if output is OutputForm.JSON:
         clusters = [
@@ -86,7 +87,7 @@ def find_disk_findings(settings: "Settings") -> "tuple[Finding, ...]":
         state_disk.explain_full_disk(settings.state)
         or f"the disk of {settings.state} is nearly full: {format_size(free)} free"
     )
-    evidence = "no backup and no restore can start, since it could not be recorded"
+    evidence = "when it is full, no backup and no restore can start, since neither could be recorded"
     return (Finding("state-disk", "WARN", message, evidence, state_disk.format_disk_remedy(settings.state)),)
 
 

@@ -2,10 +2,8 @@
 
 import asyncio
 import ctypes
-import os
 import secrets
 import signal
-import socket
 import time
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
@@ -13,20 +11,22 @@ from datetime import UTC, datetime
 from typing import Any, TypeVar
 
 import structlog
-from temporalio.client import Client
 
 from activities.private_directory import make_private_directory
 from quorate.errors import Busy, Unreachable
 from quorate.inventory.daemon_settings import Metrics
-from worker.daemon import health, metrics_server, monitor
+from worker.daemon import monitor
+from worker.daemon.health import DaemonReadiness, watch_health
 from worker.daemon.inventory_reload import InventoryInForce, InventoryWatch
 from worker.daemon.leadership import DaemonLeadership, DaemonLease, run_candidate
 from worker.daemon.logging_setup import configure_logging, configure_temporal_logging
+from worker.daemon.metrics_server import MetricBoard, serve_metrics
 from worker.daemon.namespace import build_worker_identity, is_shared, take_names
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.replay_check import refuse_incompatible_operations
 from worker.daemon.schedules import ScheduleKeeper
 from worker.daemon.server_connection import connect_to_server
+from worker.daemon.systemd_notify import notify_systemd
 from worker.daemon.task_queues import GRACE, build_workers
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status, temporal_connection
@@ -60,12 +60,15 @@ async def serve_inventory(watch: InventoryWatch, *, standby: bool) -> None:
         stack.enter_context(watch.inventory.keep_current(operations))
         await refuse_incompatible_operations(operations)
         ours = await take_names(settings, operations, known)
+        readiness = stack.enter_context(
+            watch_health(settings, lambda: temporal_connection.read_retention_s(settings, client))
+        )
         if is_shared(settings):
             identity = build_worker_identity(settings, ours)
             leadership = await stack.enter_async_context(run_candidate(client, ours.names, identity))
-            await work_while_active(watch, operations, ours, leadership, stop, standby=standby)
+            await work_while_active(watch, operations, ours, leadership, stop, readiness=readiness, standby=standby)
         else:
-            async with run_active_daemon(Wiring(settings, make_chain_name()), watch, operations, ours):
+            async with run_active_daemon(Wiring(settings, make_chain_name()), watch, operations, ours, readiness):
                 await stop.wait()
                 announce_stop(settings)
 
@@ -95,6 +98,7 @@ async def work_while_active(
     leadership: DaemonLeadership,
     stop: asyncio.Event,
     *,
+    readiness: DaemonReadiness,
     standby: bool,
 ) -> None:
     """Work whenever this daemon is the active one. Busy if another one is active and `standby` is not set."""
@@ -108,7 +112,7 @@ async def work_while_active(
     while not stop.is_set():
         if lease is None:
             async with exchange.running(), AsyncExitStack() as stack:
-                http = stack.enter_context(HttpEndpoint(operations, metrics_server.MetricBoard(), active=False))
+                http = stack.enter_context(HttpEndpoint(operations, MetricBoard(), readiness))
                 await stack.enter_async_context(watch.applying(http.follow_inventory))
                 lease = await wait_as_standby(settings, leadership, stop)
             continue
@@ -120,7 +124,7 @@ async def work_while_active(
             active_since=time.time(),
             heads_elsewhere=make_heads_reader(operations.client),
         )
-        async with run_active_daemon(wiring, watch, operations, ours), exchange.running():
+        async with run_active_daemon(wiring, watch, operations, ours, readiness), exchange.running():
             await wait_unless_stopped(lease.ended.wait(), stop)
             announce_stop(settings)
         lease = None
@@ -151,7 +155,11 @@ async def wait_unless_stopped(wanted: Coroutine[Any, Any, T], stop: asyncio.Even
 
 @asynccontextmanager
 async def run_active_daemon(
-    wiring: Wiring, watch: InventoryWatch, operations: OperationsClient, ours: NamespaceOwnership
+    wiring: Wiring,
+    watch: InventoryWatch,
+    operations: OperationsClient,
+    ours: NamespaceOwnership,
+    readiness: DaemonReadiness,
 ) -> AsyncIterator[None]:
     """Run everything that only the active daemon does. A reload leaves the workers and their operations alone."""
     async with AsyncExitStack() as stack:
@@ -159,7 +167,7 @@ async def run_active_daemon(
         stack.callback(wiring.hosts.close)
         for worker in build_workers(operations.client, wiring, watch.inventory, ours, stack):
             await stack.enter_async_context(worker)
-        background = stack.enter_context(BackgroundWork(wiring, operations))
+        background = stack.enter_context(BackgroundWork(wiring, operations, readiness))
         await stack.enter_async_context(watch.applying(background.follow_inventory))
         settings = wiring.settings
         daemon_status.write_ready(settings)
@@ -177,27 +185,25 @@ def announce_stop(settings: Settings) -> None:
 class BackgroundWork(ExitStack):
     """What the active daemon does by its inventory: schedules, the monitor with remedies and webhooks, HTTP."""
 
-    def __init__(self, wiring: Wiring, operations: OperationsClient) -> None:
+    def __init__(self, wiring: Wiring, operations: OperationsClient, readiness: DaemonReadiness) -> None:
         super().__init__()
-        self.wiring, self.operations = wiring, operations
         self.schedules = self.enter_context(ScheduleKeeper(operations))
-        self.monitoring = self.enter_context(ExitStack())
+        self.monitor = self.enter_context(monitor.start_monitor(wiring, operations, readiness))
+        self.http = self.enter_context(HttpEndpoint(operations, self.monitor.board, readiness))
 
     async def follow_inventory(self) -> None:
-        """Start everything at the first call, and bring it up to date at each later one."""
+        """Bring everything up to date with the inventory in force."""
         await self.schedules.follow_inventory()
-        self.monitoring.close()
-        self.monitor = self.monitoring.enter_context(monitor.start_monitor(self.wiring, self.operations))
-        self.http = self.monitoring.enter_context(HttpEndpoint(self.operations, self.monitor.board, active=True))
+        self.monitor.reload()
         await self.http.follow_inventory()
 
 
 class HttpEndpoint(ExitStack):
     """Serves metrics and health at the address of the inventory in force."""
 
-    def __init__(self, operations: OperationsClient, board: metrics_server.MetricBoard, *, active: bool) -> None:
+    def __init__(self, operations: OperationsClient, board: MetricBoard, readiness: DaemonReadiness) -> None:
         super().__init__()
-        self.operations, self.board, self.active = operations, board, active
+        self.operations, self.board, self.readiness = operations, board, readiness
         self.served: Metrics | None = None
 
     async def follow_inventory(self) -> None:
@@ -205,22 +211,15 @@ class HttpEndpoint(ExitStack):
         if settings.inventory.metrics != self.served:
             self.close()
             self.served = settings.inventory.metrics
-            serve_http(settings, self.operations.client, self.board, self, active=self.active)
+            serve_http(settings, self.board, self.readiness, self)
 
 
-def serve_http(
-    settings: Settings, client: Client, board: metrics_server.MetricBoard, stack: ExitStack, *, active: bool
-) -> None:
+def serve_http(settings: Settings, board: MetricBoard, readiness: DaemonReadiness, stack: ExitStack) -> None:
     """Serve metrics and health. If the port is taken, log that and work without them until the next start."""
     if (wanted := settings.inventory.metrics) is None:
         return
-    readiness = health.DaemonReadiness(active=active)
-    asking = asyncio.create_task(
-        health.poll_temporal(lambda: temporal_connection.read_retention_s(settings, client), readiness)
-    )
-    stack.callback(asking.cancel)
     try:
-        port = stack.enter_context(metrics_server.serve_metrics(board, wanted.host, wanted.port, readiness))
+        port = stack.enter_context(serve_metrics(board, wanted.host, wanted.port, readiness))
     except Unreachable as error:
         log.error("no metrics", error=str(error))  # noqa: TRY400 - the reason, not our stack
         return
@@ -230,11 +229,3 @@ def serve_http(
 def make_chain_name() -> str:
     """Name the audit chain of this start of the daemon: sortable by time, and unique."""
     return f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{secrets.token_hex(3)}"
-
-
-def notify_systemd(state: str) -> None:
-    """Send a state to systemd with sd_notify(3), if the daemon is a systemd service."""
-    address = os.environ.get("NOTIFY_SOCKET")
-    if address:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
-            channel.sendto(state.encode(), address.replace("@", "\0", 1) if address.startswith("@") else address)

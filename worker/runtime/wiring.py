@@ -77,6 +77,7 @@ class ConfiguredStores:
 
     secrets: SecretResolver
     memory: StoreCache
+    state: Path  # where this machine notes the directory stores that it knows
     prompt: bool = False  # a user waits at a terminal
     hung: dict[str, float] = field(default_factory=dict)
 
@@ -98,7 +99,7 @@ class ConfiguredStores:
         if settings.s3:
             return self.s3.at(settings.s3)
         assert settings.directory is not None
-        return DirectoryStore(settings.directory)
+        return DirectoryStore(settings.directory, self.state)
 
 
 @dataclass(eq=False)
@@ -152,7 +153,7 @@ class Wiring:
 
     @cached_property
     def stores(self) -> ConfiguredStores:
-        return ConfiguredStores(self.secrets, self.memory, prompt=self.chain == CLI_CHAIN)
+        return ConfiguredStores(self.secrets, self.memory, self.settings.state, prompt=self.chain == CLI_CHAIN)
 
     @cached_property
     def memory(self) -> StoreCache:
