@@ -18,10 +18,11 @@ import pyrage
 
 from quorate.errors import BadInput, Corrupt, Denied
 from quorate.ports import KeyPair, SecretResolver
+from quorate.text.pem import find_pem_block
 
 READ_BYTES = 1 << 19
 BUFFER_BYTES, PIPE_BYTES = 1 << 18, 1 << 20  # the largest pipe that an ordinary user may have
-SSH, PEM = ("ssh-ed25519", "ssh-rsa"), b"-----BEGIN"
+SSH = ("ssh-ed25519", "ssh-rsa")
 IDENTITY_KINDS = {"AGE-SECRET-KEY-1": pyrage.x25519.Identity, "AGE-PLUGIN-": pyrage.plugin.Identity}
 RECIPIENT_KINDS = (pyrage.x25519.Recipient, pyrage.tag.Recipient, pyrage.tagpq.Recipient)
 NATIVE_PQ = "AGE-SECRET-KEY-PQ-1"
@@ -61,7 +62,8 @@ class PyrageCipher:
         """
         keys = [key for each in identities for key in parse_identities(self.secrets.resolve(each), each)]
         if not keys:
-            raise Denied(f"{what} is encrypted, but no identity is configured to decrypt it")
+            cause = f"there is no key in {', '.join(identities)}" if identities else "no identity is configured"
+            raise Denied(f"{what} is encrypted, but {cause} to decrypt it")
         return stream_through(chunks, lambda source, sink: pyrage.decrypt_io(source, sink, keys), what)
 
     def pair(self) -> KeyPair:
@@ -96,8 +98,8 @@ def parse_recipient(text: str) -> Any:
 def parse_identities(text: bytes, reference: str) -> list[Any]:
     """Parse an identity file like age: one identity a line, or one SSH key."""
     with map_key_errors(f"the identity in {reference}"):
-        if text.startswith(PEM):
-            return [pyrage.ssh.Identity.from_buffer(text)]
+        if key := find_pem_block(text.decode("utf-8", "replace"), "PRIVATE KEY"):
+            return [pyrage.ssh.Identity.from_buffer(key.encode())]
         lines = [line for each in text.decode("utf-8", "replace").splitlines() if (line := each.strip())]
         found = [parse_identity(line, reference) for line in lines if not line.startswith("#")]
         plain = [each for each in found if not isinstance(each, pyrage.plugin.Identity)]

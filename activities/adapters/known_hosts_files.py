@@ -7,7 +7,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from quorate.errors import Denied
+from activities.user_files import read_user_file
+from quorate.errors import BadInput, Denied
+from quorate.text.encoding import decode_file_text
 
 KEEP_BYTES = "surrogateescape"  # a comment may have any encoding, and is written back unchanged
 
@@ -17,8 +19,8 @@ class LocalKnownHosts:
 
     def read(self, path: str) -> str:
         try:
-            return Path(path).read_text(errors=KEEP_BYTES) if Path(path).exists() else ""
-        except OSError as error:
+            return read_known_hosts(Path(path))
+        except (OSError, BadInput) as error:
             raise Denied(f"{path} cannot be read as known_hosts: {error}") from error
 
     def rewrite(self, path: str, change: Callable[[str], str], keep: str) -> str:
@@ -42,6 +44,13 @@ class LocalKnownHosts:
         return str(kept) if kept.exists() else ""
 
 
+def read_known_hosts(path: Path) -> str:
+    """Return the text. A file in UTF-16, as PowerShell writes it, is decoded, and is UTF-8 after a change."""
+    data = read_user_file(path) if path.exists() else b""
+    is_wide = b"\0" in data[:4]
+    return decode_file_text(data, str(path)) if is_wide else data.decode(errors=KEEP_BYTES)
+
+
 @contextmanager
 def lock_folder(folder: Path) -> Iterator[None]:
     """Lock the directory, so that two processes pin keys one after the other."""
@@ -55,7 +64,7 @@ def lock_folder(folder: Path) -> Iterator[None]:
 
 def write_like(path: Path, text: str, like: Path) -> None:
     """Write the file to disk, with the mode and the owner of the file that it replaces."""
-    with path.open("w", errors=KEEP_BYTES) as file:
+    with path.open("w", encoding="utf-8", errors=KEEP_BYTES) as file:
         if like.exists():
             shutil.copymode(like, path)
             there = like.stat()

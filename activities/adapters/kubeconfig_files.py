@@ -3,9 +3,11 @@
 from dataclasses import replace
 from pathlib import Path
 
+from activities.user_files import read_user_file
 from quorate.errors import Denied
 from quorate.kubernetes.kubeconfig import Kubeconfig, KubeconfigValue, parse_kubeconfig
 from quorate.ports import SecretResolver
+from quorate.text.pem import clean_pem_file
 
 
 def read_kubeconfig(secrets: SecretResolver, reference: str) -> Kubeconfig:
@@ -13,13 +15,13 @@ def read_kubeconfig(secrets: SecretResolver, reference: str) -> Kubeconfig:
     text, folder = secrets.resolve(reference), Path(reference.removeprefix("file:")).parent
 
     def content(part: KubeconfigValue) -> KubeconfigValue:
-        return KubeconfigValue(data=(folder / part.path).read_bytes()) if part.path else part
+        return KubeconfigValue(data=read_user_file(folder / part.path)) if part.path else part
 
     try:
         found = parse_kubeconfig(text)
         return replace(
             found,
-            authority=content(found.authority),
+            authority=KubeconfigValue(data=clean_pem_file(content(found.authority).data)),
             certificate=content(found.certificate),
             key=content(found.key),
             token=content(found.token),

@@ -7,6 +7,7 @@ from pathlib import Path
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
 from quorate.text.encoding import BYTE_ORDER_MARKS, decode_file_text
+from quorate.text.pem import clean_pem_file, is_pem_file
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +25,17 @@ class LocalSecrets:
             data = read_user_file(Path(name))
         except OSError as error:
             raise Denied(f"{reference}: {error.strerror}") from error
-        return remove_byte_order_mark(data, reference).removesuffix(b"\n").removesuffix(b"\r")
+        data = remove_byte_order_mark(data, reference)
+        data = clean_pem_file(data) if is_pem_file(data) else check_text(data, reference)
+        return data.removesuffix(b"\n").removesuffix(b"\r")
+
+
+def check_text(data: bytes, reference: str) -> bytes:
+    """Raise Denied unless the file is UTF-8; a comment may have any encoding."""
+    lines = (line for line in data.decode(errors="replace").splitlines() if not line.startswith("#"))
+    if b"\0" in data or any("\ufffd" in line for line in lines):
+        raise Denied(f"{reference} is not text in UTF-8: save it as UTF-8, and a certificate or a key as PEM")
+    return data
 
 
 def remove_byte_order_mark(data: bytes, reference: str) -> bytes:

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
 from quorate.errors import Denied
+from quorate.text.pem import find_pem_block
 
 FIDO_KEY_TYPES = (b"sk-ssh-ed25519@openssh.com", b"sk-ecdsa-sha2-nistp256@openssh.com")
 PKCS8 = "-----BEGIN PRIVATE KEY-----"
@@ -24,6 +25,7 @@ PKCS8_ENCRYPTED = "-----BEGIN ENCRYPTED PRIVATE KEY-----"
 def load_private_key(data: bytes, identity: str) -> paramiko.PKey:
     """Load the key that `identity` refers to. Denied if it is unusable, with a remedy."""
     text = data.decode("utf-8-sig", errors="replace")
+    text = find_pem_block(text, "PRIVATE KEY") or text.strip()
     if any(kind in decode_key_body(text) for kind in FIDO_KEY_TYPES):
         raise Denied(
             f"{identity} only refers to a key in a FIDO device, which needs an SSH agent to sign",
@@ -70,6 +72,8 @@ def parse_private_key(text: str) -> paramiko.PKey | None:
 
 def explain_unusable_key(text: str, identity: str) -> Denied:
     """Explain what kind of key it is, if that can be found out."""
+    if not text:
+        return Denied(f"{identity} is not an SSH private key: it is empty")
     if text.startswith("PuTTY-User-Key-File"):
         return Denied(
             f"{identity} is a PuTTY key",

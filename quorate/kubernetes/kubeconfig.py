@@ -7,7 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import yaml
+from quorate.errors import BadInput
+from quorate.text.encoding import decode_file_text
+from quorate.text.yaml_reader import YamlError, read_yaml
 
 # Credentials that are not supported: the repair of a cluster must not depend on another service.
 UNSUPPORTED_CREDENTIALS = {
@@ -48,8 +50,9 @@ class Kubeconfig:
 
 def parse_kubeconfig(text: bytes) -> Kubeconfig:
     """Parse a kubeconfig; raise ValueError if it has no server or no supported credential."""
-    told = load_kubeconfig_yaml(text)
-    cluster, user = select_kubeconfig_entry(told, "cluster"), select_kubeconfig_entry(told, "user")
+    if not (document := load_kubeconfig_yaml(text)):
+        raise ValueError("it has no clusters, users and contexts")
+    cluster, user = select_kubeconfig_entry(document, "cluster"), select_kubeconfig_entry(document, "user")
     if unsupported := next((UNSUPPORTED_CREDENTIALS[key] for key in UNSUPPORTED_CREDENTIALS if user.get(key)), ""):
         raise ValueError(
             f"its user {unsupported}, which Quorate does not support: use a kubeconfig with a certificate or token"
@@ -57,7 +60,7 @@ def parse_kubeconfig(text: bytes) -> Kubeconfig:
     found = Kubeconfig(
         server=str(cluster.get("server") or ""),
         authority=read_kubeconfig_value(cluster, "certificate-authority"),
-        verified=not cluster.get("insecure-skip-tls-verify"),
+        verified=not read_kubeconfig_switch(cluster, "insecure-skip-tls-verify"),
         server_name=str(cluster.get("tls-server-name") or ""),
         proxy=str(cluster.get("proxy-url") or ""),
         certificate=read_kubeconfig_value(user, "client-certificate"),
@@ -84,36 +87,45 @@ def replace_client_pair(text: bytes, cert: bytes, key: bytes) -> bytes:
 def load_kubeconfig_yaml(text: bytes) -> Mapping[str, Any]:
     """Load the mapping; {} if the text is YAML but no mapping."""
     try:
-        told: Any = yaml.safe_load(text)
-    except yaml.YAMLError as error:
-        raise ValueError("it is not YAML") from error
-    return told if isinstance(told, dict) else {}
+        document = read_yaml(decode_file_text(text, "its text")).data
+    except YamlError as error:
+        raise ValueError(f"line {error.line}: {error}") from None
+    except BadInput as error:
+        raise ValueError(str(error)) from error
+    return document if isinstance(document, dict) else {}
 
 
-def select_kubeconfig_entry(told: Mapping[str, Any], kind: str) -> Mapping[str, Any]:
+def select_kubeconfig_entry(document: Mapping[str, Any], kind: str) -> Mapping[str, Any]:
     """Return the cluster or the user of the current context; without any context, the only entry."""
     there, contexts, name = (
-        index_kubeconfig_entries(told, kind),
-        index_kubeconfig_entries(told, "context"),
-        told.get("current-context"),
+        index_kubeconfig_entries(document, kind),
+        index_kubeconfig_entries(document, "context"),
+        str(document.get("current-context") or ""),
     )
     if not name and len(there) == 1:
         return next(iter(there.values()))
     if name not in contexts:
         listed = ", ".join(map(str, contexts)) or "none"
         raise ValueError(f"its current-context is {name or 'not set'}, and its contexts are {listed}")
-    wanted = contexts[name].get(kind)
+    wanted = str(contexts[name].get(kind))
     if wanted not in there:
         raise ValueError(f"its context {name} refers to the {kind} {wanted}, which it does not contain")
     return there[wanted]
 
 
-def index_kubeconfig_entries(told: Mapping[str, Any], kind: str) -> dict[str, Mapping[str, Any]]:
+def index_kubeconfig_entries(document: Mapping[str, Any], kind: str) -> dict[str, Mapping[str, Any]]:
     """Return the entries of one list by name."""
     try:
-        return {each["name"]: each.get(kind) or {} for each in told.get(f"{kind}s") or ()}
+        return {str(each["name"]): {**(each.get(kind) or {})} for each in document.get(f"{kind}s") or ()}
     except (TypeError, KeyError, AttributeError) as error:
         raise ValueError(f"its {kind}s are not a list of names and entries") from error
+
+
+def read_kubeconfig_switch(section: Mapping[str, Any], name: str) -> bool:
+    """Read a boolean. Like kubectl, refuse text: the text "false" would count as true."""
+    if not isinstance(value := section.get(name), bool | None):
+        raise ValueError(f"its {name} must be true or false, without quotes")  # noqa: TRY004 - a mistake in the file
+    return bool(value)
 
 
 def read_kubeconfig_value(section: Mapping[str, Any], name: str) -> KubeconfigValue:
@@ -147,5 +159,5 @@ def read_token_expiry(token: bytes) -> float | None:
         body = token.split(b".")[1]
         ends = json.loads(base64.urlsafe_b64decode(body + b"=" * (-len(body) % 4)))["exp"]
         return float(ends)
-    except (IndexError, KeyError, TypeError, ValueError):
+    except (IndexError, KeyError, TypeError, ValueError, RecursionError):
         return None

@@ -19,6 +19,12 @@ CHARACTERS_MAX = 64 << 20
 
 TAG_PREFIX = "tag:yaml.org,2002:"
 LEADING_ZEROS = re.compile(r"[-+]?0[0-9]+")
+NO_BREAK_SPACE = "the line has a no-break space (U+00A0), as in text from a web page; use ordinary spaces"
+SYNTAX_CAUSES = {  # by the beginning of a line
+    r"[ -]*\t": "the line is indented with a tab; use spaces",
+    r"[^:#]*:?\xa0": NO_BREAK_SPACE,
+    "```": "remove the ``` of Markdown around the text",
+}
 SAFE_LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # libyaml, which PyYAML's wheels contain
 
 
@@ -179,6 +185,8 @@ def list_entries(node: yaml.Node) -> Iterator[tuple[str | int, yaml.Node, yaml.N
             if not isinstance(key, yaml.ScalarNode):
                 problem = "a list or a mapping stands in place of a key: is a {{ template }} not filled in?"
                 raise YamlError(get_line(key), problem)
+            if "\xa0" in key.value:
+                raise YamlError(get_line(key), NO_BREAK_SPACE)
             yield key.value, key, value
 
 
@@ -189,8 +197,10 @@ def explain_syntax_error(error: yaml.YAMLError, text: str) -> YamlError:
         line, character = (text.count("\n", 0, found.start()) + 1, f" U+{ord(found[0]):04X}") if found else (1, "")
         return YamlError(line, f"not YAML: remove the control character{character}")
     lines, mark = text.splitlines(), error.problem_mark
-    if mark.line < len(lines) and re.match(r"[ -]*\t", lines[mark.line]):
-        return YamlError(mark.line + 1, "not YAML: the line is indented with a tab; use spaces")
+    for number in range(max(mark.line - 1, 0), min(mark.line + 1, len(lines))):  # it may show a line later
+        for pattern, cause in SYNTAX_CAUSES.items():
+            if re.match(pattern, lines[number]):
+                return YamlError(number + 1, f"not YAML: {cause}")
     problem = f"not YAML: {error.problem} (column {mark.column + 1})"
     if error.context and error.context_mark and error.context_mark.line != mark.line:
         problem += f", {error.context} that begins in line {error.context_mark.line + 1}"

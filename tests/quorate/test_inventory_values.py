@@ -12,6 +12,7 @@ from quorate.inventory.member_removal import remove_members
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory, parse_with_warnings
 from tests.support.demo_cluster import INVENTORY
+from tests.support.in_process_cli import Capture, InProcessCli
 
 GOOD = INVENTORY.format(state="/state", store="/store")
 RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
@@ -112,6 +113,9 @@ def test_member_name_that_could_change_a_command_or_path_is_refused(name: str) -
         (GOOD.replace("name: a,", "name: a, zone: no,"), "zone: must be text: put it in quotes"),
         (GOOD.replace("store: here}", "store: 7}"), "refers to the store '7'"),
         (GOOD.replace("    etcd:", "\tetcd:"), "q.yaml:8: not YAML: the line is indented with a tab"),
+        (GOOD.replace("state_dir: ", "state_dir:\xa0"), "q.yaml:2: not YAML: the line has a no-break space"),
+        (GOOD.replace("  here:", "\xa0\xa0here:"), "q.yaml:4: the line has a no-break space"),
+        (f"```yaml\n{GOOD}```\n", "q.yaml:1: not YAML: remove the ``` of Markdown"),
         (GOOD.replace("/state\n", "{{ state }}\n"), "q.yaml:2: a list or a mapping stands in place of a key"),
         (GOOD.replace("stores:", "stores:\x1a"), "q.yaml:3: not YAML: remove the control character U+001A"),
         (f"{GOOD}---\n{GOOD}", "q.yaml:15: a second document begins here"),
@@ -192,3 +196,12 @@ def test_sound_inventory_and_its_copy_in_a_bundle_have_no_warning() -> None:
 def test_long_list_of_mistakes_is_cut() -> None:
     lines = read_refusal(GOOD + "".join(f"field{number}: 1\n" for number in range(130))).splitlines()
     assert (len(lines), lines[-1]) == (101, "q.yaml: and 30 more")
+
+
+def test_validate_prints_warnings_and_exits_0(tmp_path: Path, capsys: Capture) -> None:
+    cli = InProcessCli(tmp_path, capsys)
+    cli.config.write_text(cli.config.read_text() + "    keep: 90\n")
+    code, out, err = cli("config", "validate")
+    assert (code, "is valid" in out) == (0, True)
+    assert err.startswith(f"warning: {cli.config}:14: clusters.demo.keep: 90 has no unit")
+    assert cli.json("config", "validate")[1]["warnings"] == [err.removeprefix("warning: ").strip()]

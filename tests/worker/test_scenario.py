@@ -1,5 +1,7 @@
 """A scenario's file is read whole or refused with every mistake at its line."""
 
+from pathlib import Path
+
 import pytest
 
 from quorate.errors import BadInput
@@ -85,3 +87,9 @@ def test_unknown_scenario_lists_existing_ones() -> None:
         find_scenario("nightmare")
     with pytest.raises(BadInput, match="cannot be read"):
         find_scenario("/nowhere/mine.yaml")
+
+
+def test_scenario_file_may_end_with_yml(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "my.yml").write_bytes(list_shipped_scenarios()["leader-failover"].read_bytes())
+    monkeypatch.chdir(tmp_path)
+    assert find_scenario("my.yml") == find_scenario("leader-failover")

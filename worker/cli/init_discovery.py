@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from activities.adapters.known_hosts_files import read_known_hosts
 from activities.cluster.discovery import format_node_reference
 from activities.cluster.queries import PARALLEL, try_asking
 from activities.private_directory import make_private_directory
@@ -147,7 +148,7 @@ def confirm_host_keys(
 def is_pinned(wanted: InitOptions, each: Node) -> bool:
     """Whether the host is pinned by its own key or by a certificate authority."""
     try:
-        there = wanted.known_hosts.read_text(errors="surrogateescape") if wanted.known_hosts.exists() else ""
+        there = read_known_hosts(wanted.known_hosts)
     except OSError as error:
         raise BadInput(f"{wanted.known_hosts} cannot be read as known_hosts: {error}; nothing was done") from error
     known = find_pinned_keys(there, format_known_host_name(each.host, each.ssh.port))
@@ -221,6 +222,8 @@ def append_line(path: Path, line: str) -> None:
     """Append a line, also if the last line of the file has no newline."""
     try:
         there = path.read_bytes() if path.exists() else b""
+        if b"\0" in there[:4]:
+            raise BadInput(f"{path} is not UTF-8, so no key can be added: save it as UTF-8")
         with path.open("a") as file:
             file.write("\n" if there and not there.endswith(b"\n") else "")
             file.write(f"{line}\n")
