@@ -1,7 +1,9 @@
 """Import a snapshot that another program has saved: verify it, and store it with a manifest."""
 
 import gzip
+import lzma
 import zipfile
+import zlib
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -20,6 +22,8 @@ from quorate.remote.command import Ticket
 from quorate.runbooks.backup import BackupStepInput
 
 GZIP, ZIP = b"\x1f\x8b", b"PK\x03\x04"
+# zipfile raises the last two for a changed header: an unknown method, a password, a name that is not UTF-8.
+DAMAGE_ERRORS = (EOFError, gzip.BadGzipFile, zipfile.BadZipFile, zlib.error, lzma.LZMAError, RuntimeError, ValueError)
 
 
 @dataclass(frozen=True)
@@ -58,7 +62,7 @@ def read_saved_snapshot(path: Path) -> Iterator[bytes]:
             yield from read_zipped_snapshot(path)
         else:
             yield from read_pieces(path.open("rb"))
-    except (EOFError, gzip.BadGzipFile, zipfile.BadZipFile) as error:
+    except DAMAGE_ERRORS as error:
         raise Corrupt(f"it cannot be decompressed: {error}") from error
     except OSError as error:
         raise BadInput(f"{path} cannot be read: {error.strerror or error}") from error

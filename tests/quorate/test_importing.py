@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 import zstandard
 
+from activities.backup.snapshot_import import read_saved_snapshot
 from quorate.backup.catalogue import parse_manifest
+from quorate.errors import BadInput, Corrupt
 from tests.support.backup_steps import dump_snapshot, filled_cluster
 from tests.support.in_process_cli import InProcessCli
 
@@ -74,8 +76,9 @@ def test_import_of_sound_snapshot_creates_degraded_backup_with_actor(
         (b"", "the snapshot is empty"),
         (b"apiVersion: v1 and not a database at all" * 300, "this is not a bbolt file"),
         (gzip.compress(SNAPSHOT)[:-400], "cannot be decompressed"),
+        (gzip.compress(SNAPSHOT)[:10] + b"\xff" + gzip.compress(SNAPSHOT)[11:], "cannot be decompressed"),
     ],
-    ids=["no trailer", "flipped", "cut short", "empty", "something else", "packed and cut short"],
+    ids=["no trailer", "flipped", "cut short", "empty", "something else", "packed and cut short", "changed"],
 )
 def test_import_of_damaged_snapshot_stores_nothing(cli: InProcessCli, data: bytes, message: str) -> None:
     file = lay(cli, data)
@@ -84,6 +87,20 @@ def test_import_of_damaged_snapshot_stores_nothing(cli: InProcessCli, data: byte
     assert message in answer["error"]["message"]
     assert file in answer["error"]["message"]
     assert stored(cli) == []
+
+
+@pytest.mark.parametrize("packed", [zstandard.compress, gzip.compress, zipped], ids=["zstd", "gzip", "zip"])
+def test_changed_byte_of_an_archive_is_no_internal_error(tmp_path: Path, packed: Callable[[bytes], bytes]) -> None:
+    """Headers are at both ends. A change of a time or a name there harms nothing."""
+    whole, file, refused = packed(SNAPSHOT), tmp_path / "snapshot", 0
+    for at in (*range(4, 100), *range(len(whole) - 100, len(whole))):
+        for mask in (0x01, 0x80):
+            file.write_bytes(whole[:at] + bytes([whole[at] ^ mask]) + whole[at + 1 :])
+            try:
+                b"".join(read_saved_snapshot(file))
+            except (Corrupt, BadInput):
+                refused += 1
+    assert refused > 0
 
 
 def test_import_without_reachable_member_needs_cluster_id_and_version(cli: InProcessCli) -> None:
@@ -96,7 +113,12 @@ def test_import_without_reachable_member_needs_cluster_id_and_version(cli: InPro
 
 @pytest.mark.parametrize(
     "words",
-    [("--at", "yesterday"), ("--at", "2199-01-01T00:00:00Z"), ("--cluster-id", "not hex")],
+    [
+        ("--at", "yesterday"),
+        ("--at", "2199-01-01T00:00:00Z"),
+        ("--cluster-id", "not hex"),
+        ("--etcd-version", "banana"),
+    ],
 )
 def test_import_with_invalid_options_stores_nothing(cli: InProcessCli, words: tuple[str, str]) -> None:
     file = lay(cli, SNAPSHOT)

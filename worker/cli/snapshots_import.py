@@ -1,5 +1,6 @@
 """`quorate snapshots import`: make a backup from a snapshot of `etcdctl snapshot save`, k3s or a cron job."""
 
+import re
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -78,9 +79,10 @@ def import_snapshot(
         if not file.is_file():
             raise BadInput(f"{file} does not exist, or is not a file")
         taken = parse_snapshot_time(at, file)
+        version = parse_version_option(etcd_version)
         known = MemberFacts(wiring, cluster)
         said = f"its time, cluster and version are unverified; the file was {file.name}"
-        origin = ImportedSnapshot(known.cluster_id(cluster_id), known.version(etcd_version), said)
+        origin = ImportedSnapshot(known.cluster_id(cluster_id), known.version(version), said)
         asked = build_backup_request(wiring.settings.inventory, cluster, make_operation_id("import"), get_actor(who))
         fields["operation"] = asked.operation
         ticket = Ticket(asked.operation, 1, 1, "import", asked.actor)
@@ -103,6 +105,13 @@ def parse_snapshot_time(said: str, file: Path) -> datetime:
     if at > datetime.now(UTC):
         raise BadInput(f"--at {at:%Y-%m-%d %H:%M:%SZ} is in the future")
     return at.astimezone(UTC)
+
+
+def parse_version_option(text: str) -> str:
+    """Return the version as a member reports it, without `v`. It selects the restore tool of this backup."""
+    if text and not re.fullmatch(r"v?3\.[0-9]{1,3}(\.[0-9]{1,3}(-[A-Za-z0-9.+-]+)?)?", text):
+        raise BadInput(f"--etcd-version {text!r}: expected a version of etcd, such as 3.5.21; nothing was stored")
+    return text.removeprefix("v")
 
 
 class MemberFacts:
