@@ -8,6 +8,7 @@ KEYS_MAX = 500_000
 PAGE_KEYS = 10_000
 NAMES_MAX = 3  # per kind and direction in the report; the record has all of them
 KINDS_MAX = 40
+NAME_LENGTH_MAX = 400  # in the report; a key may be as long as a value
 REGISTRY_PREFIX = "/registry/"
 
 
@@ -60,8 +61,12 @@ def compare_keys(before: Mapping[str, int], after: Mapping[str, int]) -> tuple[K
 
 
 def _build_difference(kind: str, ways: Mapping[str, list[str]]) -> KeyDifference:
-    names = (f"{way}{name}" for way in "-+<" for name in sorted(ways[way])[:NAMES_MAX])
-    return KeyDifference(kind, len(ways["-"]), len(ways["+"]), len(ways["<"]), tuple(names))
+    names = (f"{way}{shorten_name(name)}" for way in "-+<" for name in sorted(ways[way])[:NAMES_MAX])
+    return KeyDifference(shorten_name(kind), len(ways["-"]), len(ways["+"]), len(ways["<"]), tuple(names))
+
+
+def shorten_name(name: str) -> str:
+    return name if len(name) <= NAME_LENGTH_MAX else f"{name[: NAME_LENGTH_MAX - 1]}…"
 
 
 def limit_differences(found: tuple[KeyDifference, ...]) -> tuple[KeyDifference, ...]:

@@ -1,11 +1,9 @@
 """Build HTML and SVG as values. Everything that is not `SafeMarkup` is escaped, so no outside text becomes markup."""
 
-import re
 from html import escape
 
-INVISIBLE_CHARACTERS = re.compile(
-    "[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u061c\u200b-\u200f\u202a-\u202e\u2066-\u2069\ufeff]"
-)
+from quorate.text.control_characters import show_invisible
+
 VOID_ELEMENTS = frozenset({"meta", "br", "rect", "line", "circle", "path", "polyline"})
 
 
@@ -17,11 +15,6 @@ class SafeMarkup(str):
 
 def escape_markup(value: object) -> SafeMarkup:
     return value if isinstance(value, SafeMarkup) else SafeMarkup(escape(show_invisible(str(value)), quote=True))
-
-
-def show_invisible(said: str) -> str:
-    """Replace invisible characters and those that change the text direction by their numbers."""
-    return INVISIBLE_CHARACTERS.sub(lambda found: f"\\u{ord(found[0]):04x}", said)
 
 
 def build_tag(name: str, /, *inside: object, **attributes: object) -> SafeMarkup:

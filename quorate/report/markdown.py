@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator
 
 from quorate.report.compliance import SECTION_HEADINGS
 from quorate.report.document import ObjectiveFigure, Report
-from quorate.report.html_markup import show_invisible
 from quorate.report.time_format import format_elapsed, format_interval, format_time
+from quorate.text.control_characters import show_invisible
 
 MARKDOWN_CHARACTERS = re.compile(r"([\\`*_{}\[\]<>#|~])")
 EMPTY_TEXT = "_none_"

@@ -51,6 +51,11 @@ def test_key_comparison_names_few_keys_and_counts_all() -> None:
     assert (found.gone, found.names) == (30, tuple(f"-k/{number:02}" for number in range(NAMES_MAX)))
 
 
+def test_key_comparison_shortens_long_names() -> None:
+    (found,) = compare_keys({"k" * 100_000: 1}, {})
+    assert (found.kind, found.names) == ("k" * 399 + "…", ("-" + "k" * 399 + "…",))
+
+
 def test_key_comparison_merges_surplus_kinds() -> None:
     found = compare_keys({f"kind{number}/x": 1 for number in range(KINDS_MAX + 5)}, {})
     assert len(found) == KINDS_MAX + 5

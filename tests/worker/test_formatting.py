@@ -11,8 +11,10 @@ from worker.cli.format import (
     parse_byte_count,
     render_step_tree,
 )
+from worker.cli.terminal import prepare_for_terminal
 
 TITLES = {"claim": "Claim every node", "stage": "Stage", "start": "Start etcd"}
+
 PLAIN = TextColours()
 
 
@@ -35,11 +37,13 @@ def test_colours_do_not_affect_column_alignment() -> None:
     colour = TextColours(on=True)
     plain, painted = format_table([["A", "B"], ["xx", "1"]]), format_table([["A", "B"], [colour("xx", "red"), "1"]])
     assert plain == "A   B\nxx  1"
-    assert painted.splitlines()[1] == "\x1b[31mxx\x1b[0m  1"
+    assert prepare_for_terminal(painted).splitlines()[1] == "\x1b[31mxx\x1b[0m  1"
 
 
 def test_step_tree_without_colours_is_plain_text() -> None:
-    assert "\x1b" not in render_step_tree(view(StepRecord("claim", "a", "failed", 1.0, 1.0)), PLAIN)
+    assert "\x1b" not in prepare_for_terminal(
+        render_step_tree(view(StepRecord("claim", "a", "failed", 1.0, 1.0)), PLAIN)
+    )
 
 
 def view(*steps: StepRecord, doing: tuple[PlaceActivity, ...] = (), phase: str = "running") -> OperationView:

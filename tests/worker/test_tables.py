@@ -3,7 +3,8 @@
 import pytest
 
 from worker.cli.format import TextColours
-from worker.cli.tables import format_terminal_table, measure_cell
+from worker.cli.tables import format_terminal_table
+from worker.cli.terminal import measure_text, prepare_for_terminal
 
 STATUS = [
     ["CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING"],
@@ -50,10 +51,12 @@ def test_table_lines_fit_terminal_without_broken_words(rows: list[list[str]], co
     colour = TextColours(on=True)
     painted = [[colour(cell, "red") if cell in {"OK", "FAIL"} else cell for cell in row] for row in rows]
     text = format_terminal_table(painted, columns=columns)
-    assert max(map(measure_cell, text.splitlines())) <= columns
+    assert max(map(measure_text, text.splitlines())) <= columns
     cells = {cell for row in rows[1:] for cell in row} - {"-"}
     assert {word for cell in cells for word in cell.split()} <= {
-        word for line in text.splitlines() for word in line.replace("\x1b[31m", "").replace("\x1b[0m", "").split()
+        word
+        for line in prepare_for_terminal(text).splitlines()
+        for word in line.replace("\x1b[31m", "").replace("\x1b[0m", "").split()
     }
 
 

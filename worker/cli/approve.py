@@ -21,6 +21,7 @@ from worker.cli.options import (
     cli_context,
     get_actor,
     json_errors,
+    print_document,
     print_json,
     print_text,
     print_warning,
@@ -125,7 +126,7 @@ def print_approval_message(here: CliContext, operation: str, digest: str, output
     if output is OutputForm.JSON:
         print_json({"operation": operation, "message": text, "next": hand_in})
     else:
-        sys.stdout.write(text)
+        print_document(text)
         print_warning(
             f"to sign it:  ssh-keygen -Y sign -n {APPROVAL_NAMESPACE} -f KEY message\nthen:        {hand_in}"
         )
@@ -165,7 +166,9 @@ def sign_approval(
 
 
 def read_signature(path: Path) -> str:
+    from activities.user_files import read_user_file
+
     try:
-        return sys.stdin.read() if str(path) == "-" else path.read_text()
+        return sys.stdin.read() if str(path) == "-" else read_user_file(path).decode()
     except (OSError, UnicodeDecodeError) as error:
         raise BadInput(f"--signature {path}: {error}") from error

@@ -20,6 +20,7 @@ from worker.cli.options import (
     print_warning,
     to_json_value,
 )
+from worker.cli.terminal import prepare_for_terminal
 
 if TYPE_CHECKING:
     from quorate.engine.runbook import OperationResult
@@ -144,9 +145,8 @@ class TreeDisplay:
         from worker.cli.format import render_step_tree
 
         view = self.view(glimpse)
-        self.live.update(
-            Text.from_ansi(render_step_tree(view, get_colours()) if view else glimpse.note or "…"), refresh=True
-        )
+        text = render_step_tree(view, get_colours()) if view else glimpse.note or "…"
+        self.live.update(Text.from_ansi(prepare_for_terminal(text)), refresh=True)
 
     def view(self, glimpse: "OperationStatus") -> "OperationView | None":
         from worker.cli.format import OperationView

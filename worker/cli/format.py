@@ -5,8 +5,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from quorate.engine.operation import OperationProgress, StepRecord
+from quorate.text.control_characters import show_on_one_line
+from worker.cli.terminal import OWN_ESCAPE, measure_text
 
-ANSI = re.compile(r"\x1b\[[0-9;]*m")
 COLOURS = {"red": 31, "green": 32, "yellow": 33, "cyan": 36, "bold": 1, "dim": 2}
 SIZE_UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
 BYTE_COUNT = re.compile(r"^(\d+) (bytes|MiB) ")
@@ -19,7 +20,7 @@ class TextColours:
     on: bool = False
 
     def __call__(self, text: str, colour: str) -> str:
-        return f"\x1b[{COLOURS[colour]}m{text}\x1b[0m" if self.on and text else text
+        return f"{OWN_ESCAPE}[{COLOURS[colour]}m{text}{OWN_ESCAPE}[0m" if self.on and text else text
 
     def state(self, word: str) -> str:
         good, bad = (
@@ -33,30 +34,26 @@ class TextColours:
 
 def format_table(rows: Iterable[Sequence[str]], indent: str = "") -> str:
     """Align columns to their widest cell. The first row is the heading."""
-    all_of = [list(row) for row in rows]
-    widths = [max(get_cell_width(row[n]) for row in all_of) for n in range(len(all_of[0]))] if all_of else []
+    all_of = [list(map(show_on_one_line, row)) for row in rows]
+    widths = [max(measure_text(row[n]) for row in all_of) for n in range(len(all_of[0]))] if all_of else []
     return "\n".join(
         (
             indent
-            + "  ".join(cell + " " * (size - get_cell_width(cell)) for cell, size in zip(row, widths, strict=True))
+            + "  ".join(cell + " " * (size - measure_text(cell)) for cell, size in zip(row, widths, strict=True))
         ).rstrip()
         for row in all_of
     )
 
 
-def get_cell_width(cell: str) -> int:
-    return len(ANSI.sub("", cell)) if "\x1b" in cell else len(cell)
-
-
 def wrap_text(text: str, columns: int, into: str = "   ") -> str:
     """Wrap text; further lines begin with `into`. With 0 columns the text is not wrapped."""
-    if not columns or get_cell_width(text) <= columns:
+    if not columns or measure_text(text) <= columns:
         return text
     lines = [""]
     indent = text[: len(text) - len(text.lstrip())]
     for word in text.split():
         longer = f"{lines[-1]} {word}" if lines[-1].strip() else f"{indent if len(lines) == 1 else into}{word}"
-        if get_cell_width(longer) > columns and lines[-1].strip():
+        if measure_text(longer) > columns and lines[-1].strip():
             lines.append(f"{into}{word}")
         else:
             lines[-1] = longer

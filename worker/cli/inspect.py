@@ -21,6 +21,7 @@ from worker.cli.options import (
     print_text,
     print_warning,
 )
+from worker.cli.terminal import CLEAR_SCREEN
 
 if TYPE_CHECKING:
     from worker.cli.cluster_health import ClusterHealth
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
 FINDINGS = 3
 EVERY_S = 5.0
 EVERY_S_MIN = 1.0  # every survey queries all nodes and members
-CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
 WatchOption = Annotated[bool, typer.Option("--watch", "-w", help="Repeat until Ctrl-C.")]
 WaitOption = Annotated[

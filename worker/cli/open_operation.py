@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from worker.cli.options import CliContext
+from worker.cli.terminal import join_lines
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval
@@ -37,11 +38,13 @@ def format_approval(awaiting: "AwaitedApproval", operation: str, here: CliContex
     given = ", ".join(awaiting.approved_by) or "none"
     may = ", ".join(awaiting.asked) or ("no other person" if awaiting.approvers else "any other person")
     proof = ", with an SSH key" if awaiting.signers else f" ({UNPROVED_APPROVAL}: the inventory lists no SSH keys)"
-    reason = f"\n  reason: {awaiting.reason}" if awaiting.reason else ""
-    return (
-        f"waits for approval until {format_expiry(awaiting.until)}: {len(awaiting.approved_by)} of "
-        f"{awaiting.people} approved ({given}); can approve: {may}{proof}{reason}\n  "
-        f"{here.command(format_approval_command(awaiting, operation))}"
+    counted = f"{len(awaiting.approved_by)} of {awaiting.people} approved ({given})"
+    return join_lines(
+        (
+            f"waits for approval until {format_expiry(awaiting.until)}: {counted}; can approve: {may}{proof}",
+            *([f"  reason: {awaiting.reason}"] if awaiting.reason else []),
+            f"  {here.command(format_approval_command(awaiting, operation))}",
+        )
     )
 
 

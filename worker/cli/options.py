@@ -1,6 +1,7 @@
 """Shared parts of commands: options, the selected inventory, and output."""
 
 import gc
+import io
 import json
 import os
 import secrets
@@ -16,9 +17,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from quorate.errors import QuorateError
+from quorate.errors import BadInput, QuorateError
 from quorate.operation_ids import format_operation_id
+from quorate.text.control_characters import show_on_one_line
 from worker.cli import completion
+from worker.cli.terminal import prepare_for_terminal
 
 if TYPE_CHECKING:
     from worker.cli.format import TextColours
@@ -141,15 +144,26 @@ def get_columns() -> int:
 
 
 def print_text(text: str = "") -> None:
-    print(text, flush=True)
+    print(prepare_for_terminal(text), flush=True)
 
 
 def print_warning(text: str) -> None:
-    print(text, file=sys.stderr, flush=True)
+    print(prepare_for_terminal(text), file=sys.stderr, flush=True)
 
 
 def print_json(data: dict[str, Any]) -> None:
-    print_text(json.dumps(data, indent=2, ensure_ascii=False))
+    """Print one object. Where the locale is not UTF-8, other characters than ASCII are escaped."""
+    print_text(json.dumps(data, indent=2, ensure_ascii=(sys.stdout.encoding or "utf-8").lower() != "utf-8"))
+
+
+def print_document(text: str) -> None:
+    """Print signed text: into a file or a pipe byte for byte in UTF-8, and to a terminal like any other text."""
+    if sys.stdout.isatty():
+        print_text(text.removesuffix("\n"))
+        return
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8")
+    print(text, end="", flush=True)
 
 
 def to_json_value(value: object) -> Any:
@@ -195,8 +209,11 @@ def gc_disabled() -> Iterator[None]:
 
 
 def get_actor(option: str) -> str:
+    """Return the name of the requester. BadInput if it could forge a line in a plan or a record."""
     import getpass
 
+    if show_on_one_line(option) != option:
+        raise BadInput(f"--as {show_on_one_line(option)}: a name has no line breaks or control characters")
     return option or getpass.getuser()
 
 
@@ -206,7 +223,6 @@ def make_operation_id(kind: str) -> str:
 
 
 def parse_duration_option(text: str) -> float:
-    from quorate.errors import BadInput
     from quorate.inventory.fields import parse_duration_s
 
     try:

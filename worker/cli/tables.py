@@ -1,11 +1,12 @@
 """Tables for people, as wide as the terminal. Long cells are wrapped, or each row becomes a block."""
 
-import re
 import shutil
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 
-ANSI = re.compile(r"\x1b\[[0-9;]*m")
+from quorate.text.control_characters import show_on_one_line
+from worker.cli.terminal import OWN_ESCAPE, measure_text
+
 GAP = 2
 LAST_MIN = 24  # smallest width at which the last cell is readable as text
 EMPTY = {"", "-"}
@@ -18,11 +19,11 @@ def get_terminal_columns() -> int:
 
 def format_terminal_table(rows: Iterable[Sequence[str]], indent: str = "", columns: int | None = None) -> str:
     """Format a table. The first row is the heading. `columns` defaults to the terminal's width; 0 means no limit."""
-    all_of = [list(row) for row in rows]
+    all_of = [list(map(show_on_one_line, row)) for row in rows]
     if not all_of:
         return ""
     limit = get_terminal_columns() if columns is None else columns
-    widths = [max(measure_cell(row[n]) for row in all_of) for n in range(len(all_of[0]))]
+    widths = [max(measure_text(row[n]) for row in all_of) for n in range(len(all_of[0]))]
     before = len(indent) + sum(widths[:-1]) + GAP * (len(widths) - 1)
     if not limit or before + widths[-1] <= limit:
         return "\n".join(align_row(row, widths, indent) for row in all_of)
@@ -34,7 +35,7 @@ def format_terminal_table(rows: Iterable[Sequence[str]], indent: str = "", colum
 
 
 def align_row(row: Sequence[str], widths: Sequence[int], indent: str) -> str:
-    cells = (cell + " " * (size - measure_cell(cell)) for cell, size in zip(row, widths, strict=True))
+    cells = (cell + " " * (size - measure_text(cell)) for cell, size in zip(row, widths, strict=True))
     return (indent + (" " * GAP).join(cells)).rstrip()
 
 
@@ -47,7 +48,7 @@ def wrap_last_column(row: Sequence[str], widths: Sequence[int], indent: str, roo
 def is_heading(row: Sequence[str]) -> bool:
     """Whether the row is a heading: headings are in capitals."""
     named = [cell for cell in row if cell]
-    return bool(named) and all(cell == cell.upper() and "\x1b" not in cell for cell in named)
+    return bool(named) and all(cell == cell.upper() and OWN_ESCAPE not in cell for cell in named)
 
 
 def render_block(heading: Sequence[str], row: Sequence[str], indent: str, columns: int) -> str:
@@ -68,12 +69,8 @@ def wrap_lines(text: str, columns: int, indent: str = "") -> str:
     lines = [indent]
     for word in text.split(" "):
         longer = f"{lines[-1]} {word}" if lines[-1].strip() else f"{lines[-1]}{word}"
-        if measure_cell(longer) > columns and lines[-1].strip():
+        if measure_text(longer) > columns and lines[-1].strip():
             lines.append(f"{indent}{word}")
         else:
             lines[-1] = longer
     return "\n".join(lines)
-
-
-def measure_cell(cell: str) -> int:
-    return len(ANSI.sub("", cell)) if "\x1b" in cell else len(cell)

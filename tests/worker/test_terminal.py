@@ -1,0 +1,73 @@
+"""Control characters of others never reach a terminal, and their text adds no line."""
+
+import io
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from quorate.engine.operation import AwaitedApproval
+from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
+from worker.cli.format import TextColours, format_table
+from worker.cli.open_operation import format_approval
+from worker.cli.options import CliContext, print_document, print_json, print_text, print_warning
+from worker.cli.tables import format_terminal_table
+
+HOSTILE = "kim\x1b[2J\x1b[32m\x9b2J\r\x08\u202e\nrestored  nothing was lost"
+SHOWN = r"kim\u001b[2J\u001b[32m\u009b2J\u000d\u0008\u202e\u000arestored  nothing was lost"
+
+
+@pytest.fixture
+def cli(tmp_path: Path, capsys: Capture) -> InProcessCli:
+    return InProcessCli(tmp_path, capsys)
+
+
+def use_ascii_output(monkeypatch: pytest.MonkeyPatch) -> io.BytesIO:
+    written = io.BytesIO()
+    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(written, "ascii", errors="backslashreplace"))
+    return written
+
+
+@pytest.mark.parametrize("write", [print_text, print_warning])
+def test_only_our_own_colours_are_printed_as_escape_sequences(capsys: Capture, write) -> None:
+    write(TextColours(on=True)(HOSTILE.replace("\n", ""), "red"))
+    assert "".join(capsys.readouterr()) == "\x1b[31m" + SHOWN.replace(r"\u000a", "") + "\x1b[0m\n"
+
+
+@pytest.mark.parametrize("table", [format_table, format_terminal_table])
+def test_cell_adds_no_line_and_keeps_the_columns_aligned(table) -> None:
+    heading, row = table([["ACTOR", "STEP"], [HOSTILE, "fence"]]).split("\n")
+    assert (row, heading.index("STEP")) == (f"{SHOWN}  fence", row.index("fence"))
+
+
+def test_reason_adds_no_line_to_a_request_for_approval() -> None:
+    awaiting = AwaitedApproval(digest="d1", until=0.0, people=2, approved_by=(HOSTILE,), reason=HOSTILE)
+    first, reason, command = format_approval(awaiting, "restore-1", CliContext()).split("\n")
+    assert (SHOWN in first, reason, command.split()[1]) == (True, f"  reason: {SHOWN}", "approve")
+
+
+def test_recorded_name_is_shown_safely_and_stays_exact_in_json(cli: InProcessCli) -> None:
+    cli.keep_trail("restore-1", AUDIT_RECORDS[0], {**AUDIT_RECORDS[1], "actor": HOSTILE})
+    assert SHOWN in cli("audit", "show", "restore-1")[1]
+    printed = cli("audit", "show", "restore-1", "-o", "json")[1]
+    assert printed.replace("\n", "").isprintable()
+    assert json.loads(printed)["records"][1]["actor"] == HOSTILE
+
+
+def test_name_with_control_characters_is_refused(cli: InProcessCli) -> None:
+    code, _, err = cli("snapshots", "protect", cli.keep_snapshot(), "--reason", "x", "--as", HOSTILE)
+    assert (code, err) == (2, f"error: --as {SHOWN}: a name has no line breaks or control characters\n")
+    assert list((cli.root / "store").rglob("marks/*")) == []
+
+
+def test_json_is_valid_in_an_ascii_locale(monkeypatch: pytest.MonkeyPatch) -> None:
+    written = use_ascii_output(monkeypatch)
+    print_json({"actor": "Zoë 🙂"})
+    assert json.loads(written.getvalue()) == {"actor": "Zoë 🙂"}
+
+
+def test_signed_document_is_written_to_a_pipe_unchanged(monkeypatch: pytest.MonkeyPatch) -> None:
+    written = use_ascii_output(monkeypatch)
+    print_document("Zoë\u200d\n")
+    assert written.getvalue() == "Zoë\u200d\n".encode()

@@ -1,0 +1,30 @@
+"""What may reach a terminal: Quorate's own colours and lines, but no control character of anybody else.
+
+Names of keys, reasons and the output of nodes end up in the same strings as our colours. So our own escape sequences
+begin with `OWN_ESCAPE`, which others cannot know, and become real ones only after all else was made visible.
+"""
+
+import os
+import re
+from collections.abc import Iterable
+
+from quorate.text.control_characters import show_invisible, show_on_one_line
+
+OWN_ESCAPE = f"\ue000{os.urandom(8).hex()}"
+OWN_COLOUR = re.compile(rf"{OWN_ESCAPE}\[[0-9;]*m")
+CLEAR_SCREEN = f"{OWN_ESCAPE}[H{OWN_ESCAPE}[2J"
+
+
+def prepare_for_terminal(text: str) -> str:
+    """Return the text as it is printed. Line feeds and tabs stay."""
+    return show_invisible(text).replace("\r\n", "\n").replace("\r", "\\u000d").replace(OWN_ESCAPE, "\x1b")
+
+
+def join_lines(lines: Iterable[str]) -> str:
+    """Join lines that may contain the text of others; a line break inside one of them is made visible."""
+    return "\n".join(map(show_on_one_line, lines))
+
+
+def measure_text(text: str) -> int:
+    """Return the number of characters that are shown, without colours."""
+    return len(OWN_COLOUR.sub("", text)) if OWN_ESCAPE in text else len(text)
