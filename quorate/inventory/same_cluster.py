@@ -49,7 +49,7 @@ def is_loopback(host: str) -> bool:
 
 def apply_stricter_rules(inventory: Inventory) -> Inventory:
     """Return the inventory in which all entries of one cluster have the strictest rules of any of them."""
-    tightened = {}
+    tightened: dict[str, Cluster] = {}
     for names in group_same_clusters(inventory.clusters):
         entries = [inventory.clusters[name] for name in names]
         strictest = merge_rules(entries)

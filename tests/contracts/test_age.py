@@ -110,7 +110,7 @@ def test_unusable_age_identity_file_is_named_without_content(age: PyrageCipher, 
         ("AGE-SECRET-KEY-PQ-1NOTOURS\n", "post-quantum"),
         ("hunter2\n", "something else than an age identity"),
         ("AGE-PLUGIN-NOBODYHASIT-1QQQSYQCYQ5RQWZQFPH2KZD\n", "cannot be used"),
-        ("# nothing\n", "no identity is configured"),
+        ("# nothing\n", f"there is no key in file:{file}"),
     ):
         file.write_text(text)
         with pytest.raises((BadInput, Denied), match=said) as raised:
