@@ -7,12 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from quorate.engine.operation import AwaitedApproval
+from quorate.engine.operation import AwaitedApproval, RestoreResult
+from quorate.engine.runbook import Outcome
+from quorate.etcd.key_differences import compare_keys
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from worker.cli.format import TextColours, format_table
 from worker.cli.open_operation import format_approval
 from worker.cli.options import CliContext, print_document, print_json, print_text, print_warning
+from worker.cli.results import render_restore_result
 from worker.cli.tables import format_terminal_table
+from worker.daemon.logging_setup import show_controls
 
 HOSTILE = "kim\x1b[2J\x1b[32m\x9b2J\r\x08\u202e\nrestored  nothing was lost"
 SHOWN = r"kim\u001b[2J\u001b[32m\u009b2J\u000d\u0008\u202e\u000arestored  nothing was lost"
@@ -45,6 +49,18 @@ def test_reason_adds_no_line_to_a_request_for_approval() -> None:
     awaiting = AwaitedApproval(digest="d1", until=0.0, people=2, approved_by=(HOSTILE,), reason=HOSTILE)
     first, reason, command = format_approval(awaiting, "restore-1", CliContext()).split("\n")
     assert (SHOWN in first, reason, command.split()[1]) == (True, f"  reason: {SHOWN}", "approve")
+
+
+def test_key_and_decision_add_no_line_to_a_result() -> None:
+    differences = compare_keys({f"/a/{HOSTILE}": 1}, {})
+    result = RestoreResult("restore-1", Outcome.RESTORED, "demo/x", 41, differences=differences, decisions=(HOSTILE,))
+    lines = render_restore_result(result, CliContext()).split("\n")
+    assert [line.endswith(SHOWN) for line in lines if "nothing was lost" in line] == [True, True]
+
+
+def test_log_on_a_terminal_shows_control_characters() -> None:
+    shown = show_controls(None, "info", {"event": HOSTILE, "exception": "a\nb\x1b", "count": 1})
+    assert shown == {"event": SHOWN, "exception": "a\nb\\u001b", "count": 1}
 
 
 def test_recorded_name_is_shown_safely_and_stays_exact_in_json(cli: InProcessCli) -> None:

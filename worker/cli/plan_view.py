@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from quorate.text.control_characters import show_on_one_line
 from worker.cli.options import CliContext, get_colours
 
 if TYPE_CHECKING:
@@ -254,8 +255,8 @@ def list_step_hosts(plan: "Plan", key: str) -> list[str]:
 def format_approval_need(plan: "Plan", colour: "TextColours") -> list[str]:
     """Show why a gate is overridden, and who else has to approve if one person is not enough."""
     if plan.incident:
-        return [f"{colour('break-glass', 'yellow')} for incident {plan.incident}: {plan.reason}"]
-    reason = [f"reason: {plan.reason}"] if plan.reason else []
+        return [show_on_one_line(f"{colour('break-glass', 'yellow')} for incident {plan.incident}: {plan.reason}")]
+    reason = [f"reason: {show_on_one_line(plan.reason)}"] if plan.reason else []
     if plan.chosen.people < 2:
         return reason
     who = f"one of {', '.join(plan.chosen.approvers)}" if plan.chosen.approvers else "any other person"

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, cast
 import typer
 from typer.core import TyperGroup
 
+from activities.user_files import read_user_file
 from quorate.errors import BadInput, Corrupt, QuorateError
 from worker.cli import completion
 from worker.cli.options import (
@@ -20,6 +21,7 @@ from worker.cli.options import (
     get_actor,
     get_colours,
     json_errors,
+    print_document,
     print_json,
     print_text,
 )
@@ -108,11 +110,11 @@ def make_report(
     report = build_operation_report(here, operation, get_actor(who))
     text = seal_report(report, form, wiring.signing)
     if to is None:
-        print(text, end="")
+        print_document(text)
         return 0
     part = to.with_name(f"{to.name}.part")
     try:
-        part.write_text(text)
+        part.write_text(text, encoding="utf-8")
         part.rename(to)
     except OSError as error:
         raise BadInput(f"{to} cannot be written: {error.strerror}") from error
@@ -182,7 +184,7 @@ KEY_OWNERS = {
 
 def read_report_file(file: Path) -> bytes:
     try:
-        return file.read_bytes()
+        return read_user_file(file)
     except OSError as error:
         raise BadInput(f"{file}: {error.strerror}") from error
 
@@ -195,9 +197,10 @@ def read_fingerprint(key: str) -> str:
         return key
     try:
         path = Path(key)
-        return format_fingerprint(parse_public_key(path.read_text() if path.is_file() else key))
+        return format_fingerprint(parse_public_key(read_user_file(path).decode() if path.is_file() else key))
     except (ValueError, OSError) as error:
-        raise BadInput(f"--key {key}: {error}") from error
+        cause = error.strerror if isinstance(error, OSError) else error  # not the value: it may be a private key
+        raise BadInput(f"--key is no public key, file of one, or fingerprint: {cause}") from error
 
 
 def find_key_owner(here: CliContext, key: str) -> str:

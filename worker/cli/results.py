@@ -13,6 +13,7 @@ from worker.cli.options import (
     print_warning,
     to_json_value,
 )
+from worker.cli.terminal import join_lines
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -141,7 +142,7 @@ def render_restore_result(result: "RestoreResult", here: CliContext) -> str:
     lines += [f"  data         {each}" for each in result.where]
     lines.append(f"  {explain_outcome(result)}")
     lines.append(f"  on record    {here.command(f'quorate audit show {result.operation}')}")
-    return "\n".join(lines)
+    return join_lines(lines)
 
 
 def format_regressions(result: "RestoreResult", here: CliContext) -> "Iterator[str]":
@@ -185,7 +186,7 @@ def render_backup_result(result: "BackupResult") -> str:
         f"  sha256   {result.sha256}",
     ]
     lines += [f"  finding  {each}" for each in result.findings]
-    return "\n".join([*lines, *(f"  note     {each}" for each in result.notes)])
+    return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
 
 
 def render_prune_result(result: "PruneResult") -> str:
@@ -197,7 +198,7 @@ def render_prune_result(result: "PruneResult") -> str:
         f"  stray    {each} removed: left by a dead attempt or an interrupted removal" for each in result.strays
     ]
     lines += [f"  finding  {each}" for each in result.findings]
-    return "\n".join([*lines, *(f"  note     {each}" for each in result.notes)])
+    return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
 
 
 def render_verify_result(result: "VerifyResult") -> str:
@@ -210,7 +211,7 @@ def render_verify_result(result: "VerifyResult") -> str:
     lines = [f"{get_colours().state(result.outcome)}  {result.operation}", f"  backups  {counted}"]
     lines += [f"  newest   {result.newest or 'none that counts'}"]
     lines += [f"  finding  {each}" for each in result.findings]
-    return "\n".join([*lines, *(f"  note     {each}" for each in result.notes)])
+    return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
 
 
 def render_prove_result(result: "ProveResult") -> str:
@@ -224,7 +225,7 @@ def render_prove_result(result: "ProveResult") -> str:
         lines += [f"  {name:<10} {value}" for name, value in sorted(result.facts.items())]
         lines += [f"  newest     {result.newest or 'none that counts'}"]
     lines += [f"  finding    {each}" for each in result.findings]
-    return "\n".join([*lines, *(f"  note       {each}" for each in result.notes)])
+    return join_lines([*lines, *(f"  note       {each}" for each in result.notes)])
 
 
 def render_drill_result(result: "DrillResult", here: CliContext) -> str:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from quorate.errors import BadInput, Busy, Refusal, StillRunning
+from quorate.text.control_characters import show_on_one_line
 from worker.cli import completion
 from worker.cli.follow import open_operations
 from worker.cli.options import (
@@ -385,7 +386,7 @@ def format_schedule_notes(row: dict[str, Any], here: CliContext) -> list[str]:
         f"{each['message']}: {each['evidence']}\n  next: {here.command(each['next'])}" for each in row["findings"]
     ]
     if not said and row["paused"]:
-        return [f"{row['cluster']}: {row['note'] or 'paused'}"]
+        return [show_on_one_line(f"{row['cluster']}: {row['note'] or 'paused'}")]
     if not said and row["last"] and row["last"]["outcome"] == "skipped":
         return [f"{row['cluster']}: the last run was skipped: {row['last']['reason']}"]
     return said

@@ -12,6 +12,8 @@ import structlog
 from temporalio.exceptions import ApplicationError
 from temporalio.runtime import LoggingConfig, Runtime, TelemetryConfig
 
+from quorate.text.control_characters import show_invisible, show_on_one_line
+
 REPEAT_S = 3600.0
 SHARED_PROCESSORS: list[Any] = [
     structlog.contextvars.merge_contextvars,
@@ -51,10 +53,12 @@ def get_stack(record: logging.LogRecord) -> str:
 def configure_logging() -> None:
     """Send all logs, also those of libraries, to standard error through structlog."""
     terminal = sys.stderr.isatty()
-    last = structlog.dev.ConsoleRenderer() if terminal else structlog.processors.JSONRenderer()
+    last: list[Any] = (
+        [show_controls, structlog.dev.ConsoleRenderer()] if terminal else [structlog.processors.JSONRenderer()]
+    )
     formatter = structlog.stdlib.ProcessorFormatter(
         foreign_pre_chain=SHARED_PROCESSORS,
-        processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, last],
+        processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *last],
     )
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(formatter)
@@ -69,6 +73,16 @@ def configure_logging() -> None:
         wrapper_class=structlog.stdlib.BoundLogger,
         cache_logger_on_first_use=True,
     )
+
+
+def show_controls(_logger: object, _level: str, event: dict[str, Any]) -> dict[str, Any]:
+    """Keep control characters in messages and values from the terminal. Only stack traces keep their lines."""
+    return {
+        name: (show_invisible if name in {"exception", "stack"} else show_on_one_line)(value)
+        if isinstance(value, str)
+        else value
+        for name, value in event.items()
+    }
 
 
 def configure_temporal_logging() -> None:
