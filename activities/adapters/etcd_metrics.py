@@ -1,13 +1,13 @@
 """Read etcd's Prometheus metrics of disk and peers (urllib3) from the client URL, with a client certificate."""
 
 import re
-import ssl
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
 import urllib3
 
+from activities.adapters.etcd_tls import build_etcd_context
 from activities.adapters.memory_file import open_memory_file
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.disk_latency import DiskStats
@@ -60,7 +60,7 @@ class EtcdMetrics:
         if parts.scheme == "http":
             return {}
         ca = self.secrets.resolve(target.ca).decode() if target.ca else None
-        context = ssl.create_default_context(cadata=ca)
+        context = build_etcd_context(ca)
         if target.cert and target.key:
             with open_memory_file(
                 self.secrets.resolve(target.cert) + b"\n" + self.secrets.resolve(target.key)

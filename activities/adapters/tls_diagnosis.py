@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from activities.adapters.etcd_tls import build_etcd_context
 from activities.adapters.memory_file import open_memory_file
 from activities.adapters.x509 import X509Reader
 from quorate.node.certificates import CLIENT_EXPIRED
@@ -25,7 +26,7 @@ class ClientIdentity:
 def explain_tls_refusal(host: str, port: int, *, name: str, ca: bytes | None, identity: ClientIdentity | None) -> str:
     """Return which side rejects the other, and why; empty if TLS works, or if the server does not answer."""
     try:
-        context = ssl.create_default_context(cadata=ca.decode() if ca else None)
+        context = build_etcd_context(ca.decode() if ca else None)
     except (ssl.SSLError, ValueError) as error:
         return f"the certificate of the authority cannot be used: {format_tls_error(error)}"
     context.set_alpn_protocols(["h2"])

@@ -6,6 +6,7 @@ or the mounts of a pod take a second call.
 
 from dataclasses import replace
 
+from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.node.authority_files import PEM_BLOCK
 from quorate.node.leaf_files import build_leaf_listing, get_unit, parse_leaf_listing
@@ -20,7 +21,11 @@ def add_unread_certificates(hosts: RemoteNodes, node: Node, settings: Cluster, s
     read = {*signs.pems.keys() - signs.control_plane, *signs.absent}
     if not (unread := [path for path in wanted if path not in read]):
         return seen
-    files = parse_leaf_listing(b"".join(hosts.read(node, build_leaf_listing(unread, ()))).decode(errors="replace"))
+    try:
+        printed = b"".join(hosts.read(node, build_leaf_listing(unread, ())))
+    except QuorateError:
+        return seen  # a recovery needs the rest of the survey more than these certificates
+    files = parse_leaf_listing(printed.decode(errors="replace"))
     complete = replace(
         signs,
         pems=signs.pems | {path: tuple(PEM_BLOCK.findall(text)) for path, text in files.pems.items()},

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from activities.adapters.tls_diagnosis import ClientIdentity, explain_tls_refusal
 from activities.adapters.x509 import X509Reader
 from activities.adapters.x509_renewal import X509Composer
 from activities.cluster.node_certificates import NodeCertificateReader
@@ -70,7 +71,9 @@ def test_etcd_serves_quorate_with_a_pair_renewed_under_each_form_of_authority(tm
     renew(tmp_path, Path(signer.cert).read_text(), Path(signer.key).read_bytes())
     try:
         cluster.start()
-        assert cluster.first.serves()
+        port, authorities = int(cluster.first.target.url.rpartition(":")[2]), (tmp_path / "ca.crt").read_bytes()
+        identity = ClientIdentity("client", *((tmp_path / f"client.{end}").read_bytes() for end in ("crt", "key")))
+        assert explain_tls_refusal("127.0.0.1", port, name="127.0.0.1", ca=authorities, identity=identity) == ""
     finally:
         cluster.kill()
 

@@ -16,6 +16,20 @@ from tests.support.e2e.rolling_work import assert_whole, begin_runbook, on_node,
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 # etcdctl as a person uses it on a node of Kubespray: with the variables of etcd's own file.
 HEALTH = "export $(grep ^ETCDCTL_ /etc/etcd.env); ETCDCTL_ENDPOINTS={} etcdctl --command-timeout=30s endpoint health"
+# An authority of version 1, a peer pair for servers alone beside one for clients, and a client port for gRPC alone.
+RARE_SETTINGS = """cd /etc/etcd/pki
+openssl x509 -x509toreq -in ca.crt -signkey ca.key | openssl x509 -req -signkey ca.key -days 900 -out ca.new
+mv ca.new ca.crt; cp -p peer.crt dial.crt; cp -p peer.key dial.key
+printf 'extendedKeyUsage=serverAuth\\nsubjectAltName=IP:{address}\\n' >/run/ext
+openssl req -new -key peer.key -subj /CN=peer |
+  openssl x509 -req -CA ca.crt -CAkey ca.key -days 365 -extfile /run/ext >peer.crt
+mkdir -p /etc/systemd/system/etcd.service.d
+cat >/etc/systemd/system/etcd.service.d/rare.conf <<EOF
+[Service]
+Environment=ETCD_PEER_CLIENT_CERT_FILE=$PWD/dial.crt ETCD_PEER_CLIENT_KEY_FILE=$PWD/dial.key
+Environment=ETCD_LISTEN_CLIENT_HTTP_URLS=https://{address}:2385
+EOF
+systemctl daemon-reload; systemctl restart etcd; openssl x509 -noout -text -in ca.crt"""
 
 
 @pytest.fixture(scope="module")
@@ -26,6 +40,11 @@ def sprayed() -> Iterator[QuorateCli]:
 @pytest.fixture(scope="module")
 def relative() -> Iterator[QuorateCli]:
     yield from work.run_changing_lab("cfssl", members=3, shape="cfssl")
+
+
+@pytest.fixture(scope="module")
+def single() -> Iterator[QuorateCli]:
+    yield from work.run_changing_lab("rare", members=1)
 
 
 def read_years_left(quorate: QuorateCli, node: Node, path: str) -> int:
@@ -92,3 +111,11 @@ def test_one_pair_at_relative_paths_is_seen_renewed_and_joined_with(relative: Qu
     assert_whole(relative, run_runbook(relative, "replace-member", node.name), "replaced")
     work.rotate_authority(relative)
     assert read_years_left(relative, node, path) == 50
+
+
+def test_authority_of_version_1_is_replaced_at_ports_with_rare_settings(single: QuorateCli) -> None:
+    (node,), key = single.lab.nodes, (single.lab.folder / "pki" / "ca.key").read_text()
+    on_node(single, node, f"umask 077; cat >/etc/etcd/pki/ca.key <<'EOF'\n{key}EOF")
+    assert "Version: 1" in on_node(single, node, RARE_SETTINGS.format(address=node.address))
+    assert_whole(single, run_runbook(single, "rotate-certificates"), "rotated")
+    work.rotate_authority(single)

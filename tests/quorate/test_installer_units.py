@@ -12,6 +12,7 @@ from quorate.cluster.supervision import explain_unsupervised
 from quorate.discovery.node_survey import VisitedNode, find_supervisor, list_client_credentials
 from quorate.errors import Refusal
 from quorate.node.containers import build_runtime_script
+from quorate.node.effective_flags import build_flags_script
 from quorate.node.member_join import build_joining_etcd
 from quorate.node.probe import NodeState, parse_probe_output
 from quorate.node.processes import NodeProcess, NodePrograms
@@ -28,6 +29,15 @@ RELATIVE = (
 CLUSTER = settings()
 
 
+def run_with_systemctl(folder: Path, systemctl: str, script: str) -> str:
+    """Run a script on a machine that has only this systemctl, and no process of a cluster."""
+    for name, text in (("systemctl", systemctl), ("pidof", "exit 1")):
+        (folder / name).write_text(f"#!/bin/sh\n{text}\n")
+        (folder / name).chmod(0o755)
+    environment = {"PATH": f"{folder}:{os.environ['PATH']}"}
+    return subprocess.check_output(("sh", "-c", f"{script}\ntrue"), env=environment, text=True)
+
+
 def test_relative_paths_are_those_of_the_working_directory_everywhere() -> None:
     node, member = etcd_node("a", flags=RELATIVE, folder="/opt/e"), CLUSTER.members[0]
     assert list_certificate_files(node.units[ETCD_UNIT]) == (
@@ -42,6 +52,15 @@ def test_relative_paths_are_those_of_the_working_directory_everywhere() -> None:
     assert "/opt/e/server.key" in list_flag_paths(collect_program_flags(node, ETCD_UNIT))
     first = list_client_credentials(VisitedNode("a", node))[0]
     assert first.files == ("/opt/e/ca.crt", "/opt/e/server.crt", "/opt/e/server.key")
+
+
+def test_configuration_file_of_a_stopped_unit_is_read_at_its_relative_path(tmp_path: Path) -> None:
+    shown = "ExecStart={ path=x ; argv[]=/bin/etcd --config-file etcd.yml ; ignore_errors=no }"
+    answers = f"*MainPID*) echo 0;; *ExecStart*) echo '{shown}';; *WorkingDirectory*) echo {tmp_path};;"
+    (tmp_path / "etcd.yml").write_text("peer-transport-security:\n  cert-file: peer.crt\n")
+    printed = run_with_systemctl(tmp_path, f'case "$*" in {answers} esac', build_flags_script((ETCD_UNIT,)))
+    unit = parse_probe_output(f"{printed}Id={ETCD_UNIT}\n{shown}\n").units[ETCD_UNIT]
+    assert list_certificate_files(unit) == (f"{tmp_path}/peer.crt",)
 
 
 def test_bundle_takes_the_files_of_the_member_and_not_those_of_a_second_etcd() -> None:
@@ -64,10 +83,7 @@ def test_bundle_takes_the_files_of_the_member_and_not_those_of_a_second_etcd() -
 def test_container_is_recognised_in_command_or_script(tmp_path: Path, command, script, runtime) -> None:
     (tmp_path / "etcd").write_text(f"#!/bin/bash\n{script}\n")
     shown = f"{{ path=x ; argv[]={command.replace('SCRIPT', str(tmp_path / 'etcd'))} ; ignore_errors=no }}"
-    (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho '{shown}'\n")
-    (tmp_path / "systemctl").chmod(0o755)
-    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    printed = subprocess.check_output(("sh", "-c", build_runtime_script((ETCD_UNIT,))), env=environment, text=True)
+    printed = run_with_systemctl(tmp_path, f"echo '{shown}'", build_runtime_script((ETCD_UNIT,)))
     assert parse_probe_output(printed).runtimes.get(ETCD_UNIT) == runtime
 
 

@@ -9,6 +9,8 @@ from activities.adapters.kubeconfig_files import read_kubeconfig
 from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeconfig import read_token_expiry
+from quorate.node.authority_files import PEM_BLOCK
+from quorate.node.certificates import Certificate, list_in_use
 from quorate.ports import Certificates, SecretResolver
 
 FOR_EVER = 2**64 - 1
@@ -23,7 +25,8 @@ class CredentialExpiry:
         """Return the expiry times by purpose. Leave out unreadable credentials and those that never expire."""
         found: dict[str, float | None] = {}
         if tls := cluster.etcd.tls:
-            found |= {"etcd-client": self._pem(self._read(tls.cert)), "etcd-ca": self._pem(self._read(tls.ca))}
+            files = {"etcd-client": self._list_certificates(tls.cert), "etcd-ca": self._list_certificates(tls.ca)}
+            found |= {kind: each.not_after for kind, each in list_in_use(files)}
         if cluster.kubernetes:
             found["kubeconfig"] = self._kubeconfig(cluster.kubernetes.kubeconfig)
         if cluster.ssh.certificate:
@@ -42,6 +45,10 @@ class CredentialExpiry:
             return self.secrets.resolve(reference)
         except QuorateError:
             return b""
+
+    def _list_certificates(self, reference: str) -> tuple[Certificate, ...]:
+        pems = PEM_BLOCK.findall(self._read(reference).decode(errors="replace"))
+        return tuple(filter(None, map(self.certificates.read, pems)))
 
     def _pem(self, data: bytes) -> float | None:
         certificate = self.certificates.read(data.decode(errors="replace"))
