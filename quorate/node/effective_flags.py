@@ -51,11 +51,11 @@ if [ "$(systemctl show -p MainPID --value UNIT)" = 0 ]; then
   v=$(systemctl show -p Environment --value UNIT | tr '\n\t' '  ')
   w=$(systemctl show -p ExecStart --value UNIT | sed -n 's/.*argv\[\]=\(.*\) ; ignore_errors=.*/\1/p')
   e=$(systemctl show -p EnvironmentFiles --value UNIT | sed 's/ (ignore_errors=.*//')
-  s= o=
+  d=$(systemctl show -p WorkingDirectory --value UNIT) s= o=
   for f in $w; do
     case "$f" in /*) [ -f "$f" ] && [ "$(head -c 2 "$f" | tr -d '\0')" = '#!' ] && { s=$f; break; } ;; esac
   done
-  printf 'environment\t%s\t%s\t%s\n' UNIT "$(systemctl show -p WorkingDirectory --value UNIT)" "$v"
+  printf 'environment\t%s\t%s\t%s\n' UNIT "$d" "$v"
   for f in $e; do [ -f "$f" ] && printf 'variables\t%s\t%s\n' UNIT "$(base64 -w0 "$f")"; done
   if [ -n "$s" ]; then
     printf 'script\t%s\t%s\t%s\n' UNIT "$s" "$(head -c 65536 "$s" | base64 -w0)"
@@ -63,9 +63,10 @@ if [ "$(systemctl show -p MainPID --value UNIT)" = 0 ]; then
     for f in $o; do [ -f "$f" ] && printf 'sourced\t%s\t%s\n' UNIT "$(base64 -w0 "$f")"; done
   fi
   { printf '%s\n' "$w" "$v"; cat $e $s $o </dev/null; } 2>/dev/null | tr -d "\"'" |
-    grep -oE '(config-file[= ]+|CONFIG_FILE=)/[^ ;]+|/[^ ;:,=]+\.(ya?ml|conf|json)' | sed 's,^[^/]*,,' | sort -u |
-    while read -r f; do
-      [ -f "$f" ] && printf 'settings\t%s\t%s\t%s\n' UNIT "$f" "$(head -c 65536 "$f" | base64 -w0)"
+    grep -oE '(config-file[= ]+|CONFIG_FILE=)[^ ;$][^ ;]*|/[^ ;:,=]+\.(ya?ml|conf|json)' |
+    sed -E 's/^(config-file[= ]+|CONFIG_FILE=)//' | sort -u | while read -r f; do
+      case "$f" in /*) at=$f ;; *) at=${d#[-!]}/$f ;; esac
+      [ -f "$at" ] && printf 'settings\t%s\t%s\t%s\n' UNIT "$f" "$(head -c 65536 "$at" | base64 -w0)"
     done
 fi
 """

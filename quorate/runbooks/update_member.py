@@ -18,6 +18,7 @@ from quorate.node.flag_edit import plan_edit
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.rolling.address_gates import ADDRESS_GATES, AddressContext
 from quorate.rolling.api_servers import list_api_processes
+from quorate.rolling.certificate_ends import announce_earlier_ends
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.rolling_plan import (
@@ -76,7 +77,10 @@ def plan_update(case: AddressContext, certificates: RotationContext) -> Plan:
     )
     renewed = (f"{member.name}: {one.cert} also for {', '.join(one.adds)}" for each in shares for one in each.renews)
     moves = f"{member.name} moves from {', '.join((*row.peer_urls, *row.client_urls))}"
-    return replace(whole, changes=(moves, *renewed, *whole.changes))
+    paths = {(each.member, one.cert) for each in shares for one in each.renews}
+    ends = [each for each in certificates.list_ends() if (each.node, each.path) in paths]
+    changes = (moves, *renewed, *(each.describe() for each in ends), *whole.changes)
+    return replace(whole, changes=changes).announce(announce_earlier_ends(ends))
 
 
 def list_move_steps(case: AddressContext, former: FormerAddress, everybody: tuple[str, ...]) -> Iterator[Step]:
