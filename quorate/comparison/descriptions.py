@@ -138,7 +138,7 @@ def format_node_command(cluster: str, settings: Cluster, old: Observation, new: 
 
 def is_cluster_process(settings: Cluster, old: Observation) -> bool:
     """Tell whether etcd or the control plane is down. A diagnosis knows whether a start by hand is safe."""
-    processes = list_cluster_processes(settings)
+    processes = list_cluster_processes(settings, old.node)
     pods = tuple(f"kube-system/{get_container_name(each)}-" for each in processes if each.startswith("/"))
     return (
         old.name in processes if old.kind is Kind.UNIT else old.kind is Kind.STATIC_POD and old.name.startswith(pods)

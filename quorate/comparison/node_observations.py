@@ -20,9 +20,10 @@ NodeCertificates = Mapping[str, tuple[Certificate, ...]]  # by file
 FileUses = Mapping[tuple[int, str], str]  # by process and path, the unit or pod of the process
 
 
-def list_cluster_processes(settings: Cluster) -> tuple[str, ...]:
-    """List the units and manifests that the inventory names."""
-    return (settings.etcd.process, *(each.process for each in (*settings.control_plane, *settings.api_servers)))
+def list_cluster_processes(settings: Cluster, node: str) -> tuple[str, ...]:
+    """List the units and manifests that the inventory names for a machine."""
+    own_api = tuple(each.process for each in settings.api_servers if each.name == node)
+    return own_api or (settings.etcd.process, *(each.process for each in settings.control_plane))
 
 
 def build_node_probe(settings: Cluster, node: str) -> Probe:
@@ -61,7 +62,7 @@ def list_known_uses(earlier: Iterable[Observation], node: str) -> FileUses:
 
 
 def observe_services(settings: Cluster, node: str, running: RunningServices, uses: FileUses) -> Look:
-    needed = {*list_cluster_processes(settings), KUBELET_UNIT}
+    needed = {*list_cluster_processes(settings, node), KUBELET_UNIT}
     units = (
         Observation(Kind.UNIT, node, each.name, RUNNING if each.running else STARTING)
         for each in running.services or ()
@@ -85,7 +86,7 @@ def observe_services(settings: Cluster, node: str, running: RunningServices, use
 def list_service_gaps(settings: Cluster, node: str, running: RunningServices) -> Iterator[Gap]:
     if running.services is None:
         yield Gap((Kind.UNIT,), node, f"systemd on {node} does not list its services")
-    if running.pods is None and any(each.startswith("/") for each in list_cluster_processes(settings)):
+    if running.pods is None and any(each.startswith("/") for each in list_cluster_processes(settings, node)):
         yield Gap((Kind.STATIC_POD, Kind.POD), node, f"the pods of {node} cannot be listed with crictl")
 
 

@@ -24,6 +24,7 @@ from quorate.node.unknown_flags import FLAG_ADDED_IN, FLAG_DROPPED_IN, is_rename
 from quorate.restore import environment_gates
 from quorate.restore.canary_writes import PUTS_MAX, count_canary_writes, is_canary_practical
 from quorate.restore.disk_space import check_disk_space
+from quorate.restore.former_members import compare_members
 from quorate.restore.login_rehearsal import list_login_doubts
 
 GateCheck = Callable[[Cluster, ClusterState, RestoreOrigin], str]
@@ -119,12 +120,14 @@ def check_causes_removed(cluster: Cluster, seen: ClusterState) -> str:
 
 def check_configuration(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
     upgraded = bool(find_upgraded_version(cluster, seen, origin))
+    moved = compare_members(origin, cluster.members).added  # their flags had to change with their addresses
+    recorded = {name: flags for name, flags in origin.flags.items() if name not in moved}
     found = [
         difference
         for member in cluster.members
         if isinstance(node := seen.nodes.get(member.name), NodeState)
         for difference in list_configuration_differences(
-            cluster, member, node, origin.flags.get(member.name, {}), upgraded=upgraded
+            cluster, member, node, recorded.get(member.name, {}), upgraded=upgraded
         )
     ]
     return "; ".join(found)

@@ -127,6 +127,15 @@ def test_restore_continues_without_key_list_when_members_are_silent() -> None:
     assert key_list_run.differ()["unlisted"]
 
 
+def test_differences_after_a_freeze_are_unknown_because_etcd_was_stopped() -> None:
+    key_list_run = KeyListRun()
+    key_list_run.cluster.silent = {"a", "b", "c"}
+    task = key_list_run.task("list")
+    frozen = tuple(replace(each, etcd=replace(each.etcd, before="frozen")) for each in task.shares)
+    receipt = ActivityEnvironment().run(key_list_run.listings.before, replace(task, shares=frozen))
+    assert receipt.facts == {"unlisted": "etcd was stopped before the restore"}
+
+
 def test_restore_continues_when_key_list_cannot_be_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     key_list_run = KeyListRun()
 

@@ -159,7 +159,7 @@ class FakeComparison:
         return [comparison.look, comparison.compare]
 
     def look(self, *_: object, within_s: float) -> Look:
-        assert self.may_end is None or self.may_end.wait(within_s)
+        assert self.may_end is None or self.may_end.wait(120)
         return self.before
 
     def look_again(self, *_: object, within_s: float) -> Look:

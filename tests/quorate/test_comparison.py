@@ -1,0 +1,224 @@
+"""What counts as worse after an operation, what a plan can announce, and the command that mends it."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from quorate.comparison.announcements import Announcement, announce_certificate_end, announce_loss
+from quorate.comparison.descriptions import describe_difference
+from quorate.comparison.kubernetes_observations import observe_kubeadm_record, observe_node_marks
+from quorate.comparison.node_observations import observe_services, select_file_uses
+from quorate.comparison.observations import (
+    MISSING,
+    NODE_KINDS,
+    NOT_READY,
+    READY,
+    RUNNING,
+    SERVING,
+    STARTING,
+    Gap,
+    Kind,
+    Look,
+    Observation,
+    format_time,
+)
+from quorate.comparison.regressions import Verdict, compare_looks, list_unknown_reasons
+from quorate.engine.approved_plan import Step
+from quorate.engine.before_and_after import list_announcements
+from quorate.kubernetes.kubeadm_fields import RunningImages
+from quorate.node.certificates import DAY_S, YEAR_S, Certificate
+from quorate.node.file_users import FileUse, FileUser
+from quorate.node.running_services import parse_service_listing
+from quorate.ports import KubeNode
+from tests.support.demo_cluster import inventory
+from tests.support.demo_plans import plan
+from tests.support.repository import ROOT
+
+SETTINGS = inventory(Path("/srv")).clusters["demo"]
+TAINT = "node-role.kubernetes.io/control-plane:NoSchedule"
+UNIT = Observation(Kind.UNIT, "a", "etcd-events.service", RUNNING)
+STATIC_POD = Observation(Kind.STATIC_POD, "a", "kube-system/kube-vip-a", RUNNING)
+POD = Observation(Kind.POD, "a", "kube-system/calico-node-x", RUNNING)
+USER = Observation(Kind.FILE_USER, "a", "etcd-events.service", "old", "7:100", "/pki/ca.pem")
+API = Observation(Kind.API_SERVER, "a", "https://127.0.0.1:6443", SERVING)
+CERTIFICATE = Observation(Kind.CERTIFICATE, "a", "/pki/peer.pem", format_time(50 * YEAR_S))
+QUOTA = Observation(Kind.QUOTA, "a", "etcd.service", str(8 << 30))
+LABEL = Observation(Kind.LABEL, "a", "zone", "east", "node-a")
+TAINTS = Observation(Kind.TAINTS, "a", "node-a", TAINT)
+TAG = Observation(Kind.KUBEADM, "", "etcd.local.imageTag", "3.6.14-0", "3.6.14-0")
+FIELD = Observation(Kind.KUBEADM, "", "apiServer.certSANs", "api.example.com")
+EVERYTHING = (UNIT, STATIC_POD, POD, USER, API, CERTIFICATE, QUOTA, LABEL, TAINTS, TAG, FIELD)
+ONE_YEAR = replace(CERTIFICATE, value=format_time(YEAR_S))
+
+
+def judge(old: Observation, new: Observation | None, *announced: Announcement) -> Verdict:
+    found = compare_looks(Look((old,)), Look((new,) if new else ()), announced)
+    return found[0].verdict if found else Verdict.FINE
+
+
+def test_unchanged_cluster_has_no_differences() -> None:
+    assert {each.kind for each in EVERYTHING} == set(Kind)
+    assert compare_looks(Look(EVERYTHING), Look(EVERYTHING)) == ()
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "words", "command"),
+    [
+        (UNIT, None, "ran before, and is stopped", "ssh quorate@127.0.0.1 sudo systemctl start etcd-events.service"),
+        (replace(UNIT, name="etcd.service"), None, "etcd.service ran before", "quorate inspect demo"),
+        (STATIC_POD, None, "pod kube-system/kube-vip-a ran before", "journalctl -n 50 -u kubelet"),
+        (USER, replace(USER, value="new"), "uses /pki/ca.pem", "systemctl restart etcd-events.service"),
+        (API, replace(API, value=NOT_READY, detail="refused"), "is not ready: refused", "quorate inspect demo"),
+        (API, replace(API, value=READY), "reads no Secret", "quorate inspect demo"),
+        (CERTIFICATE, ONE_YEAR, "ends on 1971-01-01 00:00:00Z; the one before ended on 2019", "rotate-certificates"),
+        (CERTIFICATE, replace(CERTIFICATE, value=MISSING), "is missing", "quorate inspect demo"),
+        (QUOTA, replace(QUOTA, value=str(2 << 30)), "is 2048 MiB; it was 8192 MiB", "8589934592 in etcd.service"),
+        (LABEL, None, "lost the label zone=east", "kubectl label --overwrite node node-a zone=east"),
+        (TAINTS, replace(TAINTS, value=""), "are none", f"kubectl taint --overwrite node node-a {TAINT}"),
+        (TAINTS, replace(TAINTS, value=f"gpu=1:NoExecute {TAINT}"), "are gpu=1", "node node-a gpu:NoExecute-"),
+        (TAG, replace(TAG, value="3.5.33-0"), "is 3.5.33-0, but 3.6.14-0 runs", "imageTag to 3.6.14-0"),
+        (TAG, replace(TAG, detail="3.7.0-0"), "is 3.6.14-0, but 3.7.0-0 runs", "imageTag to 3.7.0-0"),
+        (FIELD, None, "is not set, but it was api.example.com", "certSANs to api.example.com"),
+    ],
+)
+def test_regression_is_described_with_its_command(
+    old: Observation, new: Observation | None, words: str, command: str
+) -> None:
+    (difference,) = compare_looks(Look((old,)), Look((new,) if new else ()))
+    regression = describe_difference("demo", SETTINGS, difference)
+    assert difference.verdict is Verdict.WORSE
+    assert words in regression.message
+    assert regression.next.endswith(command)
+    assert regression.observation == old
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (replace(UNIT, value=STARTING), None),
+        (POD, None),
+        (USER, None),
+        (USER, replace(USER, value="new", detail="7:900")),
+        (replace(API, value=NOT_READY), replace(API, value=NOT_READY)),
+        (ONE_YEAR, CERTIFICATE),
+        (ONE_YEAR, replace(ONE_YEAR, value=format_time(YEAR_S - 300))),
+        (QUOTA, replace(QUOTA, value=str(16 << 30))),
+        (TAG, replace(TAG, value="3.7.0-0", detail="3.7.0-0")),
+        (replace(TAG, value="3.5.33-0"), replace(TAG, value="3.5.33-0")),
+    ],
+)
+def test_what_was_broken_or_is_better_or_may_move_is_not_worse(old: Observation, new: Observation | None) -> None:
+    assert judge(old, new) is Verdict.FINE
+
+
+@pytest.mark.parametrize("old", [UNIT, STATIC_POD, POD, API])
+def test_what_is_still_starting_is_not_worse(old: Observation) -> None:
+    assert judge(old, replace(old, value=STARTING)) is Verdict.STARTING
+
+
+def test_what_cannot_be_seen_is_unknown_with_its_reason() -> None:
+    before = Look((UNIT,), (Gap(NODE_KINDS, "b", "b has no route"),))
+    after = Look(gaps=(Gap(NODE_KINDS, "a", "a is slow"), Gap(NODE_KINDS, "c", "nothing of c is missed")))
+    differences = compare_looks(before, after)
+    assert [each.verdict for each in differences] == [Verdict.UNKNOWN]
+    assert list(list_unknown_reasons(before, after, differences)) == [
+        "before: b has no route",
+        "afterwards: a is slow",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("node", "new_end", "verdict"),
+    [("a", YEAR_S, Verdict.FINE), ("a", YEAR_S + DAY_S, Verdict.WORSE), ("b", YEAR_S, Verdict.WORSE)],
+)
+def test_announcement_covers_only_its_node_and_nothing_worse_than_its_value(
+    node: str, new_end: float, verdict: Verdict
+) -> None:
+    announced = announce_certificate_end(node, CERTIFICATE.name, old=50 * YEAR_S, new=new_end)
+    assert judge(CERTIFICATE, ONE_YEAR, announced) is verdict
+
+
+def test_announced_loss_is_in_the_plan_with_both_values_and_keeps_the_digest() -> None:
+    announcing = plan().announce([announce_loss(Kind.QUOTA, "a", "etcd.service", old="8", new="2")])
+    assert announcing.losses == ("a: quota etcd.service changes from 8 to 2",)
+    assert announcing.chosen.digest() == plan().chosen.digest()
+    assert judge(QUOTA, replace(QUOTA, value="2"), *list_announcements(announcing)) is Verdict.FINE
+
+
+def test_node_that_leaves_is_not_compared() -> None:
+    retire = Step("remove:a", "Remove it", "members.retire", "cluster", member="a")
+    leaving = replace(plan(), chosen=replace(plan().chosen, steps=(retire,)))
+    assert judge(UNIT, None, *list_announcements(leaving)) is Verdict.FINE
+    assert judge(replace(UNIT, node="b"), None, *list_announcements(leaving)) is Verdict.WORSE
+
+
+def format_unit(name: str, **changes: str) -> str:
+    properties = {"Id": name, "Type": "simple", "SubState": "running", "UnitFileState": "enabled", **changes}
+    return "".join(f"{key}={value}\n" for key, value in properties.items())
+
+
+def test_services_on_demand_are_not_observed_and_one_in_a_crash_loop_is_starting() -> None:
+    units = (
+        format_unit("etcd.service", UnitFileState="static"),
+        format_unit("etcd-events.service", NRestarts="3", ActiveEnterTimestampMonotonic="1000000"),
+        format_unit("kubelet.service", NRestarts="3", ActiveEnterTimestampMonotonic="99000000"),
+        format_unit("scheduler.service", SubState="auto-restart"),
+        format_unit("user@0.service", UnitFileState="static"),
+        format_unit("fwupd.service", Type="dbus"),
+        format_unit("logrotate.service", TriggeredBy="logrotate.timer"),
+    )
+    running = parse_service_listing("uptime\t100.0\nsystemd\tanswers\n" + "\n".join(units))
+    assert {each.name: each.value for each in observe_services(SETTINGS, "a", running, {}).observations} == {
+        "etcd.service": RUNNING,
+        "etcd-events.service": RUNNING,
+        "kubelet.service": STARTING,
+        "scheduler.service": STARTING,
+    }
+
+
+def test_pod_without_a_running_container_is_starting() -> None:
+    sandboxes, containers = (
+        (ROOT / f"tests/lab/samples/crictl-{each}.json").read_text().replace("\n", "") for each in ("pods", "ps")
+    )
+    for listed, state in ((containers, RUNNING), ('{"containers": []}', STARTING)):
+        running = parse_service_listing(f"systemd\tanswers\nsandboxes\t{sandboxes}\ncontainers\t{listed}\n")
+        pod = Observation(Kind.STATIC_POD, "a", "kube-system/etcd-demo-1", state)
+        assert pod in observe_services(SETTINGS, "a", running, {}).observations
+
+
+def test_silent_systemd_is_unknown_and_stops_no_service() -> None:
+    after = observe_services(SETTINGS, "a", parse_service_listing("uptime\t1.0\n"), {})
+    assert [each.verdict for each in compare_looks(Look((UNIT,)), after)] == [Verdict.UNKNOWN]
+
+
+def test_etcd_needs_a_restart_for_an_authority_but_not_for_its_own_certificate() -> None:
+    certificates = {"/ca": (Certificate("CN=ca", 0, 1, authority=True),), "/leaf": (Certificate("CN=a", 0, 1),)}
+    uses = (FileUse("/ca", "--ca"), FileUse("/leaf", "--cert"))
+    users = (
+        FileUser(1, "etcd", uses, "events.service"),
+        FileUser(2, "nginx", uses, "proxy.service"),
+        FileUser(3, "vi", uses),
+    )
+    assert set(select_file_uses(users, certificates)) == {(1, "/ca"), (2, "/ca"), (2, "/leaf")}
+
+
+def test_taints_that_controllers_set_for_a_while_are_not_compared() -> None:
+    node = KubeNode("node-a", ("127.0.0.1",), taints=(TAINT, "node.kubernetes.io/not-ready:NoSchedule"))
+    assert observe_node_marks(SETTINGS, (node, KubeNode("worker", ())), ()).observations == (TAINTS,)
+
+
+def test_node_that_is_not_registered_again_is_starting_and_has_lost_no_label() -> None:
+    after = observe_node_marks(SETTINGS, (), (LABEL, TAINTS))
+    assert [each.verdict for each in compare_looks(Look((LABEL, TAINTS)), after)] == [
+        Verdict.UNKNOWN,
+        Verdict.STARTING,
+    ]
+
+
+def test_both_forms_of_kubeadms_arguments_are_the_same_fields() -> None:
+    old = "apiVersion: v1beta3\napiServer: {extraArgs: {audit-log-path: /log}}"
+    new = "apiVersion: v1beta4\napiServer: {extraArgs: [{name: audit-log-path, value: /log}]}"
+    before, after = (Look(tuple(observe_kubeadm_record(text, RunningImages()))) for text in (old, new))
+    assert [each.name for each in before.observations] == ["apiServer.extraArgs.audit-log-path"]
+    assert compare_looks(before, after) == ()

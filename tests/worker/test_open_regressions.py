@@ -1,0 +1,83 @@
+"""What an operation has left worse leads its result, and is a finding until it is mended or accepted."""
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from quorate.comparison.descriptions import Regression
+from quorate.comparison.observations import NODE_KINDS, RUNNING, STARTING, STOPPED, Gap, Kind, Look
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.finding import Finding
+from quorate.engine.operation import RestoreResult
+from quorate.engine.operation_records import encode_result
+from tests.support.cluster_states import HEALTHY
+from tests.support.demo_cluster import inventory
+from tests.support.in_process_cli import Capture, InProcessCli
+from tests.support.restore_on_fakes import FakeComparison
+from worker.cli.open_regressions import review_regressions, select_due
+from worker.state.regression_records import RegressionRecords
+
+OPERATION = "restore-01M8MTFAYM5RFTMDZ3GRPBQR92"
+EXPORTER = Regression(Kind.UNIT, "a", "exporter.service", RUNNING, STOPPED, "a: it is stopped", "ssh a start it")
+MENDED = Look((EXPORTER.observation,))
+UNSEEN = Look(gaps=(Gap(NODE_KINDS, "a", "a is slow"),))
+
+
+def keep_result(root: Path, outcome: str = "restored", **fields: tuple[Regression, ...]) -> None:
+    home = root / "state" / "operations" / OPERATION
+    home.mkdir(parents=True)
+    (home / "cluster").write_text("demo")
+    (home / "outcome.json").write_text(
+        encode_result(replace(RestoreResult(OPERATION, outcome, "demo/x", 1), **fields))
+    )
+
+
+def list_findings(root: Path, now: Look, later: timedelta = timedelta(0)) -> tuple[Finding, ...]:
+    records = RegressionRecords(root / "state" / "operations", root / "state")
+    case = DiagnosisContext("demo", inventory(root).clusters["demo"], HEALTHY, datetime.now(UTC) + later)
+    return review_regressions(FakeComparison(after=now), records, case, select_due(records.list_open("demo"), case))
+
+
+def test_finding_stays_until_it_is_seen_mended_and_does_not_come_back(tmp_path: Path) -> None:
+    keep_result(tmp_path, worse=(EXPORTER,))
+    (finding,) = list_findings(tmp_path, Look())
+    assert (finding.id, finding.next.endswith("systemctl start exporter.service")) == ("worse", True)
+    assert "it cannot be seen now" in list_findings(tmp_path, UNSEEN)[0].evidence
+    assert list_findings(tmp_path, MENDED) == ()
+    assert list_findings(tmp_path, Look()) == ()
+
+
+def test_what_was_starting_becomes_a_finding_only_if_it_does_not_start(tmp_path: Path) -> None:
+    keep_result(tmp_path, starting=(replace(EXPORTER, new=STARTING),))
+    looping, late = Look((replace(EXPORTER.observation, value=STARTING),)), timedelta(minutes=7)
+    assert list_findings(tmp_path, looping) == ()
+    assert list_findings(tmp_path, UNSEEN, late) == ()
+    assert "journalctl" in list_findings(tmp_path, looping, late)[0].next
+    assert list_findings(tmp_path, MENDED, late) == ()
+
+
+def test_machine_that_has_left_the_inventory_is_no_finding(tmp_path: Path) -> None:
+    keep_result(tmp_path, worse=(replace(EXPORTER, node="retired"),))
+    assert list_findings(tmp_path, Look()) == ()
+
+
+@pytest.mark.slow
+def test_accepted_regression_is_no_finding(tmp_path: Path, capsys: Capture) -> None:
+    cli = InProcessCli(tmp_path, capsys)
+    keep_result(tmp_path, worse=(EXPORTER,))
+    assert cli.json("accept", OPERATION) == (0, {"operation": OPERATION, "accepted": [EXPORTER.message]})
+    assert list_findings(tmp_path, Look()) == ()
+    assert cli("accept", OPERATION)[0] == 2
+
+
+@pytest.mark.slow
+def test_regression_leads_the_result_and_changes_no_exit_code(tmp_path: Path, capsys: Capture) -> None:
+    cli = InProcessCli(tmp_path, capsys)
+    keep_result(tmp_path, worse=(EXPORTER,))
+    code, printed, _ = cli("watch", OPERATION)
+    lines = [" ".join(line.split()) for line in printed.splitlines()]
+    assert (code, lines[1:3]) == (0, ["WORSE a: it is stopped", "next: ssh a start it"])
+    (worse,) = cli.json("watch", OPERATION)[1]["worse"]
+    assert set(worse) == {"kind", "node", "name", "path", "old", "new", "message", "next"}
