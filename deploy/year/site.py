@@ -85,6 +85,7 @@ class Site:
         reason = ("--reason", REASON) if gates else ()
         approval = ("--confirm", self.cluster)
         answer = self.require(runbook, self.cluster, *words, *overrides, *reason, *approval, outcome=outcome)
+        self.flaws += [f"`quorate {runbook}` says that it did harm: {each['message']}" for each in answer["worse"]]
         return json.dumps({name: value for name, value in answer.items() if name != "steps"})
 
     def check_overview(self, *, lost: Sequence[Node] = (), snapshot: str = "", known: Collection[str] = ()) -> None:
