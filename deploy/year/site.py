@@ -100,8 +100,7 @@ class Site:
 
 
 def describe_answer(answer: dict[str, Any]) -> str:
-    gates = [f"{each['id']}: {each['evidence']}" for each in answer.get("refusals") or ()]
-    parts = [answer.get("outcome"), (answer.get("error") or {}).get("message"), answer.get("reason"), *gates]
+    parts = [answer.get("outcome"), (answer.get("error") or {}).get("message"), answer.get("reason")]
     return "; ".join(map(str, filter(None, [*parts, *(answer.get("findings") or ())])))
 
 
