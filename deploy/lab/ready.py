@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import time
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from deploy.lab import kubespray, s3
 from deploy.lab.errors import LabError
@@ -132,8 +132,11 @@ def has_lease_holder(lab: Lab, name: str) -> bool:
 
 def node_ready(lab: Lab, node: Node) -> bool:
     found = ask_api(lab, node.api_url, f"/api/v1/nodes/{node.name}")
-    conditions = found["status"].get("conditions", ()) if isinstance(found, dict) else ()
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+    return isinstance(found, dict) and is_node_ready(found)
+
+
+def is_node_ready(node: dict[str, Any]) -> bool:
+    return any(each["type"] == "Ready" and each["status"] == "True" for each in node["status"].get("conditions", ()))
 
 
 def has_mirror_pods(lab: Lab, node: Node) -> bool:

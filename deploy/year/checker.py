@@ -113,6 +113,8 @@ def check_kubeadm(expected: Expected, state: KubeadmState) -> Iterator[str]:
         yield f"the node {name} lacks the label of a control plane"
     for name in sorted(names - state.tainted):
         yield f"the node {name} lacks the taint of a control plane"
+    for name in sorted(names - state.ready):
+        yield f"the node {name} is not ready, so kubeadm would refuse an upgrade"
     for name in sorted(state.labelled - names):
         yield f"the node {name} has the label of a control plane, and is no member"
     for url in sorted({each.client_url for each in expected.members} - state.etcd_urls):

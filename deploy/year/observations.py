@@ -65,6 +65,7 @@ class KubeadmState:
     image_tag: str  # of etcd, in the ConfigMap kubeadm-config
     labelled: frozenset[str]  # nodes with the label of a control plane
     tainted: frozenset[str]
+    ready: frozenset[str]
     etcd_urls: frozenset[str]  # as the annotations of etcd's pods have them
 
 

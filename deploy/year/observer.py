@@ -23,7 +23,7 @@ from deploy.lab.binaries import KUBERNETES
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, NoAnswerError
 from deploy.lab.load import encode_base64
-from deploy.lab.ready import KUBE_SYSTEM, LEASES, api_identity, etcd_identity
+from deploy.lab.ready import KUBE_SYSTEM, LEASES, api_identity, etcd_identity, is_node_ready
 from deploy.lab.wreck import get_container, run_checked
 from deploy.robustness.lab_reader import read_lab
 from deploy.year.client_data import read_secrets
@@ -152,13 +152,14 @@ def read_kubeadm_state(lab: Lab, node: Node) -> KubeadmState:
         ),
         labelled=frozenset(name for name, each in nodes.items() if CONTROL_PLANE_ROLE in each["metadata"]["labels"]),
         tainted=frozenset(name for name, keys in taints.items() if CONTROL_PLANE_ROLE in keys),
+        ready=frozenset(name for name, each in nodes.items() if is_node_ready(each)),
         etcd_urls=frozenset(each["metadata"]["annotations"].get(ETCD_URL_ANNOTATION, "") for each in pods),
     )
 
 
 def probe_kubeadm(lab: Lab, node: Node) -> None:
-    """Let kubeadm run the checks of an upgrade. With a version it asks no server on the internet."""
-    run_checked(lab, node, "timeout", "120", "kubeadm", "upgrade", "plan", f"v{KUBERNETES}")
+    """Let kubeadm read its record and its node, as for an upgrade. With a version it asks nobody else."""
+    run_checked(lab, node, "timeout", "60", "kubeadm", "upgrade", "diff", f"v{KUBERNETES}")
 
 
 def read_machine(lab: Lab, node: Node) -> Machine:

@@ -30,7 +30,7 @@ SOUND = Observation(
     "authority",
     ("a",),
     {"a": {"latest": "value"}},
-    KubeadmState("3.6.14-0", NAMES, NAMES, frozenset({NODE.client_url})),
+    KubeadmState("3.6.14-0", NAMES, NAMES, NAMES, frozenset({NODE.client_url})),
 )
 
 
@@ -114,6 +114,7 @@ HARMS = {
     "kubeadm would start etcd 3.5.33": with_kubeadm(image_tag="3.5.33-0"),
     "lacks the label": with_kubeadm(labelled=frozenset()),
     "lacks the taint": with_kubeadm(tainted=frozenset()),
+    "is not ready": with_kubeadm(ready=frozenset()),
     "is no member": with_kubeadm(labelled=NAMES | {"retired"}),
     "would not find the member": with_kubeadm(etcd_urls=frozenset()),
 }
