@@ -1,5 +1,6 @@
 """What counts as worse after an operation, what a plan can announce, and the command that mends it."""
 
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -29,7 +30,7 @@ from quorate.engine.before_and_after import list_announcements
 from quorate.kubernetes.kubeadm_fields import RunningImages
 from quorate.node.certificates import DAY_S, YEAR_S, Certificate
 from quorate.node.file_users import FileUse, FileUser
-from quorate.node.running_services import parse_service_listing
+from quorate.node.running_services import UsedFile, build_service_listing, parse_service_listing
 from quorate.ports import KubeNode
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan
@@ -222,3 +223,19 @@ def test_both_forms_of_kubeadms_arguments_are_the_same_fields() -> None:
     before, after = (Look(tuple(observe_kubeadm_record(text, RunningImages()))) for text in (old, new))
     assert [each.name for each in before.observations] == ["apiServer.extraArgs.audit-log-path"]
     assert compare_looks(before, after) == ()
+
+
+def test_listing_shows_a_replaced_file_until_its_user_ends(tmp_path: Path) -> None:
+    def read_use() -> UsedFile | None:
+        printed = subprocess.run(listing.argv, capture_output=True, text=True, check=True).stdout
+        return parse_service_listing(printed).used_files.get((process.pid, str(path)))
+
+    (path := tmp_path / "an authority.pem").write_text("old")
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        listing = build_service_listing([(process.pid, str(path))])
+        before = read_use()
+        path.write_text("new")
+        after = read_use()
+    assert before and after
+    assert (after.started == before.started, after.fingerprint == before.fingerprint) == (True, False)
+    assert read_use() is None

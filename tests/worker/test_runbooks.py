@@ -82,6 +82,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
     helpers = {
         "planned-operation",
         "before-and-after",
+        "admission",
         "linear",
         "rolling-operation",
         "timeouts",
