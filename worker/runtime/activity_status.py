@@ -35,6 +35,7 @@ async def read_activities(
 ) -> tuple[ActivityStatus, ...]:
     """Return pending activities in the order in which they were scheduled, which is that of the running steps."""
     pending = sorted(seen.raw_description.pending_activities, key=lambda each: int(each.activity_id or 0))
+    pending = [each for each in pending if each.activity_type.name != "comparison.look"]  # it runs beside the steps
     running = [step.host for step in (progress.steps if progress else ()) if step.state == "running"]
     places = running if len(running) == len(pending) else [each.activity_type.name for each in pending]
     return tuple([await read_activity(place, each) for place, each in zip(places, pending, strict=True)])
