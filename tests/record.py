@@ -35,6 +35,7 @@ from tests.support.endings import ON_FENCED_MACHINES, ON_MACHINES, WITH_WORKERS,
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.prove_workflow import API_SERVER_REQUEST, ProveActivities
 from tests.support.queues import STEPS_QUEUE
+from tests.support.recorded_plans import ON_RECORDED_PLANS
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_hold
 from worker.daemon.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
@@ -124,7 +125,7 @@ async def replaced(fakes: RestoreOnFakes) -> Handle:
     """Held once after the removal, then gone on with."""
     assert isinstance(fakes, OperationsOnFakes)
     fakes.machines["a"].units["etcd.service"].state = "failed"
-    fakes.machines["a"].breaks = "systemd-run"
+    fakes.machines["a"].breaks = "systemd-run --quiet --no-block"
     handle = await fakes.start("replace-member")
     hold = await wait_for_hold(handle)
     fakes.machines["a"].breaks = ""
@@ -224,6 +225,7 @@ DUE: dict[str, Ending] = {  # with workers of their own
     "drill/drilled": drilled,
     "drill/night": night,
     **WITH_WORKERS,
+    **ON_RECORDED_PLANS,
 }
 
 

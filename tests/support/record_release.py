@@ -13,13 +13,14 @@ import os
 import shutil
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 import tarfile
 import time
 import traceback
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -36,9 +37,11 @@ from deploy.lab.wreck import run_checked
 from tests.support.backup_with_bundle import BundleBackup
 from tests.support.demo_cluster import INVENTORY
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
-from tests.support.released import HOMES, KEY, PORT, TLS
+from tests.support.released import HOMES, KEY, PORT, TLS, replaced, rewrite_database
+from tests.support.repository import ROOT
 
-QUORATE = Path(__file__).parents[2] / ".venv/bin/quorate"
+QUORATE = ROOT / ".venv/bin/quorate"
+MACHINE_PATHS = {path: "/".ljust(len(path), "x") for path in (str(ROOT), sys.base_prefix)}  # of equal length
 OVERRIDE = ("--override-gate", "quorum-healthy", "--reason", "a planned restore")
 OURS = "var/lib/quorate etc/systemd/system/*/00-quorate*"  # on a node
 SECRETS = ("ssh", "pki", "admin.kubeconfig")  # of the lab
@@ -124,6 +127,7 @@ class Recorder:
         os.kill(server, signal.SIGTERM)
         while Path(f"/proc/{server}").exists():
             time.sleep(0.1)
+        hide_machine_paths(self.home / "state")
         pack(self.home, out / f"{self.cluster}.tar.xz", without=(*SECRETS, "store/tools/"))
 
 
@@ -200,6 +204,16 @@ class LabRecorder(Recorder):
                     info.size = len(data)
                     tar.addfile(info, io.BytesIO(data))
         path.write_bytes(gzip.compress(whole.getvalue(), mtime=0))
+
+
+def hide_machine_paths(state: Path) -> None:
+    """Stack traces in the logs and in Temporal's database name the checkout and Python's folder."""
+    for log in state.glob("*.log"):
+        log.write_bytes(replaced(log.read_bytes(), MACHINE_PATHS))
+    for path in state.glob("temporal-*.db"):
+        rewrite_database(path, MACHINE_PATHS)
+        with closing(sqlite3.connect(path)) as database:
+            database.execute("VACUUM")
 
 
 def pack(folder: Path, path: Path, without: tuple[str, ...]) -> None:
@@ -319,7 +333,7 @@ def carry_out(parts: tuple[Callable[[], Any], ...], recorder: Recorder, out: Pat
         except Exception:  # noqa: BLE001 - a person reads what is missing
             traceback.print_exc()
         text = json.dumps(recorder.answers, indent=1, ensure_ascii=False)
-        text = text.replace(str(TEMPORAL.folder), "/usr/local/bin")
+        text = text.replace(str(TEMPORAL.folder), "/usr/local/bin").replace(str(ROOT), MACHINE_PATHS[str(ROOT)])
         (out / f"answers-{recorder.cluster}.json.gz").write_bytes(gzip.compress(text.encode(), mtime=0))
 
 

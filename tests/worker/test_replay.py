@@ -45,6 +45,7 @@ def test_recorded_histories_cover_every_outcome_of_every_runbook(version: str) -
         payload = completed["result"]["payloads"][0]["data"] if completed else ""
         recorded[path.parent.name].add(json.loads(base64.b64decode(payload))["outcome"] if payload else "failed")
     outcomes = sample(version, "names")["outcomes"]
+    outcomes.pop("fence", None)  # the daemon fences a returned node by itself, without a workflow
     assert {kind: sorted(set(ends) - recorded[kind]) for kind, ends in outcomes.items()} == {k: [] for k in outcomes}
 
 

@@ -1,0 +1,83 @@
+"""Further endings of the runbooks that only a lab can plan.
+
+The real workflow carries out a plan that was recorded on a lab. Its steps succeed without doing anything, except
+the one that is told to fail.
+"""
+
+import base64
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+from uuid import uuid4
+
+from temporalio import activity
+from temporalio.common import RawValue
+from temporalio.exceptions import ApplicationError
+from temporalio.worker import Worker
+
+from quorate.converge import Receipt
+from quorate.engine.approval import ApprovalVerdict
+from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation_records import get_type_adapter
+from quorate.engine.plan import HoldChoice, Plan
+from tests.support.endings import Ending, Handle, decided, ended
+from tests.support.queues import STEPS_QUEUE
+from tests.support.released import RELEASED, read_json
+from tests.support.restore_on_fakes import RestoreOnFakes
+from worker.daemon.registry import WORKFLOWS
+
+SUCCESSES = {
+    "migrate": "migrated",
+    "rotate-authority": "rotated",
+    "scale": "scaled",
+    "start-member": "started",
+    "update-member": "updated",
+    "upgrade": "upgraded",
+}
+
+
+def read_request_and_plan(runbook: str) -> tuple[RestoreRequest, Plan]:
+    path = max(RELEASED.glob(f"*/histories/{runbook}/{SUCCESSES[runbook]}.json.gz"))
+    events = json.loads(read_json(path))["events"]
+    request = events[0]["workflowExecutionStartedEventAttributes"]["input"]
+    plan = next(filter(None, (each.get("activityTaskCompletedEventAttributes") for each in events)))["result"]
+    return decode_payload(request, RestoreRequest), decode_payload(plan, Plan)
+
+
+def decode_payload(encoded: dict[str, Any], kind: type) -> Any:
+    return get_type_adapter(kind).validate_json(base64.b64decode(encoded["payloads"][0]["data"]))
+
+
+async def end_recorded_plan(runbook: str, ending: str, fakes: RestoreOnFakes) -> Handle:
+    """`refused`: another plan was approved. `undone`: the first step fails once. `aborted`: its undo fails too."""
+    request, plan = read_request_and_plan(runbook)
+    first = plan.chosen.steps[0]
+    failing = {"refused": (), "undone": (first.verb,), "aborted": (first.verb, first.undo)}[ending]
+
+    @activity.defn(dynamic=True)
+    async def answer_step(_: Sequence[RawValue]) -> Any:
+        name = activity.info().activity_type
+        if name in failing:
+            raise ApplicationError("the disk is read-only", type="failed", non_retryable=True)
+        return {f"plan.{runbook}": plan, "approvals.check": ApprovalVerdict(request.actor)}.get(name, Receipt())
+
+    approved = "0" * 64 if ending == "refused" else plan.chosen.digest()
+    async with Worker(
+        fakes.client, task_queue=STEPS_QUEUE, workflows=WORKFLOWS, activities=[answer_step], max_cached_workflows=0
+    ):
+        handle = await fakes.client.start_workflow(
+            runbook, replace(request, approved=approved), id=f"quorate/{uuid4()}/op", task_queue=STEPS_QUEUE
+        )
+        if ending == "aborted":
+            await decided(handle, HoldChoice.ABORT)
+        await ended(handle)
+    return handle
+
+
+ON_RECORDED_PLANS: dict[str, Ending] = {
+    f"{runbook}/{ending}": partial(end_recorded_plan, runbook, ending)
+    for runbook in SUCCESSES
+    for ending in ("refused", "undone", "aborted")
+}
