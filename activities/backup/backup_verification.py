@@ -50,7 +50,7 @@ class VerifyActivities:
             verify_snapshot(store, self.services.cipher, manifest, identities)
         except Corrupt:
             self._again(store, manifest, identities, ticket)  # the network may have caused the first failure
-        write_mark(store, self._mark(manifest, MarkKind.VERIFIED, ticket))
+        self._mark(store, manifest, MarkKind.VERIFIED, ticket)
 
     def bundle(self, store: ObjectStore, manifest: Manifest, identities: tuple[str, ...]) -> str:
         """Return what is wrong with the bundle, or an empty text.
@@ -63,7 +63,7 @@ class VerifyActivities:
         try:
             verify_snapshot(store, self.services.cipher, manifest, identities)
         except Corrupt as error:
-            write_mark(store, self._mark(manifest, MarkKind.QUARANTINED, ticket, str(error)))
+            self._mark(store, manifest, MarkKind.QUARANTINED, ticket, str(error))
             raise
 
     def _due(self, store: ObjectStore, request: VerifyRequest) -> DueVerifications:
@@ -101,6 +101,7 @@ class VerifyActivities:
     def _doubted(self, manifests: tuple[Manifest, ...], request: VerifyRequest) -> Mapping[str, str]:
         return find_untrusted_backups(manifests, request.trust, self.services.signatures)
 
-    def _mark(self, manifest: Manifest, kind: MarkKind, ticket: Ticket, reason: str = "") -> Mark:
+    def _mark(self, store: ObjectStore, manifest: Manifest, kind: MarkKind, ticket: Ticket, reason: str = "") -> None:
         at = datetime.fromtimestamp(self.services.clock.time(), UTC)
-        return Mark(manifest.directory, kind, at, ticket.actor, ticket.operation, reason)
+        mark = Mark(manifest.directory, kind, at, ticket.actor, ticket.operation, reason)
+        write_mark(store, mark, self.services.load_key())

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -16,6 +17,8 @@ from quorate.backup.restore_tools import (
     ToolManifest,
     find_undescribed_tool,
     format_tools_prefix,
+    list_object_sizes,
+    read_signed_tools,
     select_missing_tools,
 )
 from quorate.converge import Clock, Heartbeat
@@ -56,9 +59,11 @@ class RestoreToolUpload:
         assert task.choice, "published before it was chosen"
         store = self.services.stores.at(task.request.store, ticket)
         self._sweep(store)
-        keys = tuple(each.key for each in store.ls(format_tools_prefix(task.choice.version)))
-        for offer in select_missing_tools(get_node_information(task).tools, task.choice.version, keys):
-            self._store(store, offer, find_undescribed_tool(keys, offer), task, ticket, limit)
+        sizes = list_object_sizes(store, format_tools_prefix(task.choice.version))
+        signers = self.services.find_signers(task.request.cluster)
+        signed = [each.manifest_key for each in read_signed_tools(store, sizes, signers)]
+        for offer in select_missing_tools(get_node_information(task).tools, task.choice.version, signed):
+            self._store(store, offer, find_undescribed_tool(sizes, offer), task, ticket, limit)
 
     def _sweep(self, store: ObjectStore) -> None:
         """Remove old uploads. All machines use the same names, so one counts as dead only after a day."""
@@ -69,9 +74,9 @@ class RestoreToolUpload:
     def _store(
         self, store: ObjectStore, offer: NodeTool, left: str, task: BackupStepInput, ticket: Ticket, limit: float
     ) -> None:
-        """Store the tool.
+        """Store and sign the tool of the node.
 
-        Every attempt has its own key, unless it completes an earlier one. The first manifest counts.
+        Every attempt has its own key, unless the store has this very program already.
         """
         node = next(node for node in task.request.nodes if node.name == offer.node)
         passage = ProgramUpload(self.services.hosts, node, offer, store, self.services.clock, limit)
@@ -91,10 +96,10 @@ class RestoreToolUpload:
             operation=ticket.operation,
             created_at=datetime.fromtimestamp(int(self.services.clock.time()), UTC),
         )
-        try:
-            store.put(made.manifest_key, (made.encode(),), drop_progress)
-        except AlreadyThere:
-            return
+        signed = made.sign(self.services.load_key())
+        for key, content in ((made.manifest_key, made.encode()), (made.signed_key, signed)):
+            with suppress(AlreadyThere):
+                store.put(key, (content,), drop_progress)
 
 
 @dataclass(frozen=True, slots=True)

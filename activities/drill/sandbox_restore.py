@@ -19,7 +19,7 @@ from activities.streams.snapshot_reader import read_snapshot
 from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.backup.restore_tools import find_stored_tool as find_tool
+from quorate.backup.restore_tools import choose_stored_tool
 from quorate.converge import Decide, Heartbeat, converge, require_success
 from quorate.database.content_digest import DatabaseContent
 from quorate.database.snapshot_check import SnapshotCheck, join_blobs
@@ -159,13 +159,21 @@ class SandboxActivities:
         if get_minor_version(seen.tools.get(request.restore_tool, "")) == wanted:
             return request.restore_tool
         store = self.services.stores.at(request.store, ticket)
-        kept = find_tool(store, manifest.version, seen.architecture)
+        kept = choose_stored_tool(
+            store, manifest.version, seen.architecture, self.services.find_signers(request.cluster)
+        )
         if kept is None:
             raise Refusal(
                 f"neither the sandbox {request.node.name} nor the store has a restore tool of etcd {wanted}",
                 next=f"quorate doctor  # after you installed one there as {request.restore_tool}",
             )
-        pushed = UploadedTool(kept.stored, request.trial.home)
+        if kept.unsigned:
+            raise Refusal(
+                f"the sandbox {request.node.name} has no restore tool of etcd {wanted}, and that of the store is not "
+                f"run: {kept.unsigned}",
+                next=f"quorate backup {request.cluster}  # signs the nodes' tool; or install one in the sandbox",
+            )
+        pushed = UploadedTool(kept, request.trial.home)
         send_restore_tool(self._host(task, ticket, pushed.look()), pushed, store, ticket, tick)
         self._converge(task, ticket, tick, pushed.look(), pushed.proved)
         return pushed.path
@@ -237,7 +245,8 @@ class SandboxActivities:
         request, manifest = task.request, self._manifest(task, ticket)
         store = self.services.stores.at(request.store, ticket)
         kind = MarkKind.QUARANTINED if task.differs else MarkKind.RESTORED
-        write_mark(store, Mark(manifest.directory, kind, self._now(), ticket.actor, ticket.operation, task.differs))
+        mark = Mark(manifest.directory, kind, self._now(), ticket.actor, ticket.operation, task.differs)
+        write_mark(store, mark, self.services.load_key())
         stock = self.services.shelf(store, request.store, request.cluster)
         return build_prove_result(task, get_newest_counting_id(stock, self._doubted(stock.manifests, request)))
 

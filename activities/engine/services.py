@@ -6,9 +6,19 @@ from dataclasses import dataclass
 
 from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, OpenJournal
 from quorate.backup.catalogue import BackupIndex, load_backup_index
+from quorate.backup.signers import TrustedSigners
 from quorate.converge import Clock, Heartbeat
 from quorate.inventory.stores import Store as StoreSettings
-from quorate.ports import Certificates, Cipher, EtcdClients, ObjectStore, ObjectStores, RemoteNodes, SignatureVerifier
+from quorate.ports import (
+    Certificates,
+    Cipher,
+    EtcdClients,
+    KeySigner,
+    ObjectStore,
+    ObjectStores,
+    RemoteNodes,
+    SignatureVerifier,
+)
 
 # Lists the present backups of a cluster in the store.
 ReadBackupIndex = Callable[[ObjectStore, StoreSettings, str], BackupIndex]
@@ -31,6 +41,8 @@ class Services:
     signatures: SignatureVerifier
     certificates: Certificates
     tick: Heartbeat
+    load_key: Callable[[], KeySigner]  # of this machine, which signs marks
+    find_signers: Callable[[str], TrustedSigners]  # by cluster
     shelf: ReadBackupIndex = read_uncached_index
     clock: Clock = time
 
@@ -45,6 +57,8 @@ def build_services(
     signatures: SignatureVerifier,
     certificates: Certificates,
     tick: Heartbeat,
+    load_key: Callable[[], KeySigner],
+    find_signers: Callable[[str], TrustedSigners],
     shelf: ReadBackupIndex = read_uncached_index,
     clock: Clock = time,
 ) -> Services:
@@ -58,6 +72,8 @@ def build_services(
         signatures,
         certificates,
         tick,
+        load_key,
+        find_signers,
         shelf,
         clock,
     )

@@ -9,7 +9,7 @@ from typing import Annotated, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
 
 from quorate.audit import canonical_json
-from quorate.backup.marks import UNMARKED, MarkState, is_notable_mark, read_mark_states
+from quorate.backup.marks import UNMARKED, MarkState, find_misdated_marks, is_notable_mark, read_mark_states
 from quorate.errors import Archived, BadInput, Corrupt, Unreachable
 from quorate.ports import ObjectStore, StoredObject
 
@@ -242,11 +242,12 @@ class Manifest(StoredModel):
 
 @dataclass(frozen=True, slots=True)
 class BackupIndex:
-    """The backups of one cluster in a store, oldest first. `damaged`: by key, why a manifest is not valid.
+    """The backups of one cluster in a store, oldest first. `damaged`: by key, why a manifest or mark is invalid.
 
     `archived` are manifests that a rule of the bucket has moved to an archive: they are valid but cannot be read.
     `marks` has the state of each snapshot by its directory. `strays` has the sizes of objects, by key, that lie in a
-    snapshot's directory without a manifest or whose removal has begun.
+    snapshot's directory without a manifest or whose removal has begun. `unsigned` says by key why a mark is not
+    trusted.
     """
 
     manifests: tuple[Manifest, ...]
@@ -254,6 +255,7 @@ class BackupIndex:
     marks: Mapping[str, MarkState] = field(default_factory=dict)
     strays: Mapping[str, int] = field(default_factory=dict)
     archived: Mapping[str, str] = field(default_factory=dict)
+    unsigned: Mapping[str, str] = field(default_factory=dict)
 
     def standing(self, manifest: Manifest) -> MarkState:
         return self.marks.get(manifest.directory, UNMARKED)
@@ -377,7 +379,9 @@ def build_backup_index(
         find_snapshot_directory(each) for each in (*damaged, *archived, *(each.manifest_key for each in manifests))
     }
     strays = {key: size for key, size in sizes.items() if (home := find_snapshot_directory(key)) and home not in kept}
-    return BackupIndex(tuple(sorted(manifests, key=age)), damaged, marks, strays, archived)
+    return BackupIndex(
+        tuple(sorted(manifests, key=age)), damaged | find_misdated_marks(sizes), marks, strays, archived
+    )
 
 
 def find_snapshot_directory(key: str) -> str:

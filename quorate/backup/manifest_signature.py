@@ -3,9 +3,8 @@
 from collections.abc import Iterable, Mapping
 
 from quorate.backup.catalogue import Manifest
-from quorate.errors import NotApproved
+from quorate.backup.signers import TrustedSigners
 from quorate.ports import KeySigner, SignatureVerifier
-from quorate.ssh_signatures import format_fingerprint, parse_signature
 
 MANIFEST_NAMESPACE = "quorate-manifest"
 
@@ -25,15 +24,9 @@ def find_untrusted_backups(
 
 
 def find_signature_problem(manifest: Manifest, trusted: tuple[str, ...], signatures: SignatureVerifier) -> str:
-    if not manifest.signature:
-        return "its manifest is not signed"
-    try:
-        signature = parse_signature(manifest.signature)
-        signatures.prove(signature, manifest.model_copy(update={"signature": ""}).encode())
-    except NotApproved as error:
-        return f"its manifest: {error}"
-    if signature.namespace != MANIFEST_NAMESPACE:
-        return f"its manifest has a signature for {signature.namespace!r}, not for {MANIFEST_NAMESPACE!r}"
-    if signature.key not in trusted:
-        return f"its manifest is signed by {format_fingerprint(signature.key)}, which is not listed in `trust`"
-    return ""
+    return find_manifest_problem(manifest, TrustedSigners(signatures, trusted))
+
+
+def find_manifest_problem(manifest: Manifest, signers: TrustedSigners) -> str:
+    message = manifest.model_copy(update={"signature": ""}).encode()
+    return signers.find_problem("its manifest", manifest.signature, MANIFEST_NAMESPACE, message)

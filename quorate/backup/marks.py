@@ -1,7 +1,8 @@
 """Marks record what happened to a snapshot after its manifest was written; each is an object of its own.
 
 A manifest is never rewritten, so later facts are stored in files `marks/TIME-KIND`. The names contain the state, so
-that one listing of a store shows it for every snapshot. The content of a mark says who set it and why.
+that one listing of a store shows it for every snapshot. The content of a mark says who set it and why, and
+is signed; `mark_signatures.py` decides where the signature matters.
 """
 
 import re
@@ -11,11 +12,14 @@ from datetime import UTC, datetime
 from enum import StrEnum
 
 from quorate.audit import canonical_json
+from quorate.backup.signers import sign_line
 from quorate.errors import AlreadyThere
-from quorate.ports import ObjectStore
+from quorate.ports import KeySigner, ObjectStore
 
 MARK_TIME_FORMAT = "%Y%m%dT%H%M%SZ"
+FIRST_YEAR = 1970  # no clock shows an earlier one, and a year below 1000 is not written with four digits
 MARK_FORMAT = "quorate/mark/v1"
+MARK_NAMESPACE = "quorate-mark"
 
 
 class MarkKind(StrEnum):
@@ -39,26 +43,33 @@ MARK_KEY = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
-    """One mark; `directory` is the snapshot's."""
+class MarkName:
+    """What the key of a mark says; `directory` is the snapshot's."""
 
     directory: str
     kind: MarkKind
     at: datetime
-    actor: str
-    operation: str
-    reason: str = ""
 
     @property
     def key(self) -> str:
         return f"{self.directory}/marks/{self.at.astimezone(UTC):{MARK_TIME_FORMAT}}-{self.kind}"
 
+    @property
+    def signed_fields(self) -> dict[str, str]:
+        """The fields of the content that repeat the key, so that the signature covers it."""
+        at = f"{self.at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
+        return {"format": MARK_FORMAT, "snapshot": self.directory, "kind": self.kind.value, "at": at}
+
+
+@dataclass(frozen=True, slots=True)
+class Mark(MarkName):
+    actor: str
+    operation: str
+    reason: str = ""
+
     def encode(self) -> bytes:
-        said = {"actor": self.actor, "operation": self.operation, "reason": self.reason}
-        where = {"format": MARK_FORMAT, "snapshot": self.directory, "kind": self.kind.value}
-        return (
-            canonical_json({**where, "at": f"{self.at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}", **said}).encode() + b"\n"
-        )
+        origin = {"actor": self.actor, "operation": self.operation, "reason": self.reason}
+        return canonical_json({**self.signed_fields, **origin}).encode() + b"\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,12 +107,36 @@ class MarkState:
 UNMARKED = MarkState()
 
 
+def parse_name_time(text: str) -> datetime | None:
+    """Parse the time in the name of a mark or a snapshot; None if there is no such date."""
+    try:
+        at = datetime.fromisoformat(text)
+    except ValueError:
+        return None
+    return at if at.year >= FIRST_YEAR else None
+
+
+def list_mark_names(keys: Iterable[str]) -> list[MarkName]:
+    """List the marks among the keys, the oldest first; those of the same second are ordered by kind."""
+    matches = sorted(filter(None, map(MARK_KEY.fullmatch, keys)), key=lambda each: each["at"] + each["kind"])
+    dated = ((match, parse_name_time(match["at"])) for match in matches)
+    return [MarkName(match["directory"], MarkKind(match["kind"]), at) for match, at in dated if at]
+
+
+def find_misdated_marks(keys: Iterable[str]) -> dict[str, str]:
+    """Describe by key every mark with an impossible date. It has no effect."""
+    return {
+        match.string: f"{match.string} is ignored: there is no such date"
+        for match in filter(None, map(MARK_KEY.fullmatch, keys))
+        if not parse_name_time(match["at"])
+    }
+
+
 def read_mark_states(keys: Iterable[str]) -> Mapping[str, MarkState]:
-    """Read the state of each marked snapshot by its directory; marks of the same second are ordered by name."""
+    """Read the state of each marked snapshot by its directory."""
     found: dict[str, MarkState] = {}
-    for match in sorted(filter(None, map(MARK_KEY.match, keys)), key=lambda each: each["at"] + each["kind"]):
-        at = datetime.strptime(match["at"], MARK_TIME_FORMAT).replace(tzinfo=UTC)
-        found[match["directory"]] = found.get(match["directory"], UNMARKED).after(MarkKind(match["kind"]), at)
+    for name in list_mark_names(keys):
+        found[name.directory] = found.get(name.directory, UNMARKED).after(name.kind, name.at)
     return found
 
 
@@ -111,9 +146,9 @@ def is_notable_mark(key: str) -> bool:
     return found is not None and found["kind"] != MarkKind.VERIFIED
 
 
-def write_mark(store: ObjectStore, mark: Mark) -> None:
-    """Write a mark; a second one of the same kind in the same second is ignored."""
+def write_mark(store: ObjectStore, mark: Mark, signing: KeySigner) -> None:
+    """Sign and write a mark; a second one of the same kind in the same second is ignored."""
     try:
-        store.put(mark.key, (mark.encode(),), lambda _: None)
+        store.put(mark.key, (sign_line(mark.encode(), MARK_NAMESPACE, signing),), lambda _: None)
     except AlreadyThere:
         return

@@ -1,8 +1,12 @@
-"""Restore tools that backups keep in the store, for nodes that have none."""
+"""Restore tools that backups keep in the store, for nodes that have none.
+
+A tool runs as root, so its manifest is signed. The signed copy is an object of its own: every machine can add one,
+and earlier versions still read the plain manifest.
+"""
 
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Annotated, Literal
 
@@ -10,15 +14,21 @@ from pydantic import Field, ValidationError
 
 from quorate.audit import canonical_json
 from quorate.backup.catalogue import NonNegativeCount, Sha256Hex, StoredModel, read_small_object
-from quorate.errors import Corrupt, NoAnswer
+from quorate.backup.signers import TrustedSigners, sign_line
+from quorate.errors import Archived, Corrupt, Missing, NoAnswer
 from quorate.etcd.members import get_minor_version
 from quorate.node.probe import NodeState
 from quorate.node.restore_tool import RestoreTool
 from quorate.node.stored_tool import StoredTool
-from quorate.ports import ObjectStore
+from quorate.ports import KeySigner, ObjectStore
 
 TOOLS_PREFIX = "tools"
 _VERSION, _ARCHITECTURE = r"\d+\.\d+\.\d+", r"[a-z0-9_]+"
+TOOL_NAMESPACE = "quorate-tool"
+# Exact, because the backups of a cluster named `tools` lie under the same prefix.
+_TOOL_NAME = rf"{TOOLS_PREFIX}/{_VERSION}-{_ARCHITECTURE}/(?:etcdutl|etcdctl)"
+MANIFEST_KEY = re.compile(rf"{_TOOL_NAME}\.json")
+SIGNED_KEY = re.compile(rf"(?P<name>{_TOOL_NAME})\.[^/]+\.signed")
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,11 +72,19 @@ class ToolManifest(StoredModel):
         return f"{TOOLS_PREFIX}/{self.version}-{self.architecture}/{self.program}.json"
 
     @property
+    def signed_key(self) -> str:
+        """The key of the signed copy. It has the operation's id, so that nobody can take it in advance."""
+        return f"{self.manifest_key.removesuffix('.json')}.{self.operation}.signed"
+
+    @property
     def stored(self) -> StoredTool:
         return StoredTool(self.key, self.program, self.version, self.size_bytes, self.sha256, self.stored_sha256)
 
     def encode(self) -> bytes:
         return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
+
+    def sign(self, signing: KeySigner) -> bytes:
+        return sign_line(self.encode(), TOOL_NAMESPACE, signing)
 
 
 def parse_tool_manifest(text: bytes, key: str) -> ToolManifest:
@@ -98,7 +116,7 @@ def list_node_tools(path: str, nodes: Mapping[str, NodeState | NoAnswer]) -> tup
 
 
 def select_missing_tools(offered: Iterable[NodeTool], running: str, keys: Iterable[str]) -> tuple[NodeTool, ...]:
-    """Select one tool per architecture, of the running minor version, that the store does not have."""
+    """Select one tool per architecture, of the running minor version, that has no manifest among `keys`."""
     keys = tuple(keys)
     wanted = {
         each.architecture: each for each in offered if get_minor_version(each.version) == get_minor_version(running)
@@ -115,20 +133,56 @@ def find_tool_key(keys: Iterable[str], version: str, architecture: str) -> str:
 
 
 def find_undescribed_tool(keys: Iterable[str], offer: NodeTool) -> str:
-    """Find the newest object of a program without a manifest; "" if there is none.
+    """Find the newest object of a program that has no signed manifest; "" if there is none.
 
-    It was left by an upload that died or was found damaged.
+    An earlier version or another machine has stored it, or an upload has died.
     """
     beside = (key for key in keys if key.startswith(f"{offer.name}.") and key.endswith(".zst"))
     return max(beside, default="")
 
 
+def read_signed_tools(
+    store: ObjectStore, sizes: Mapping[str, int], signers: TrustedSigners
+) -> Iterator[ToolManifest]:
+    """Yield the complete tools of a listing that a trusted key has signed. `sizes` is the listing, by key."""
+    for match in filter(None, map(SIGNED_KEY.fullmatch, sizes)):
+        try:
+            document = read_small_object(store, match.string)
+            if signers.find_document_problem(match.string, document, TOOL_NAMESPACE):
+                continue
+            tool = parse_tool_manifest(document.partition(b"\n")[0] + b"\n", f"{match['name']}.json")
+        except (Archived, Corrupt, Missing):
+            continue
+        if sizes.get(tool.key) == tool.stored_bytes:
+            yield tool
+
+
+def list_object_sizes(store: ObjectStore, prefix: str) -> dict[str, int]:
+    return {each.key: each.size_bytes for each in store.ls(prefix)}
+
+
+def choose_stored_tool(
+    store: ObjectStore, version: str, architecture: str, signers: TrustedSigners
+) -> StoredTool | None:
+    """Choose a signed tool for a minor version and architecture. Otherwise return one that says it is unsigned."""
+    sizes = list_object_sizes(store, format_tools_prefix(version))
+    for tool in read_signed_tools(store, sizes, signers):
+        if tool.architecture == architecture:
+            return tool.stored
+    if (plain := find_stored_tool(store, version, architecture)) is None:
+        return None
+    origin = f"it claims to be {plain.path} of {plain.node} in {plain.cluster}, with SHA-256 {plain.sha256}"
+    return replace(
+        plain.stored, unsigned=f"neither this machine nor a key in `trust` has signed {plain.key}; {origin}"
+    )
+
+
 def find_stored_tool(store: ObjectStore, version: str, architecture: str) -> ToolManifest | None:
-    """Find the restore tool for a minor version and architecture; None if there is none.
+    """Read the plain manifest of a tool, which proves no origin; None if there is none.
 
     Raise Corrupt if its size is wrong.
     """
-    sizes = {each.key: each.size_bytes for each in store.ls(format_tools_prefix(version))}
+    sizes = list_object_sizes(store, format_tools_prefix(version))
     if not (key := find_tool_key(sizes, version, architecture)):
         return None
     tool = parse_tool_manifest(read_small_object(store, key), key)

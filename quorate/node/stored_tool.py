@@ -1,6 +1,9 @@
 """A restore tool in the store, as described to the code that uploads it to a node."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
+
+UNSIGNED_TOOL_GATE = "tool-unsigned"
 
 
 @dataclass(frozen=True, slots=True)
@@ -13,3 +16,7 @@ class StoredTool:
     size_bytes: int
     sha256: str
     stored_sha256: str
+    unsigned: str = ""  # why no trusted key vouches for it; then it runs only if a person says so
+
+    def may_run(self, overrides: Collection[str]) -> bool:
+        return not self.unsigned or UNSIGNED_TOOL_GATE in overrides

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from quorate.backup.catalogue import (
     MANIFEST_FILE,
@@ -11,7 +11,7 @@ from quorate.backup.catalogue import (
     get_snapshot_id,
     strip_revision,
 )
-from quorate.backup.marks import MARK_TIME_FORMAT, UNMARKED
+from quorate.backup.marks import UNMARKED, MarkKind, list_mark_names, parse_name_time
 from quorate.backup.retention import RetentionDecision
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
@@ -22,6 +22,7 @@ from quorate.inventory.stores import Store
 PRUNE_WORKFLOW = "prune"
 ATTEMPT_TIME = timedelta(days=1)  # an older unfinished attempt is dead: a backup's steps time out earlier
 HIDDEN_NOTE = "a delete marker hides some of its objects"
+UNSIGNED_REMOVAL_NOTE = "the mark of its removal is not signed: only `quorate snapshots prune` removes it"
 REMOVALS_MAX = 500  # in one run, so that an operation's record and its payloads stay small
 
 PRUNE_STEPS = (
@@ -152,23 +153,35 @@ class StrayDirectory:
 
 
 def find_stray_directories(
-    shelf: BackupIndex, published: Mapping[str, str], hidden: Iterable[str], now: datetime
+    shelf: BackupIndex, published: Mapping[str, str], hidden: Iterable[str], now: datetime, *, attended: bool = False
 ) -> tuple[StrayDirectory, ...]:
     """Find leftovers of interrupted removals and dead attempts. `published` are ids that operations have on record.
 
     If a published manifest is gone without a mark that says so, another party removed it. The same holds for hidden
-    objects, which the findings name anyway.
+    objects, which the findings name anyway. A removal that has only an unsigned mark is finished only in an
+    `attended` run, which a person has confirmed.
     """
     covered = {find_snapshot_directory(key) for key in hidden}
     sizes: dict[str, int] = {}
     for key, size in sorted(shelf.strays.items()):
         sizes[find_snapshot_directory(key)] = sizes.get(find_snapshot_directory(key), 0) + size
+    unsigned = {each.directory for each in list_mark_names(shelf.unsigned) if each.kind is MarkKind.PRUNED}
+    found = (StrayDirectory(each, size, HIDDEN_NOTE if each in covered else "") for each, size in sizes.items())
     return tuple(
-        judge_stray_directory(
-            StrayDirectory(each, size, HIDDEN_NOTE if each in covered else ""), shelf, published, now
-        )
-        for each, size in sizes.items()
+        judge_unsigned_removal(each, shelf, attended=attended)
+        if each.directory in unsigned
+        else judge_stray_directory(each, shelf, published, now)
+        for each in found
     )
+
+
+def judge_unsigned_removal(each: StrayDirectory, shelf: BackupIndex, *, attended: bool) -> StrayDirectory:
+    state = shelf.marks.get(each.directory, UNMARKED)
+    if each.stays or state.pruned:  # a signed mark has followed
+        return each
+    if state.protected:
+        return replace(each, stays="it is protected")
+    return each if attended else replace(each, stays=UNSIGNED_REMOVAL_NOTE)
 
 
 def judge_stray_directory(
@@ -183,14 +196,18 @@ def judge_stray_directory(
     if each.directory in shelf.marks:
         said = f"{get_snapshot_id(each.directory)} has marks, but its {MANIFEST_FILE} was removed, and not by Quorate"
         return replace(each, stays=said, alarming=True)
-    if now - parse_directory_time(each.directory) < ATTEMPT_TIME:
+    if (began := parse_directory_time(each.directory)) is None:
+        return replace(
+            each, stays=f"{each.directory} was not written by Quorate: there is no such date", alarming=True
+        )
+    if now - began < ATTEMPT_TIME:
         return replace(each, stays="a backup may be writing it")
     return each
 
 
-def parse_directory_time(directory: str) -> datetime:
-    """Parse the time in the snapshot's name."""
-    return datetime.strptime(directory.rpartition("/")[2].partition("-")[0], MARK_TIME_FORMAT).replace(tzinfo=UTC)
+def parse_directory_time(directory: str) -> datetime | None:
+    """Parse the time in the snapshot's name; None if there is no such date."""
+    return parse_name_time(directory.rpartition("/")[2].partition("-")[0])
 
 
 def build_prune_result(

@@ -41,7 +41,7 @@ class DueVerifications:
     snapshots: tuple[str, ...] = ()
     later: int = 0
     findings: tuple[str, ...] = ()
-    doubted: tuple[str, ...] = ()  # untrusted snapshots that are not verified, and why
+    doubted: tuple[str, ...] = ()  # untrusted snapshots, which are not verified, and untrusted marks
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,11 +87,14 @@ def find_due_verifications(
     ages = [(get_verification_time(shelf, each), each.id) for each in shelf.manifests if each.id not in doubted]
     old = [id_ for at, id_ in sorted(ages) if at <= limit]
     why = tuple(f"{id_} was not verified: {reason}" for id_, reason in sorted(doubted.items(), reverse=True))
+    marks = [
+        f"the mark {key} is not trusted: {reason}" for key, reason in sorted(shelf.unsigned.items(), reverse=True)
+    ]
     return DueVerifications(
         tuple(old[:VERIFICATIONS_MAX]),
         len(old[VERIFICATIONS_MAX:]),
         tuple(shelf.damaged.values()),
-        why[:UNTRUSTED_LISTED_MAX],
+        (*why[:UNTRUSTED_LISTED_MAX], *marks[:UNTRUSTED_LISTED_MAX]),
     )
 
 

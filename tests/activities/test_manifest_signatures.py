@@ -15,10 +15,10 @@ from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput, Denied
 from quorate.ssh_signatures import format_fingerprint, parse_signature
-from tests.support.backup_steps import SIGNING_KEY
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import manifest
 from tests.support.repository import ROOT
+from tests.support.signing import SIGNING_KEY
 from tests.support.surveyed_cluster import SurveyedCluster
 
 SIGNATURES = SshSignatures()

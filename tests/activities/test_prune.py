@@ -24,6 +24,7 @@ from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.journal import MemoryJournal
 from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
 from tests.support.services import memory_services
+from tests.support.signing import SIGNING_KEY
 
 HOUR, DAY = 60, 1440
 NOW = BACKUP_TIME + timedelta(days=30)
@@ -40,13 +41,6 @@ class Clock:
         return
 
 
-class Nobody:
-    """Proves nothing; no manifest here is signed."""
-
-    def prove(self, *_: object) -> None:
-        raise AssertionError
-
-
 class PruneRun:
     """A store with some backups, and what prunes it."""
 
@@ -57,7 +51,6 @@ class PruneRun:
         services = memory_services(
             lambda _: self.pages,
             stores=MemoryStores(self.store),
-            signatures=Nobody(),
             clock=Clock(),
             tick=activity.heartbeat,
         )
@@ -88,7 +81,9 @@ def prune_run(tmp_path: Path, backups: list[Manifest]) -> Iterator[PruneRun]:
 
 
 def test_prune_removes_expired_backups_with_all_their_files(prune_run: PruneRun, backups: list[Manifest]) -> None:
-    write_mark(prune_run.store, Mark(backups[0].directory, MarkKind.VERIFIED, BACKUP_TIME, "ada", "verify-1"))
+    write_mark(
+        prune_run.store, Mark(backups[0].directory, MarkKind.VERIFIED, BACKUP_TIME, "ada", "verify-1"), SIGNING_KEY
+    )
     result = prune_run.run()
     assert result.outcome == "pruned"
     assert result.removed == tuple(each.id for each in backups[:3])
@@ -116,6 +111,7 @@ def test_prune_keeps_backup_protected_after_it_was_shown(prune_run: PruneRun, ba
     write_mark(
         prune_run.store,
         Mark(backups[0].directory, MarkKind.PROTECTED, BACKUP_TIME, "ada", "mark-1", "the last before the upgrade"),
+        SIGNING_KEY,
     )
     result = environment.run(prune_run.pruning.prune, task)
     assert (result.removed, result.kept) == ((backups[1].id, backups[2].id), 2)
@@ -226,7 +222,11 @@ class TestStrayObjects:
         assert left.key in prune_run.store.objects
 
     def test_prune_reports_marks_without_manifest(self, prune_run: PruneRun, backups: list[Manifest]) -> None:
-        write_mark(prune_run.store, Mark(backups[3].directory, MarkKind.VERIFIED, BACKUP_TIME, "ada", "verify-1"))
+        write_mark(
+            prune_run.store,
+            Mark(backups[3].directory, MarkKind.VERIFIED, BACKUP_TIME, "ada", "verify-1"),
+            SIGNING_KEY,
+        )
         del prune_run.store.objects[backups[3].manifest_key]
         result = prune_run.run()
         assert result.outcome == "incomplete"

@@ -15,10 +15,11 @@ from quorate.errors import BadInput
 from quorate.runbooks.restore import RestoreRequest
 from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
 from tests.fakes.store import MemoryStores
-from tests.support.backup_steps import SIGNING_KEY, STORE_SETTINGS, BackupRun, filled_cluster
+from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster
 from tests.support.demo_cluster import inventory
 from tests.support.journal import MemoryJournal
 from tests.support.services import memory_services
+from tests.support.signing import SIGNING_KEY
 from tests.support.surveyed_cluster import SurveyedCluster, surveyed
 
 __all__ = ["surveyed"]

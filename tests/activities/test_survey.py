@@ -33,6 +33,7 @@ from tests.fakes.memory import PlainMemory
 from tests.fakes.store import MemoryStores
 from tests.support.demo_cluster import LIVE, SNAPSHOT_BYTES, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.signing import SIGNING_KEY
 from tests.support.surveyed_cluster import ETCD_ARGV, SurveyedCluster, surveyed
 
 __all__ = ["surveyed"]
@@ -374,6 +375,7 @@ class TestThousandsOfBackups:
                 Mark(
                     find_snapshot_directory(each.key), MarkKind.QUARANTINED, BACKUP_TIME, "ada", "verify-1", "damaged"
                 ),
+                SIGNING_KEY,
             )
         whole = self.looked(full, within_s=0)
         found = self.looked(full, within_s=150)

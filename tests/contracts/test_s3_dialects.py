@@ -25,6 +25,7 @@ from tests.support.s3_dialects import (
     refuse_conditions_and_checksums,
 )
 from tests.support.s3_fault_proxy import Fault, S3Request, S3Traffic, run_fault_proxy
+from tests.support.signing import SIGNING_KEY
 from worker.cli.doctor_store import check_store
 
 pytestmark = pytest.mark.server
@@ -205,7 +206,7 @@ def test_snapshots_ls_reports_archived_manifest_and_keeps_archived_mark(
         put(there, each.key, SNAPSHOT_BYTES)
         put(there, each.manifest_key, each.encode())
     mark = Mark(old.directory, MarkKind.PROTECTED, old.created_at, "ann", "protect-1")
-    write_mark(there, mark)
+    write_mark(there, mark, SIGNING_KEY)
     key = mark.key if archived == "mark" else old.manifest_key
     around.faults = lambda asked: Fault(403, "InvalidObjectState") if asked.is_("GET", key) else None
     keys = {"access_key": server.access_key, "secret_key": server.secret_key}

@@ -12,6 +12,7 @@ import yaml
 import zstandard
 
 from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.signing_key import load_signing_key
 from activities.adapters.ssh import SshHosts, ignore_tick
 from deploy.lab.age import OURS
 from deploy.lab.binaries import AGE, make_recipe
@@ -21,6 +22,7 @@ from deploy.lab.load import load
 from quorate.remote.command import list_machines
 from tests.support.e2e.api_servers import is_api_server_ready
 from tests.support.e2e.backup_policy import change_backup_policy, find_stored_objects
+from tests.support.e2e.inventory_edits import write_fields
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
 from worker.inventory_file import load_settings as settings
@@ -126,6 +128,10 @@ def test_cluster_is_restored_onto_blank_nodes(whole: QuorateCli) -> None:
     rebuilt = QuorateCli(made, home / "quorate.yaml")
     rebuilt.up()
     try:
+        assert [gate["id"] for gate in rebuilt.restore(exit_code=4)["refusals"]] == ["tool-unsigned"]
+        lost_key = load_signing_key(whole.state / "signing.key").public_key
+        trust = [lost_key, load_signing_key(rebuilt.state / "signing.key").public_key]
+        write_fields(rebuilt, {"clusters": {rebuilt.cluster: {"trust": trust}}})
         result = rebuilt.restore()
         assert (result["outcome"], result["snapshot"]) == ("restored", backup["snapshot"])
         assert digest(made) == before

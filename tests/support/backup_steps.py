@@ -3,13 +3,11 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.age import PyrageCipher
 from activities.adapters.local_secrets import LocalSecrets
-from activities.adapters.signing_key import Ed25519SigningKey
 from activities.backup.snapshot_upload import SnapshotActivities
 from activities.engine.services import Services
 from quorate.backup.catalogue import Manifest, load_manifests
@@ -30,14 +28,12 @@ from tests.support.clock import ManualClock
 from tests.support.demo_cluster import node as node_named
 from tests.support.journal import MemoryJournal
 from tests.support.services import memory_services
+from tests.support.signing import SIGNING_KEY
 
 STORE_SETTINGS = Store(directory="/unused")
 
 
 AGE_CIPHER = PyrageCipher(LocalSecrets({}))
-
-
-SIGNING_KEY = Ed25519SigningKey(Ed25519PrivateKey.generate())
 
 
 HEALTHY_MEMBERS = {name: member_status(name) for name in NAMES}

@@ -13,6 +13,7 @@ from quorate.ports import EtcdClients, ObjectStores, RemoteNodes, SignatureVerif
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts
 from tests.fakes.store import MemoryStore, MemoryStores
+from tests.support.signing import OWN_SIGNERS, SIGNING_KEY
 
 
 def memory_services(
@@ -34,5 +35,7 @@ def memory_services(
         signatures=signatures or SshSignatures(),
         certificates=X509Reader(),
         tick=tick,
+        load_key=lambda: SIGNING_KEY,
+        find_signers=lambda _cluster: OWN_SIGNERS,
         clock=clock,
     )

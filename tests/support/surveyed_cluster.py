@@ -15,6 +15,7 @@ from tests.fakes.memory import unremembered
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.backup_steps import AGE_CIPHER, BackupRun, filled_cluster
 from tests.support.demo_cluster import inventory
+from tests.support.signing import SIGNING_KEY
 
 ETCD_ARGV = ("/usr/bin/etcd", "--quota-backend-bytes=8589934592", "--initial-cluster-state=new")
 
@@ -38,7 +39,7 @@ class SurveyedCluster:
     def surveyor(self, hosts: FakeHosts | None = None) -> RestoreSurveyor:
         there = hosts or FakeHosts(self.backup_run.machines)
         looks = (there, self.backup_run.cluster, MemoryStores(self.store), X509Reader(), AGE_CIPHER, SshSignatures())
-        return RestoreSurveyor(*looks, unremembered)
+        return RestoreSurveyor(*looks, unremembered, read_own_key=lambda: SIGNING_KEY.public_key)
 
     def plan(self, *overrides: str, snapshot: str = "latest") -> Plan:
         whole = inventory(self.root)

@@ -28,6 +28,7 @@ from quorate.runbooks.freeze import NO_SNAPSHOT
 from tests.support.demo_plans import plan, replacement_plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.signing import SIGNING_KEY
 from worker.__main__ import answer
 from worker.cli.cluster_health import choose_shown_operations
 from worker.cli.options import make_operation_id
@@ -336,7 +337,7 @@ class TestCommandsWithoutDaemon:
         assert "read back" in cli("snapshots", "ls")[1]
         assert "never of 2 d 0 h" in " ".join(cli.with_sandbox()()[1].split())
         mark = Mark(manifest().directory, MarkKind.RESTORED, datetime.now(UTC) - timedelta(hours=3), "ada", "prove-1")
-        write_mark(DirectoryStore(cli.root / "store"), mark)
+        write_mark(DirectoryStore(cli.root / "store"), mark, SIGNING_KEY)
         for words in (("snapshots", "ls"), ("snapshots", "show", kept)):
             assert "restored 3 h 0 min ago" in cli(*words)[1]
         (answer,) = cli.json()[1]["clusters"]

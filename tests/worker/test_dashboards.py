@@ -25,6 +25,7 @@ from tests.support.manifests import BACKUP_TIME
 from tests.support.prometheus_rules import run_promtool
 from tests.support.prometheus_server import run_prometheus
 from tests.support.repository import ROOT
+from tests.support.signing import SIGNING_KEY
 from worker.cli.options import make_operation_id
 from worker.daemon.health import DaemonReadiness
 from worker.daemon.metrics_server import serve_metrics
@@ -100,7 +101,7 @@ def test_real_prometheus_answers_dashboard_queries_without_alerts(
         kept = site.keep(backup_manifest((now - BACKUP_TIME).total_seconds()), where)
         store = DirectoryStore(str(tmp_path / where))
         for kind in (MarkKind.VERIFIED, MarkKind.RESTORED):
-            write_mark(store, Mark(kept.directory, kind, now, "tester", "verify-1"))
+            write_mark(store, Mark(kept.directory, kind, now, "tester", "verify-1"), SIGNING_KEY)
     site.record(make_operation_id("prune"), {"outcome": "pruned"})
     site.record(make_operation_id("drill"), DRILL_OUTCOME)
     exporter = site.exporter()

@@ -15,9 +15,11 @@ from quorate.node.processes import PodManifest
 from quorate.node.static_pod_state import PodState
 from quorate.remote.command import Command, Node
 from tests.support.demo_cluster import LIVE, etcd_status, inventory, node
+from worker.cli.doctor import check_backups
 from worker.cli.doctor_check import DoctorCheck
 from worker.cli.doctor_credentials import name_rotation
 from worker.cli.doctor_node import check_node as checks
+from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 
 ETCD, IMAGE = "/etc/kubernetes/manifests/etcd.yaml", "registry.k8s.io/etcd:3.6.14-0"
@@ -110,3 +112,13 @@ def test_doctor_names_rotation_for_certificate_in_file_that_ends_soon(
 ) -> None:
     check = DoctorCheck("certificate", "demo cert", ok=False, said=message, next="by hand")
     assert name_rotation(check, reference, "demo").next == following
+
+
+def test_doctor_shows_protections_that_are_off_as_notes(tmp_path: Path) -> None:
+    (tmp_path / "store").mkdir()
+    settings = Settings(tmp_path / "quorate.yaml", inventory(tmp_path))
+    wiring = Wiring(settings, "cli")
+    found = {each.id: each.state for each in check_backups(wiring, "demo", settings.cluster("demo"))}
+    assert found == {"store": "OK", "lock": "NOTE", "encryption": "NOTE", "signing": "NOTE"}
+    trusting = settings.cluster("demo").model_copy(update={"trust": (wiring.signing.public_key,)})
+    assert [each.state for each in check_backups(wiring, "demo", trusting)][-1] == "OK"

@@ -30,7 +30,7 @@ from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME
 from worker.__main__ import answer
-from worker.cli.kit_archive import export_kit, open_kit
+from worker.cli.kit_archive import export_kit, list_kept_tools, open_kit
 from worker.cli.kit_wheels import build_wheel
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
@@ -59,7 +59,7 @@ class Site:
     def wiring(self) -> Wiring:
         return Wiring(load_settings(self.config), chain="test")
 
-    def keep_tool(self, version: str) -> bytes:
+    def keep_tool(self, version: str, *, signed: bool = True) -> bytes:
         program = f"etcdutl {version}".encode()
         packed = zstandard.compress(program)
         tool = ToolManifest(
@@ -80,6 +80,8 @@ class Site:
         (self.root / "store" / tool.key).parent.mkdir(parents=True)
         (self.root / "store" / tool.key).write_bytes(packed)
         (self.root / "store" / tool.manifest_key).write_bytes(tool.encode())
+        if signed:
+            (self.root / "store" / tool.signed_key).write_bytes(tool.sign(self.wiring.signing))
         return program
 
 
@@ -115,6 +117,15 @@ class TestExport:
         brought = {name.split("-")[0] for name in found if name.startswith("wheels/")}
         assert {"wheels/quorate", "wheels/botocore", "wheels/temporalio", "wheels/pydantic_core"} <= brought
         assert "wheels/pytest" not in brought
+
+    def test_kit_has_signed_tools_only_and_a_cluster_named_tools_does_not_spoil_them(self, tmp_path: Path) -> None:
+        site = Site(tmp_path)
+        site.keep_tool("3.5.21", signed=False)
+        manifest = tmp_path / "store/tools/c1/20261121T104500Z-100/manifest.json"
+        manifest.parent.mkdir(parents=True)
+        manifest.write_text("{}")
+        signed, unsigned = list_kept_tools(site.wiring, "demo")
+        assert ([each.version for each in signed], unsigned) == (["3.6.14"], ["tools/3.5.21-x86_64/etcdutl"])
 
     @pytest.mark.long
     def test_repeated_kit_export_gives_same_bytes(self, site: Site, tmp_path: Path) -> None:

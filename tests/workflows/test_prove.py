@@ -31,6 +31,7 @@ from tests.support.journal import MemoryJournal
 from tests.support.manifests import BACKUP_TIME, prod_manifest
 from tests.support.prove_workflow import API_SERVER_REQUEST, PROVE_REQUEST, SANDBOX_NODE, SNAPSHOT_ID, ProveActivities
 from tests.support.services import memory_services
+from tests.support.signing import SIGNING_KEY
 from workflows.prove import Prove
 
 
@@ -42,7 +43,9 @@ def stock(*restored: int, backups: int = 2) -> BackupIndex:
         store.objects[each.key], store.objects[each.manifest_key] = b"compressed", each.encode()
         if number in restored:
             write_mark(
-                store, Mark(each.directory, MarkKind.RESTORED, BACKUP_TIME + timedelta(days=2), "ada", "prove-0")
+                store,
+                Mark(each.directory, MarkKind.RESTORED, BACKUP_TIME + timedelta(days=2), "ada", "prove-0"),
+                SIGNING_KEY,
             )
     return load_backup_index(store, "prod")
 

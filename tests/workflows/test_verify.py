@@ -26,6 +26,7 @@ from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import STORE_SETTINGS
 from tests.support.manifests import BACKUP_TIME, prod_manifest
 from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE
+from tests.support.signing import SIGNING_KEY
 from tests.support.two_backups import TwoBackups
 from workflows.prune import Prune
 from workflows.verify import Verify
@@ -115,7 +116,9 @@ def test_verify_starts_with_oldest_proof_and_is_bounded(monkeypatch: pytest.Monk
     for each in backups:
         store.objects[each.key], store.objects[each.manifest_key] = b"compressed", each.encode()
     write_mark(
-        store, Mark(backups[0].directory, MarkKind.VERIFIED, BACKUP_TIME + timedelta(hours=1), "ada", "verify-1")
+        store,
+        Mark(backups[0].directory, MarkKind.VERIFIED, BACKUP_TIME + timedelta(hours=1), "ada", "verify-1"),
+        SIGNING_KEY,
     )
     found = find_due_verifications(
         load_backup_index(store, "prod"),
@@ -137,7 +140,7 @@ def test_mark_file_is_readable_json_with_actor_and_reason(tmp_path: Path) -> Non
     )
     store = MemoryStore()
     for _ in range(2):
-        write_mark(store, mark)
+        write_mark(store, mark, SIGNING_KEY)
     assert len(store.objects) == 1
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from activities.cluster.cached_backup_index import ComparedIndex
 from quorate.backup.catalogue import BackupIndex, Manifest
+from quorate.backup.mark_signatures import MarkCheck
 from worker.cli.format import format_seconds
 from worker.cli.options import gc_disabled
 from worker.state.store_cache import open_backup_index
@@ -70,6 +71,7 @@ class BackupLists:
             remembered.forget()
         known = remembered.glance(last=last) if self.how is ReadMode.REMEMBERED else None
         if known is None:
+            remembered.marks = MarkCheck(lambda: self.wiring.find_signers(cluster))
             whole = remembered.look(self.wiring.stores.at(self.settings.store(cluster, store)))
             older = max(0, len(whole.manifests) - last) if last else 0
             known = ComparedIndex(replace(whole, manifests=whole.manifests[older:]), 0.0, older)

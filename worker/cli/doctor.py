@@ -1,6 +1,6 @@
 """`quorate doctor`: one line for each check, and a remedy for each that fails."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
@@ -17,6 +17,7 @@ from worker.cli.options import CliContext, cli_context, get_colours, print_json,
 if TYPE_CHECKING:
     from quorate.inventory.machines import Member
     from quorate.inventory.models import Cluster
+    from worker.inventory_file import Settings
     from worker.runtime.wiring import Wiring
 
 FINDINGS = 3
@@ -49,10 +50,14 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     names = [cluster] if cluster else sorted(wiring.settings.inventory.clusters)
     for name in names:
         wiring.settings.cluster(name)
+    cluster_ids: dict[str, str] = {}
     checks = [
         DoctorCheck("config", str(wiring.settings.path), ok=True, said=f"clusters: {', '.join(names)}"),
-        *run_checks(partial(check_own_machine, wiring), *(partial(check_cluster, wiring, name) for name in names)),
+        *run_checks(
+            partial(check_own_machine, wiring), *(partial(check_cluster, wiring, name, cluster_ids) for name in names)
+        ),
     ]
+    checks += check_inventory(wiring.settings, cluster_ids)
     if output is DoctorOutput.JUNIT:
         from worker.cli.doctor_junit import render_junit
 
@@ -79,22 +84,36 @@ def render_doctor_checks(checks: list[DoctorCheck], here: CliContext) -> str:
     from worker.cli.format import format_table
 
     colour = get_colours()
-    lines = format_table(
-        [[colour.state("OK" if each.ok else "FAIL"), each.id, each.about, each.said] for each in checks]
-    )
+    lines = format_table([[colour.state(each.state), each.id, each.about, each.said] for each in checks])
     failed = [each for each in checks if not each.ok]
     remedies = dict.fromkeys(f"next: {here.command(each.next)}" for each in failed if each.next)
     counted = f"{len(checks) - len(failed)} of {len(checks)} checks passed"
+    if notes := sum(each.note for each in checks):
+        counted += f", {notes} of them with a note"
     return "\n".join([lines, "", counted, *remedies])
 
 
-def check_cluster(wiring: "Wiring", name: str) -> list[DoctorCheck]:
-    """Run all checks of one cluster at the same time, and return them in a fixed order."""
+def check_inventory(settings: "Settings", cluster_ids: Mapping[str, str]) -> Iterator[DoctorCheck]:
+    """Yield doubtful values, entries that may be one cluster, and an edit that the daemon has not put in force."""
+    from quorate.inventory.same_cluster import describe_shared_ids
+    from worker.runtime.inventory_status import find_inventory_findings
+
+    about = str(settings.path)
+    for warning in settings.warnings:
+        yield DoctorCheck("config", about, ok=True, said=warning, note=True)
+    for doubt in describe_shared_ids(settings.inventory.clusters, cluster_ids):
+        yield DoctorCheck("same-cluster", about, ok=True, said=doubt, note=True)
+    for finding in find_inventory_findings(settings):
+        yield DoctorCheck("reload", about, ok=True, said=finding.evidence, next=finding.next, note=True)
+
+
+def check_cluster(wiring: "Wiring", name: str, cluster_ids: dict[str, str]) -> list[DoctorCheck]:
+    """Run all checks of one cluster at the same time, and return them in a fixed order. Add its id to the others."""
     cluster = wiring.settings.cluster(name)
     return run_checks(
         lambda: check_backups(wiring, name, cluster),
         lambda: check_certificates(wiring, name, cluster),
-        lambda: check_machines(wiring, name, cluster),
+        lambda: check_machines(wiring, name, cluster, cluster_ids),
     )
 
 
@@ -116,22 +135,27 @@ def check_backups(wiring: "Wiring", name: str, cluster: "Cluster") -> Iterator[D
         name,
         lambda: check_object_lock(wiring.stores.at(store), name, cluster.backup.lock),
         format_manual_remedy("correct backup.lock, or the settings of the bucket"),
+        note=cluster.backup.lock is None,
     )
     yield run_check(
         "encryption",
         name,
         lambda: check_encryption(wiring.cipher, cluster.backup),
         format_manual_remedy("correct the keys in `backup`"),
+        note=not cluster.backup.recipients,
     )
     yield run_check(
         "signing",
         name,
         lambda: check_signing_key(wiring.signing, cluster.trust),
         format_manual_remedy(f"add it to `trust` of {name}"),
+        note=not cluster.trust,
     )
 
 
-def check_machines(wiring: "Wiring", name: str, cluster: "Cluster") -> Iterator[DoctorCheck]:
+def check_machines(
+    wiring: "Wiring", name: str, cluster: "Cluster", cluster_ids: dict[str, str]
+) -> Iterator[DoctorCheck]:
     """Check jump hosts, nodes and members from one survey, and the sandbox."""
     from activities.cluster.survey import get_running_version
     from quorate.remote.command import JUMP_HOST_PREFIX, build_node, list_machines
@@ -147,6 +171,7 @@ def check_machines(wiring: "Wiring", name: str, cluster: "Cluster") -> Iterator[
     broken = next((each.next for each in jump if not each.ok), "")
     seen = wiring.surveyor.survey(name, cluster, wiring.settings.store(name))
     seen = wiring.surveyor.with_forwarding(name, cluster, seen)
+    cluster_ids[name] = seen.cluster_id
 
     def of_member(member: "Member") -> Iterator[DoctorCheck]:
         at = build_node(name, cluster, member)

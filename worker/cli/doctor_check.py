@@ -3,19 +3,15 @@
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from quorate.errors import QuorateError
-
-if TYPE_CHECKING:
-    pass
 
 UNREACHABLE = 6  # exit code
 
 
 @dataclass(frozen=True, slots=True)
 class DoctorCheck:
-    """One check. `said` is the evidence, `next` the remedy if it fails."""
+    """One check. `said` is the evidence, `next` the remedy if it fails. A `note` passes, but shows a risk."""
 
     id: str
     about: str
@@ -23,11 +19,16 @@ class DoctorCheck:
     said: str
     next: str = ""
     unreachable: bool = False
+    note: bool = False
+
+    @property
+    def state(self) -> str:
+        return "FAIL" if not self.ok else "NOTE" if self.note else "OK"
 
 
-def run_check(key: str, about: str, ask: Callable[[], str], remedy: str) -> DoctorCheck:
+def run_check(key: str, about: str, ask: Callable[[], str], remedy: str, *, note: bool = False) -> DoctorCheck:
     try:
-        return DoctorCheck(key, about, ok=True, said=ask())
+        return DoctorCheck(key, about, ok=True, said=ask(), note=note)
     except QuorateError as error:
         said = " ".join(str(error).split())
         return DoctorCheck(

@@ -3,14 +3,13 @@
 import hashlib
 import os
 import zipfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from activities.streams.compression import decompress_zstd
-from quorate.backup.catalogue import read_small_object
 from quorate.backup.recovery_kit import (
     KIT_CONTENTS_FILE,
     KIT_FILES_FOLDER,
@@ -28,8 +27,13 @@ from quorate.backup.recovery_kit import (
     list_secret_references,
     parse_kit,
 )
-from quorate.backup.restore_tools import ToolManifest
-from quorate.backup.restore_tools import parse_tool_manifest as tool_of
+from quorate.backup.restore_tools import (
+    MANIFEST_KEY,
+    TOOLS_PREFIX,
+    ToolManifest,
+    list_object_sizes,
+    read_signed_tools,
+)
 from quorate.errors import BadInput, Corrupt, QuorateError
 from worker.cli.kit_wheels import build_wheels, describe_python, list_pages, zip_files
 from worker.runtime.operations_client import get_version
@@ -50,9 +54,11 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
     if target.exists():
         raise BadInput(f"{target} already exists: nothing was written")
     contents, findings = collect_local_files(wiring)
-    for name in {wiring.settings.store(each).place: each for each in wiring.settings.inventory.clusters}.values():
+    for name in list_distinct_readers(wiring):
         try:
-            contents |= read_tools(wiring.stores.at(wiring.settings.store(name)))
+            signed, unsigned = list_kept_tools(wiring, name)
+            contents |= read_tools(wiring.stores.at(wiring.settings.store(name)), signed)
+            findings += [f"{each} is left out: no trusted key has signed it" for each in unsigned]
         except QuorateError as error:
             findings.append(f"the tools in the store of {name} are missing: {error}")
     if not any(name.startswith(f"{KIT_TOOLS_FOLDER}/") for name in contents):
@@ -90,19 +96,30 @@ def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
     return contents, findings
 
 
-def list_kept_tools(store: "ObjectStore") -> Iterator[ToolManifest]:
-    for each in store.ls(f"{KIT_TOOLS_FOLDER}/"):
-        if each.key.endswith(".json"):
-            yield tool_of(read_small_object(store, each.key), each.key)
+def list_distinct_readers(wiring: "Wiring") -> Iterable[str]:
+    """Name one cluster for each combination of primary store and `trust`."""
+    settings = wiring.settings
+    return {
+        (settings.store(name).place, each.trust): name for name, each in settings.inventory.clusters.items()
+    }.values()
+
+
+def list_kept_tools(wiring: "Wiring", cluster: str) -> tuple[list[ToolManifest], list[str]]:
+    """Return the signed tools in a cluster's store, and the names of the others. People run them as root."""
+    store = wiring.stores.at(wiring.settings.store(cluster))
+    sizes = list_object_sizes(store, f"{TOOLS_PREFIX}/")
+    signed = {each.manifest_key: each for each in read_signed_tools(store, sizes, wiring.find_signers(cluster))}
+    others = [key.removesuffix(".json") for key in sizes if MANIFEST_KEY.fullmatch(key) and key not in signed]
+    return list(signed.values()), others
 
 
 def format_tool_path(tool: ToolManifest) -> str:
     return f"{KIT_TOOLS_FOLDER}/{tool.version}-{tool.architecture}/{tool.program}"
 
 
-def read_tools(store: "ObjectStore") -> dict[str, bytes]:
+def read_tools(store: "ObjectStore", tools: Iterable[ToolManifest]) -> dict[str, bytes]:
     found = {}
-    for tool in list_kept_tools(store):
+    for tool in tools:
         data = b"".join(decompress_zstd(store.get(tool.key), tool.key))
         if hashlib.sha256(data).hexdigest() != tool.sha256:
             raise Corrupt(f"{tool.key} is not the program that {tool.manifest_key} describes")
@@ -113,11 +130,9 @@ def read_tools(store: "ObjectStore") -> dict[str, bytes]:
 def read_current_contents(wiring: "Wiring", now: datetime) -> CurrentKitState:
     contents, _ = collect_local_files(wiring)
     known: frozenset[str] | None = frozenset()
-    for name in wiring.settings.inventory.clusters:
+    for name in list_distinct_readers(wiring):
         try:
-            there = frozenset(
-                format_tool_path(each) for each in list_kept_tools(wiring.stores.at(wiring.settings.store(name)))
-            )
+            there = frozenset(map(format_tool_path, list_kept_tools(wiring, name)[0]))
             known = None if known is None else known | there
         except QuorateError:
             known = None

@@ -77,8 +77,8 @@ def ls(
         print_text(render_snapshots(manifests, marks) if manifests else "there are no snapshots")
         for each, said in why.items():
             print_text(f"does not count: {each}: {said}")
-        for said in damaged.values():
-            print_text(f"invalid manifest: {said}")
+        for key, reason in damaged.items():
+            print_text(f"invalid {'mark' if '/marks/' in key else 'manifest'}: {reason}")
         if archived:
             print_text(
                 f"archived by the store, and left out: {len(archived)}, such as {next(iter(archived.values()))}"

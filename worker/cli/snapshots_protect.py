@@ -78,7 +78,7 @@ def mark_snapshot(
         fields.update(operation=ticket.operation, cluster=found.cluster, snapshot=found.id, reason=reason.strip())
         with record_outcome(wiring, ticket.operation, kind.value, fields):
             mark = Mark(found.directory, kind, datetime.now(UTC), who, ticket.operation, reason.strip())
-            write_mark(wiring.marking(found.cluster, store, ticket), mark)
+            write_mark(wiring.marking(found.cluster, store, ticket), mark, wiring.signing)
             protected = read_backup_index(wiring, found.cluster, store).standing(found).protected
             fields.update(protected=protected)
     if output is OutputForm.JSON:

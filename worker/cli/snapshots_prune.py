@@ -60,7 +60,7 @@ def prune(
         asked = build_prune_request(wiring.settings.inventory, cluster, make_operation_id("prune"), get_actor(who))
         asked = replace(asked, store=wiring.settings.store(cluster, store))
         there = wiring.stores.at(asked.store)
-        rows, strays, keys = wiring.pruning.look(there, asked)
+        rows, strays, keys = wiring.pruning.look(there, replace(asked, shown=()))  # as a run that a person confirms
         findings = (*list_retention_findings(rows), *describe_hidden_objects(keys))
         fields.update(
             backups=[prunable_backup_json(row) for row in rows], found=[stray_json(each) for each in strays]

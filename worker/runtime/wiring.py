@@ -29,8 +29,10 @@ from activities.engine.audited import AuditedHosts, AuditWriter
 from activities.engine.services import Services, build_services
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
 from quorate.backup.catalogue import BackupIndex
+from quorate.backup.mark_signatures import MarkCheck
+from quorate.backup.signers import TrustedSigners
 from quorate.cluster.late_answers import LONGER_LOOK_S
-from quorate.errors import QuorateError
+from quorate.errors import Denied, QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, SecretResolver, StoreCache
@@ -147,6 +149,18 @@ class Wiring:
         """The signing key, which the first daemon creates."""
         return load_signing_key(self.settings.state / SIGNING_KEY_FILE)
 
+    def read_own_key(self) -> str:
+        """Return the public key of this machine; "" if there is none. Reading a store creates no key."""
+        try:
+            return self.signing.public_key if (self.settings.state / SIGNING_KEY_FILE).exists() else ""
+        except (Denied, OSError):
+            return ""  # `doctor` names the cause; a restore must not depend on this key
+
+    def find_signers(self, cluster: str) -> TrustedSigners:
+        """Return the keys that count for a cluster's marks and tools."""
+        entry = self.settings.inventory.clusters.get(cluster)
+        return TrustedSigners(self.signatures, entry.trust if entry else (), self.read_own_key())
+
     @cached_property
     def cipher(self) -> PyrageCipher:
         return PyrageCipher(self.secrets)
@@ -160,7 +174,9 @@ class Wiring:
         return open_store_cache(self.settings)
 
     def catalogued(self, settings: StoreSettings, cluster: str) -> CachedBackupIndex:
-        return CachedBackupIndex(self.memory, settings.place, cluster)
+        return CachedBackupIndex(
+            self.memory, settings.place, cluster, marks=MarkCheck(lambda: self.find_signers(cluster))
+        )
 
     def shelf(self, store: ObjectStore, settings: StoreSettings, cluster: str) -> BackupIndex:
         """List the backups in the store now. Only new manifests are read."""
@@ -186,6 +202,7 @@ class Wiring:
             patient=self.patient_clients if self.begins_operation or self.chain != CLI_CHAIN else None,
             is_logged_in=self.hosts.is_logged_in,
             tell=self.tell,
+            read_own_key=self.read_own_key,
         )
 
     def why_not_forwarded(self, node: Node, host: str, port: int) -> str:
@@ -318,6 +335,8 @@ class Wiring:
             signatures=self.signatures,
             certificates=self.certificates,
             tick=send_heartbeat,
+            load_key=lambda: self.signing,
+            find_signers=self.find_signers,
             shelf=self.shelf,
         )
 

@@ -1,0 +1,41 @@
+"""The keys whose signatures count for what is in a store."""
+
+from dataclasses import dataclass
+
+from quorate.errors import NotApproved
+from quorate.ports import KeySigner, SignatureVerifier
+from quorate.ssh_signatures import format_fingerprint, parse_signature
+
+
+@dataclass(frozen=True, slots=True)
+class TrustedSigners:
+    """The keys of `trust` in the inventory, and the key of this machine if it has one."""
+
+    verifier: SignatureVerifier
+    trust: tuple[str, ...] = ()
+    own: str = ""
+
+    def find_problem(self, subject: str, signature: str, namespace: str, message: bytes) -> str:
+        """Say why the signature of `subject` does not count; "" if it does."""
+        if not signature:
+            return f"{subject} is not signed"
+        try:
+            parsed = parse_signature(signature)
+            self.verifier.prove(parsed, message)
+        except NotApproved as error:
+            return f"{subject}: {error}"
+        if parsed.namespace != namespace:
+            return f"{subject} has a signature for {parsed.namespace!r}, not for {namespace!r}"
+        if parsed.key not in (*self.trust, self.own):
+            return f"{subject} is signed by {format_fingerprint(parsed.key)}, which is not listed in `trust`"
+        return ""
+
+    def find_document_problem(self, subject: str, document: bytes, namespace: str) -> str:
+        """Check a document that `sign_line` has written."""
+        line, newline, signature = document.partition(b"\n")
+        return self.find_problem(subject, signature.decode(errors="replace"), namespace, line + newline)
+
+
+def sign_line(line: bytes, namespace: str, signing: KeySigner) -> bytes:
+    """Append an SSH signature to one line of JSON."""
+    return line + signing.sign(namespace, line).encode()
