@@ -11,12 +11,14 @@ from temporalio import activity
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
-from quorate.backup.catalogue import MANIFEST_FILE, find_snapshot_directory, get_snapshot_id, strip_revision
+from quorate.backup.catalogue import MANIFEST_FILE, Manifest, find_snapshot_directory, get_snapshot_id, strip_revision
 from quorate.backup.cluster_listing import list_hidden_objects
-from quorate.backup.manifest_signature import find_untrusted_backups
-from quorate.backup.marks import Mark, MarkKind
+from quorate.backup.manifest_signature import find_manifest_problem, find_untrusted_backups
+from quorate.backup.mark_signatures import find_mark_problem
+from quorate.backup.marks import Mark, MarkKind, list_mark_names
 from quorate.backup.marks import write_mark as put_mark
-from quorate.backup.retention import RetentionContext, RetentionDecision, decide_retention
+from quorate.backup.retention import RetentionContext, RetentionDecision
+from quorate.backup.signed_retention import decide_signed_retention
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import find_published_snapshots, find_used_snapshots
 from quorate.errors import Denied, Failed
@@ -74,11 +76,17 @@ class PruneActivities:
             used=self._used(store, request.cluster),
             now=now,
         )
-        times = [parse_directory_time(find_snapshot_directory(key)).timestamp() for key in stock.strays]
+        dates = (parse_directory_time(find_snapshot_directory(key)) for key in stock.strays)
+        times = [each.timestamp() for each in dates if each]
+        signers = self.services.find_signers(request.cluster)
+
+        def is_signed(each: Manifest) -> bool:
+            return each.id not in around.doubted if request.trust else not find_manifest_problem(each, signers)
+
         known = find_published_snapshots(store, request.cluster, min(times) - DAY_S, max(times)) if times else {}
         return (
-            decide_retention(stock, request.retention, around),
-            find_stray_directories(stock, known, hidden, now),
+            decide_signed_retention(stock, request.retention, around, is_signed),
+            find_stray_directories(stock, known, hidden, now, attended=request.shown is not None),
             hidden,
         )
 
@@ -124,11 +132,13 @@ class PruneActivities:
 
     def _remove(self, store: ObjectStore, directory: str, keys: tuple[str, ...], ticket: Ticket) -> tuple[str, ...]:
         """Remove a snapshot. The mark comes first, so that the remaining objects are known as Quorate's own work."""
-        mark = next((key for key in keys if key.endswith(f"-{MarkKind.PRUNED}")), "")
+        signers = self.services.find_signers(directory.partition("/")[0])
+        begun = (each for each in list_mark_names(keys) if each.kind is MarkKind.PRUNED)
+        mark = next((each.key for each in begun if not find_mark_problem(store, each, signers)), "")
         if not mark:
             at = datetime.fromtimestamp(self.services.clock.time(), UTC)
             made = Mark(directory, MarkKind.PRUNED, at, ticket.actor, ticket.operation)
-            put_mark(store, made)
+            put_mark(store, made, self.services.load_key())
             mark = made.key
         stuck = []
         # List again, because a mark may have been added meanwhile.

@@ -20,6 +20,7 @@ from quorate.backup.catalogue import (
     select_manifests,
 )
 from quorate.backup.cluster_listing import list_cluster_objects
+from quorate.backup.mark_signatures import CheckedListing, MarkCheck
 from quorate.errors import Archived, Corrupt, Missing, QuorateError
 from quorate.ports import CachedStore, ObjectStore, RememberedManifest, StoreCache, StoredObject
 
@@ -55,6 +56,7 @@ class CachedBackupIndex:
     clock: Callable[[], float] = time.time
     known: dict[str, CachedManifest] | None = None  # by the manifest's key; None before the cache was read
     said: str = ""
+    marks: MarkCheck | None = None  # without it every mark counts by its name
 
     def look(self, store: ObjectStore) -> BackupIndex:
         """List the store, and read only what is new. The result equals that of `read_uncached_index`."""
@@ -62,6 +64,8 @@ class CachedBackupIndex:
             self.known = load_cached_manifests(self._recall())
         writes, at = self._tried(lambda: self.memory.writes(self.place, self.cluster), -1), self.clock()
         listing = list_cluster_objects(store, self.cluster)
+        checked = self.marks.check(store, listing) if self.marks else CheckedListing(tuple(listing), {})
+        listing = checked.listing
         there = {each.key: each for each in select_manifests(listing)}
         same = {key: each for key, each in self.known.items() if is_unchanged(each.noted.stored, there.get(key))}
         read_now = read_manifests(store, [each for key, each in there.items() if key not in same])
@@ -79,7 +83,8 @@ class CachedBackupIndex:
             noted = [each.noted for each in new.values()]
             self._tried(lambda: self.memory.keep(self.place, self.cluster, listing, noted, at, writes), None)
         bad = {each.stored.key: each.manifest for each in read_now if isinstance(each.manifest, Corrupt | Archived)}
-        return build_backup_index(listing, {**{key: each.manifest for key, each in self.known.items()}, **bad})
+        index = build_backup_index(listing, {**{key: each.manifest for key, each in self.known.items()}, **bad})
+        return replace(index, unsigned=checked.unsigned)
 
     def glance(self, within_s: float = FRESH_S, last: int = 0) -> ComparedIndex | None:
         """Return the index if it was compared recently, without asking the store.

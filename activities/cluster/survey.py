@@ -16,8 +16,8 @@ from activities.cluster.unread_certificates import add_unread_certificates
 from activities.streams.compression import decompress_any
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.manifest_signature import find_signature_problem
-from quorate.backup.restore_tools import ToolManifest
-from quorate.backup.restore_tools import find_stored_tool as find_tool
+from quorate.backup.restore_tools import choose_stored_tool
+from quorate.backup.signers import TrustedSigners
 from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
 from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
@@ -34,6 +34,7 @@ from quorate.inventory.stores import Store as StoreSettings
 from quorate.node.certificates import Certificate, normalize_address
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import find_restore_tool
+from quorate.node.stored_tool import StoredTool
 from quorate.ports import Certificates, Cipher, EtcdClients, ObjectStores, RemoteNodes, SignatureVerifier
 from quorate.remote.command import Node, build_node
 from quorate.restore.node_plans import list_url_ports
@@ -123,6 +124,7 @@ class ClusterSurveyor:
     within_s: float = 0.0  # highest age of cached store contents; 0 always reads the store
     patience: SurveyTimeouts = SurveyTimeouts()
     tell: Callable[[str], None] = ignore_message  # receives messages about slow parts
+    read_own_key: Callable[[], str] = str  # the public key with which this machine signs; "" if it has none
     patient: PatientClients | None = None  # to take a longer look by itself after a time-out
     is_logged_in: Callable[[Node], bool] = assume_no_login
 
@@ -221,12 +223,13 @@ class ClusterSurveyor:
         version = get_running_version(seen)
         if not bare or not version or seen.store:
             return seen
-        shelf = self.stores.at(store)
-        kept = ask_all({node.architecture for node in bare.values()}, lambda arch: find_tool(shelf, version, arch))
+        shelf, signers = self.stores.at(store), TrustedSigners(self.signatures, cluster.trust, self.read_own_key())
+        architectures = {node.architecture for node in bare.values()}
+        kept = ask_all(architectures, lambda each: choose_stored_tool(shelf, version, each, signers))
         found = {
-            name: replace(node, stored=tool.stored)
+            name: replace(node, stored=tool)
             for name, node in bare.items()
-            if isinstance(tool := kept[node.architecture], ToolManifest)
+            if isinstance(tool := kept[node.architecture], StoredTool)
         }
         return replace(seen, nodes={**seen.nodes, **found})
 

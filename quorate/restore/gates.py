@@ -20,6 +20,7 @@ from quorate.node.flag_comparison import list_changed_flags, record_flags
 from quorate.node.flag_values import is_same_value
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.restore_tool import describe_missing_tool, find_restore_tool
+from quorate.node.stored_tool import UNSIGNED_TOOL_GATE
 from quorate.node.unknown_flags import FLAG_ADDED_IN, FLAG_DROPPED_IN, is_renamed_flag
 from quorate.restore import environment_gates
 from quorate.restore.canary_writes import PUTS_MAX, count_canary_writes, is_canary_practical
@@ -298,6 +299,17 @@ def check_restore_tools(cluster: Cluster, seen: ClusterState, _: RestoreOrigin) 
     return "; ".join(f"{reason} on {', '.join(names)}" for reason, names in none.items())
 
 
+def check_tool_signatures(cluster: Cluster, seen: ClusterState, _: RestoreOrigin) -> str:
+    """Refuse a tool of the store that no trusted key has signed: it would run as root on the nodes."""
+    needing: dict[str, list[str]] = {}
+    for name, node in sorted(seen.reachable.items()):
+        if (tool := find_restore_tool(cluster.etcd, node).stored) and tool.unsigned:
+            needing.setdefault(tool.unsigned, []).append(name)
+    return "; ".join(
+        f"{', '.join(names)} would run the tool of the store, but {why}" for why, names in needing.items()
+    )
+
+
 def check_tool_versions(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
     if find_upgraded_version(cluster, seen, origin):
         return ""
@@ -370,6 +382,7 @@ RESTORE_GATES: tuple[tuple[str, GateCheck, bool], ...] = (
     ("clock-skew", ignore_origin(environment_gates.check_clock_skew), True),
     ("layout", check_layout, False),
     ("no-tool", check_restore_tools, False),
+    (UNSIGNED_TOOL_GATE, check_tool_signatures, True),
     ("manifest-unsigned", check_manifest_signature, True),
     ("suspect", check_suspect_backup, True),
     ("quarantined", check_quarantine, True),

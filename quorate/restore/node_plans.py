@@ -79,7 +79,7 @@ def build_node_plan(
         inherits=seen.holder,
         image=get_etcd_image(settings.etcd, seen) if needed else "",
         programs=needed,
-        pushed=tool.stored,
+        pushed=tool.stored if tool.stored and tool.stored.may_run(request.overrides) else None,
         unlists=find_listed_urls(settings, seen, gone),
         elections=tuple(list_leader_elections(settings, seen)),
     )

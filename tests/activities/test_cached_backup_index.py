@@ -21,6 +21,7 @@ from quorate.ports import CachedStore, RememberedManifest, StoredObject
 from tests.fakes.memory import PlainMemory
 from tests.fakes.store import MemoryStore
 from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
+from tests.support.signing import SIGNING_KEY
 
 pytestmark = pytest.mark.slow
 
@@ -78,7 +79,11 @@ def test_cached_index_equals_index_read_from_store() -> None:
     here = indexed_store(prod_manifest(), prod_manifest(1), prod_manifest(2))
     here.store.objects[prod_manifest(1).manifest_key] = b"{}"
     del here.store.objects[prod_manifest(2).key]
-    write_mark(here.store, Mark(prod_manifest().directory, MarkKind.VERIFIED, datetime.now(UTC), "ada", "verify-1"))
+    write_mark(
+        here.store,
+        Mark(prod_manifest().directory, MarkKind.VERIFIED, datetime.now(UTC), "ada", "verify-1"),
+        SIGNING_KEY,
+    )
     for _ in range(2):
         assert here.catalogued().look(here.store) == load_backup_index(here.store, "prod")
 
@@ -191,7 +196,11 @@ def test_large_catalogue_is_shown_from_cache_while_fresh() -> None:
 
 def test_large_catalogue_shows_newest_backups_and_counts_older_ones() -> None:
     here = many()
-    write_mark(here.noticed, Mark(prod_manifest(1).directory, MarkKind.PROTECTED, BACKUP_TIME, "ada", "protect-1"))
+    write_mark(
+        here.noticed,
+        Mark(prod_manifest(1).directory, MarkKind.PROTECTED, BACKUP_TIME, "ada", "protect-1"),
+        SIGNING_KEY,
+    )
     whole = here.catalogued().look(here.store)
     found = here.catalogued().glance(last=2)
     assert found
@@ -232,7 +241,11 @@ def test_local_write_to_store_invalidates_cached_index() -> None:
     here.catalogued().look(here.store)
     here.noticed.put("tools/etcdutl", [b"x"], lambda _: None)
     assert here.catalogued().glance()
-    write_mark(here.noticed, Mark(prod_manifest().directory, MarkKind.PROTECTED, BACKUP_TIME, "ada", "protect-1"))
+    write_mark(
+        here.noticed,
+        Mark(prod_manifest().directory, MarkKind.PROTECTED, BACKUP_TIME, "ada", "protect-1"),
+        SIGNING_KEY,
+    )
     assert here.catalogued().glance() is None
     here.catalogued().look(here.store)
     assert here.catalogued().glance()

@@ -47,6 +47,7 @@ def test_backup_stores_restore_tool_with_checksum_and_origin() -> None:
     )
     assert sorted(key for key in in_memory(backup_run).objects if key.startswith("tools/")) == [
         f"{FOLDER}/etcdutl.backup-1-1.zst",
+        f"{FOLDER}/etcdutl.backup-1.signed",
         f"{FOLDER}/etcdutl.json",
     ]
 
@@ -179,6 +180,7 @@ def test_killed_backups_leave_exactly_one_restore_tool(call: str) -> None:
     kept = "backup-1" if call in {"get", "put of the manifest"} else "backup-2"
     assert sorted(key for key in store.objects if key.startswith("tools/")) == [
         f"{FOLDER}/etcdutl.{kept}-1.zst",
+        f"{FOLDER}/etcdutl.backup-2.signed",
         f"{FOLDER}/etcdutl.json",
     ]
     assert find_tool_manifest(backup_run).operation == "backup-2"

@@ -53,6 +53,7 @@ from tests.support.daemon_metrics import (
 from tests.support.demo_cluster import INVENTORY, inventory
 from tests.support.etcd_processes import run_etcd
 from tests.support.manifests import BACKUP_TIME
+from tests.support.signing import SIGNING_KEY
 from tests.support.webhook_server import WebhookServer, run_webhook_server
 from worker.cli.options import make_operation_id
 from worker.daemon.health import DaemonReadiness
@@ -169,7 +170,9 @@ class TestCatalogue:
         exporter = site.exporter()
         store = DirectoryStore(str(site.root / "store"))
         write_mark(
-            store, Mark(bad.directory, MarkKind.QUARANTINED, BACKUP_TIME + timedelta(hours=1), "tester", "verify-1")
+            store,
+            Mark(bad.directory, MarkKind.QUARANTINED, BACKUP_TIME + timedelta(hours=1), "tester", "verify-1"),
+            SIGNING_KEY,
         )
         exporter.look()
         assert (
@@ -178,7 +181,9 @@ class TestCatalogue:
         )
         assert exporter.figure("quorate_snapshots", cluster="demo", state="quarantined") == 1
         write_mark(
-            store, Mark(bad.directory, MarkKind.RESTORED, BACKUP_TIME + timedelta(hours=2), "tester", "drill-1")
+            store,
+            Mark(bad.directory, MarkKind.RESTORED, BACKUP_TIME + timedelta(hours=2), "tester", "drill-1"),
+            SIGNING_KEY,
         )
         exporter.look()
         newest = BACKUP_TIME.timestamp() + 60

@@ -51,6 +51,7 @@ from tests.support.daemon_workers import SCHEDULE_ID, run_daemon_workers, schedu
 from tests.support.demo_cluster import INVENTORY, SSH
 from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
+from tests.support.signing import SIGNING_KEY
 from worker.cli.options import OutputForm
 from worker.cli.rolling_command import RollingCommand
 from worker.daemon.schedule_status import (
@@ -624,7 +625,7 @@ class TestDue:
         backup_run.clock.now += 86400
         (first,) = load_manifests(backup_run.store, "demo")
         at = datetime.fromtimestamp(backup_run.clock.now - 60, UTC)
-        write_mark(backup_run.store, Mark(first.directory, MarkKind.RESTORED, at, "ada", "prove-0"))
+        write_mark(backup_run.store, Mark(first.directory, MarkKind.RESTORED, at, "ada", "prove-0"), SIGNING_KEY)
         node = Node("attic", "10.9.9.9", SSH, "/var/lib/quorate", "sandbox")
         proof = ProveRequest("", "demo", STORE_SETTINGS, node, "/data", "/etcd", "/etcdutl", within_s=3600)
         nobody = replace(proof, within_s=0, trust=("ssh-ed25519 AAAA",))

@@ -172,6 +172,9 @@ def check_stored_tool(wiring: "Wiring", at: "Node", kept: "StoredTool") -> Docto
     from activities.streams.compression import decompress_zstd
     from quorate.remote.command import format_ssh_command
 
+    if kept.unsigned:
+        remedy = "quorate page restore  # says what to do about tool-unsigned"
+        return DoctorCheck("restore-tool", at.name, ok=False, said=f"it has none, and {kept.unsigned}", next=remedy)
     store = wiring.stores.at(wiring.settings.store(at.cluster))
     try:
         program = decompress_zstd(as_stored(store.get(kept.key), kept.stored_sha256, kept.key), kept.key)
