@@ -1,0 +1,1 @@
+"""Scheduled runs back to back through one daemon, and what the daemon uses afterwards."""
