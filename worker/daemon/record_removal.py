@@ -30,19 +30,22 @@ class RecordRemoval:
     history: OperationHistory
     now: Callable[[], float] = time.time
     finished: float = -math.inf  # monotonic time of the last pass that left nothing for later
+    error: QuorateError | None = None  # of that pass; the check fails with it until the next one
 
     def remove_when_due(self) -> None:
         """Remove once an hour, and only while it is known which backups exist."""
         records, primary = self.monitor.wiring.settings.inventory.records, self.monitor.stock
         if records and primary.is_readable and time.monotonic() - self.finished >= REMOVE_EVERY_S:
-            self.finished = time.monotonic()
+            self.finished, self.error = time.monotonic(), None
             if self.remove_before(self.now() - records.keep_routine) >= RECORDS_AT_ONCE:
                 self.finished = -math.inf
+        if self.error:
+            raise self.error.with_traceback(None)
 
     def remove_before(self, cutoff: float) -> int:
         """Remove here and in every store, and return the largest number removed in one place.
 
-        A store that refuses keeps its copies and delays no other; its error is raised at the end.
+        A store that refuses keeps its copies and delays no other.
         """
         cluster, past = self.monitor.name, self.history.look()
         runs = [run for each in past.values() for run in each.runs if run.cluster == cluster]
@@ -50,16 +53,13 @@ class RecordRemoval:
         needed = find_needed_records(runs, indexes) | {name for name, each in past.items() if each.broken}
         expired = sorted({run.operation for run in runs if is_routine_before(run.operation, cutoff)} - needed)
         counts = {"the state directory": self.history.remove(expired[:RECORDS_AT_ONCE])}
-        errors = []
         for stock in self.monitor.stocks:
             try:
                 counts[stock.store] = remove_stored_records(stock.there, cluster, cutoff, needed)
             except QuorateError as error:
-                errors.append(error)
+                self.error = error
         if any(counts.values()):
             log.info("old records were removed", cluster=cluster, counts=counts)
-        if errors and max(counts.values()) < RECORDS_AT_ONCE:
-            raise errors[0]
         return max(counts.values())
 
 

@@ -118,7 +118,7 @@ class WebhookReceiver:
     def send(self) -> None:
         """Send pending notifications. Skip one that the webhook refuses; stop if the webhook does not answer."""
         if self.trouble and time.monotonic() < self.quiet_until:
-            raise self.trouble
+            raise self.trouble.with_traceback(None)  # which would grow with every raise
         self.trouble = self._send_all()
         if self.trouble:
             self.failures += 1
