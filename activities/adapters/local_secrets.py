@@ -33,7 +33,7 @@ class LocalSecrets:
 def check_text(data: bytes, reference: str) -> bytes:
     """Raise Denied unless the file is UTF-8; a comment may have any encoding."""
     lines = (line for line in data.decode(errors="replace").splitlines() if not line.startswith("#"))
-    if b"\0" in data or any("\ufffd" in line for line in lines):
+    if any("\0" in line or "\ufffd" in line for line in lines):
         raise Denied(f"{reference} is not text in UTF-8: save it as UTF-8, and a certificate or a key as PEM")
     return data
 

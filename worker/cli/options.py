@@ -93,7 +93,8 @@ class CliContext:
         """The inventory alone, without the state directory."""
         from worker.inventory_file import load_settings
 
-        return load_settings(self.config)
+        with gc_disabled():
+            return load_settings(self.config)
 
     def wiring(self, *, begins_operation: bool = False) -> "Wiring":
         from worker.runtime.wiring import Wiring
