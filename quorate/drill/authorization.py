@@ -9,6 +9,7 @@ from quorate.backup.request import build_backup_request as backup_request
 from quorate.engine.operation import RestoreRequest
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.models import Cluster, Inventory
+from quorate.inventory.same_cluster import group_same_clusters
 from quorate.inventory.stores import Store
 from quorate.runbooks.drill import DrillRequest
 from quorate.runbooks.prove import ProveRequest
@@ -32,6 +33,7 @@ def build_drill_request(
     `production` repeats the name of a production cluster.
     """
     settings = inventory.cluster(cluster)
+    check_other_entries(inventory, cluster, scenario)
     check_drill_allowed(scenario, cluster, settings, inventory.stores[settings.backup.store], production)
     return DrillRequest(
         operation=operation,
@@ -80,6 +82,18 @@ def build_drill_prove_request(
     if not any(stage.run == "prove" for stage in scenario.stages):
         return None
     return prove_request(inventory, cluster, "", actor)
+
+
+def check_other_entries(inventory: Inventory, cluster: str, scenario: Scenario) -> None:
+    """Name all entries of a cluster in the refusal: the one that was asked for may well say `drills: allowed`."""
+    drills = inventory.cluster(cluster).drills
+    names = next((names for names in group_same_clusters(inventory.clusters) if cluster in names), ())
+    if names and scenario.faults and not (drills and drills.allowed):
+        raise Refusal(
+            f"{scenario.scenario} causes faults, but {' and '.join(names)} are one cluster, and not each of them is "
+            "marked `drills: allowed`; nothing was started",
+            next=f"quorate config validate  # after you checked the members of {cluster}",
+        )
 
 
 def check_drill_allowed(scenario: Scenario, cluster: str, settings: Cluster, store: Store, production: str) -> None:

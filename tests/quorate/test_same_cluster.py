@@ -26,7 +26,7 @@ def test_copied_staging_entry_allows_no_drill_on_production() -> None:
     inventory, (warning,) = parse_with_warnings(text, "q.yaml")
     assert inventory.clusters["copy"].environment == "production"
     assert "are one cluster, and the stricter" in warning
-    with pytest.raises(Refusal, match="not marked `drills: allowed`"):
+    with pytest.raises(Refusal, match="copy and demo are one cluster, and not each of them is marked"):
         build_drill_request(inventory, "copy", find_scenario("leader-failover"), "drill-1", "kim", production="copy")
 
 
