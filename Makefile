@@ -24,7 +24,7 @@ BIN := .venv/bin
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help setup tools check lint types fast test test-long demo bench robustness year lab-up lab-down runbooks clean
+.PHONY: help setup tools check lint types fast test test-long demo bench robustness year soak lab-up lab-down runbooks clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
@@ -93,6 +93,9 @@ robustness: setup  ## restores with a fault or two each, judged by the cluster a
 
 year: setup  ## 15 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, kubespray, cfssl) SEED=1 SEQUENCE=
 	@$(BIN)/python -m deploy.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE))
+
+soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000
+	@$(BIN)/python -m deploy.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS))
 
 lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved, kubespray, cfssl) SANDBOX= SPARES=0 NEXT_ETCD=
 	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) \
