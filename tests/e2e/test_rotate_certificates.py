@@ -82,7 +82,15 @@ def test_rotation_renews_pairs_of_kubeadm_and_the_kubeconfig(kubeadm: QuorateCli
     before, own = run_on_node(lab, show, 2), [path.read_bytes() for path in find_own_files(kubeadm)]
     started = run_on_node(lab, "pidof etcd kube-apiserver", 2)
     result = rotate(kubeadm)
-    assert (result["outcome"], result["findings"]) == ("rotated", [])
+    assert result["outcome"] == "rotated"
+    new_end, old_pairs, kubernetes = result["findings"]
+    assert new_end.startswith("the first of the new certificates ends")
+    assert old_pairs.startswith("the old pairs stay valid")
+    assert f"{folder}/apiserver.crt" in kubernetes
+    assert "apiserver-etcd-client" not in kubernetes
+    assert "kubeadm certs renew all" in kubernetes
+    authority = kubeadm.json("rotate-authority", kubeadm.cluster, "--dry-run")["plan"]
+    assert len(authority["afterwards"]) == 2, "no process is locked out, and no file stays"
     assert run_on_node(lab, "pidof etcd kube-apiserver", 2) == started
     kept = run_on_node(lab, f"find {folder} -name '*.before-{result['operation']}' | wc -l", 2)
     assert kept == "8"
