@@ -48,6 +48,7 @@ class RecordWriter:
     stores: ObjectStores
     # Heads of this operation's chains on other daemons.
     heads_elsewhere: Callable[[], Mapping[str, str]] = no_other_heads
+    note_outcome: Callable[[Path], None] = lambda _home: None  # draws what the daemon has to remember from a record
 
     @activity.defn(name="ledger.write")
     def write(self, entry: RecordFile) -> None:
@@ -63,6 +64,7 @@ class RecordWriter:
         self._write(entry)
         elsewhere = self.heads_elsewhere()
         with map_record_errors(entry.operation, self.root):
+            self.note_outcome(self.root / entry.operation)
             self.journals(entry.operation).seal(elsewhere)
         audit = sorted(path.name for path in (self.root / entry.operation / "audit").glob("*.jsonl"))
         self._copy(entry, (*(f"audit/{name}" for name in audit), entry.name))

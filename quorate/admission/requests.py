@@ -13,11 +13,12 @@ from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan
 from quorate.engine.operation import AdoptedOperation, RestoreRequest
-from quorate.errors import InventoryDiffers, Refusal
+from quorate.errors import OtherInventory, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.operation_ids import is_operation_id
+from quorate.restore.removed_members import RemovedMember, drop_removed_members
 from quorate.runbooks.drill import DrillRequest
 from quorate.runbooks.prove import ProveRequest, build_prove_request
 from quorate.runbooks.prune import PruneRequest, build_prune_request
@@ -28,16 +29,25 @@ R = TypeVar("R", bound=OperationRequest)
 
 
 def admit_request(request: R, inventory: Inventory) -> R:
-    """Return the request with the settings of `inventory`. InventoryDiffers names the fields that differ."""
+    """Return the request with the settings of `inventory`. OtherInventory names the fields that differ."""
     check_request_names(request, inventory)
     own = rebuild_request(request, inventory)
     asked_fields, own_fields = read_compared_fields(request), read_compared_fields(own)
     if differing := [name for name, value in asked_fields.items() if own_fields.get(name, value) != value]:
-        raise InventoryDiffers(
+        raise OtherInventory(
             f"the request differs from the daemon's inventory in {', '.join(differing)} of {request.cluster}"
         )
     assert isinstance(own, type(request))
     return own
+
+
+def admit_restore(request: RestoreRequest, inventory: Inventory, removed: Iterable[RemovedMember]) -> RestoreRequest:
+    """Admit a restore, also from a copy of the inventory from which the `removed` members are deleted already."""
+    check_request_names(request, inventory)
+    narrowed = drop_removed_members(inventory.cluster(request.cluster), removed)
+    if set(narrowed.members) == set(request.settings.members):
+        inventory = inventory.model_copy(update={"clusters": {**inventory.clusters, request.cluster: narrowed}})
+    return admit_request(request, inventory)
 
 
 def admit_adoption(request: RestoreRequest, found: AdoptedOperation, inventory: Inventory) -> RestoreRequest:
@@ -58,7 +68,7 @@ def check_request_names(request: OperationRequest, inventory: Inventory) -> None
         if not is_operation_id(name):
             raise Refusal(f"{name[:80]!r} is not the id of an operation")
     if request.cluster not in inventory.clusters:
-        raise InventoryDiffers(f"the daemon's inventory has no cluster {request.cluster[:80]!r}")
+        raise OtherInventory(f"the daemon's inventory has no cluster {request.cluster[:80]!r}")
 
 
 def rebuild_request(request: OperationRequest, inventory: Inventory) -> OperationRequest:

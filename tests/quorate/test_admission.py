@@ -6,12 +6,13 @@ from typing import Any
 
 import pytest
 
-from quorate.admission.requests import OperationRequest, admit_adoption, admit_request
+from quorate.admission.requests import OperationRequest, admit_adoption, admit_request, admit_restore
 from quorate.backup.request import build_backup_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.operation import AdoptedOperation, RestoreRequest
 from quorate.errors import Refusal
 from quorate.inventory.models import Inventory
+from quorate.restore.removed_members import RemovedMember
 from quorate.rolling.membership_gates import MembershipContext
 from quorate.runbooks.prove import build_prove_request
 from quorate.runbooks.prune import build_prune_request
@@ -19,7 +20,7 @@ from quorate.runbooks.scale import plan_scale
 from quorate.runbooks.verify import build_verify_request
 from tests.support.demo_plans import plan
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, build_inventory
-from tests.support.rolling_states import entry, observe
+from tests.support.rolling_states import entry, observe, url
 from worker.scenarios import find_scenario
 
 OWN = build_inventory()
@@ -95,6 +96,15 @@ def test_operation_id_that_is_no_plain_name_is_refused(name: str) -> None:
         admit_request(replace(request_restore(OWN), operation=name), OWN)
     with pytest.raises(Refusal, match="is not the id of an operation"):
         admit_request(replace(request_restore(OWN), from_kept=name or "."), OWN)
+
+
+def test_restore_from_a_copy_without_a_removed_member_is_admitted() -> None:
+    asked = request_restore(build_inventory(members=[entry("a"), entry("b")]))
+    removed = RemovedMember("c", (url("c", 2380),), "scale-1", 0.0)
+    assert admit_restore(asked, OWN, (removed,)).settings.members == asked.settings.members
+    assert admit_restore(request_restore(OWN), OWN, (removed,)) == request_restore(OWN)
+    with pytest.raises(Refusal, match="in members of demo"):
+        admit_restore(asked, OWN, ())
 
 
 def test_unknown_cluster_is_refused() -> None:

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.errors import Detached, Failed, InventoryDiffers, QuorateError, StillRunning
+from quorate.errors import Detached, Failed, OtherInventory, QuorateError, StillRunning
 from worker.cli.follow import HOUR, OperationFollower
 from worker.cli.options import (
     ActorOption,
@@ -71,7 +71,7 @@ def take_backup(
             settings.inventory, cluster, make_operation_id("backup"), who, accepted=accepted, member=member
         )
         return waiting.begin(settings, "backup", asked)
-    except (*UNFINISHED_ERRORS, InventoryDiffers):
+    except (*UNFINISHED_ERRORS, OtherInventory):
         raise
     except QuorateError as error:
         if "operation" not in waiting.fields:

@@ -13,16 +13,18 @@ from quorate.admission.requests import (
     OperationRequest,
     admit_adoption,
     admit_request,
+    admit_restore,
     check_request_names,
 )
 from quorate.engine.operation import RestoreRequest
-from quorate.errors import InventoryDiffers, Refusal
+from quorate.errors import OtherInventory, Refusal
 from quorate.inventory.models import Cluster
 from quorate.runbooks.adopt import NodeTraces, find_adoption_point
 from quorate.schedule.temporal_names import get_run_workflow_id
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.wanted_schedules import DueRun, list_wanted_schedules
 from worker.inventory_file import Settings
+from worker.state.removed_members import RemovedMemberNotes
 from workflows.admission import ADMIT_ACTIVITY
 
 REQUEST_TYPES = {each.__name__: each for each in (*get_args(OperationRequest), *get_args(DueRun))}
@@ -59,8 +61,12 @@ class AdmissionActivity:
                 return self.admit_adoption(request, settings)
             if (settings.operations / request.operation).exists():
                 raise Refusal(f"an earlier operation has the id {request.operation}; nothing was started")
+            if activity.info().workflow_type == "restore" and isinstance(request, RestoreRequest):
+                return admit_restore(
+                    request, settings.inventory, RemovedMemberNotes(settings.state).read(request.cluster)
+                )
             return admit_request(request, settings.inventory)
-        except InventoryDiffers as error:
+        except OtherInventory as error:
             raise self.explain_difference(error) from None
 
     def admit_adoption(self, request: RestoreRequest, settings: Settings) -> RestoreRequest:
@@ -71,13 +77,11 @@ class AdmissionActivity:
             raise Refusal(f"{found.plan.operation} is a {found.plan.chosen.runbook}; nothing was started")
         return admit_adoption(request, found, settings.inventory)
 
-    def explain_difference(self, error: InventoryDiffers) -> InventoryDiffers:
+    def explain_difference(self, error: OtherInventory) -> OtherInventory:
         path = self.inventory.settings.path
         if problem := self.inventory.status.problem:
-            return InventoryDiffers(
-                f"{error}; {problem}; nothing was started", next=f"quorate --config {path} reload"
-            )
-        return InventoryDiffers(
+            return OtherInventory(f"{error}; {problem}; nothing was started", next=f"quorate --config {path} reload")
+        return OtherInventory(
             f"{error}; the daemon uses {path}; nothing was started",
             next=f"quorate --config {path} config show  # on the daemon's machine; use that file, or edit it",
         )

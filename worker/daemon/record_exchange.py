@@ -89,7 +89,7 @@ class RecordExchange:
         except RPCError:
             return  # the next exchange is in a minute
         self.complete &= {each.operation for each in known}
-        for each in known:
+        for each in sorted(known, key=lambda each: each.began):  # a later operation may add a member again
             if not each.open and each.operation not in self.complete:
                 await self.exchange(each)
 
@@ -129,6 +129,7 @@ class RecordExchange:
         for name in there:
             if not (here / name).exists():
                 download_chain(store, f"{prefix}{name}", here / name)
+        self.wiring.removed_members.note_operation(here, self.operations.settings.inventory)
         return is_trail_complete(here)
 
 

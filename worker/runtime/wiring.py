@@ -41,6 +41,7 @@ from worker.inventory_file import Settings
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.state.left_out_records import LeftOutRecords
+from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_cache import open_store_cache
 
 if TYPE_CHECKING:
@@ -203,6 +204,7 @@ class Wiring:
             is_logged_in=self.hosts.is_logged_in,
             tell=self.tell,
             read_own_key=self.read_own_key,
+            read_removed=self.removed_members.read,
         )
 
     def why_not_forwarded(self, node: Node, host: str, port: int) -> str:
@@ -344,7 +346,16 @@ class Wiring:
     def ledger(self) -> "RecordWriter":
         from activities.engine.record_writer import RecordWriter
 
-        return RecordWriter(self.settings.operations, self.journals.at, self.stores, self.heads_elsewhere)
+        return RecordWriter(
+            self.settings.operations, self.journals.at, self.stores, self.heads_elsewhere, self.note_outcome
+        )
+
+    def note_outcome(self, home: Path) -> None:
+        self.removed_members.note_operation(home, self.settings.inventory)
+
+    @cached_property
+    def removed_members(self) -> RemovedMemberNotes:
+        return RemovedMemberNotes(self.settings.state)
 
     @cached_property
     def trust(self) -> "HostKeyTrust":
