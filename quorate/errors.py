@@ -5,7 +5,7 @@
   + Refusal                   4   a safety gate refused; nothing was changed
     - NoSpace                 4   a node's disk has no room for the data; nothing was written
     - OtherVersion            4   an open operation can only be finished by the version that began it
-    - InventoryDiffers        4   the request was made from another inventory than the daemon's
+    - OtherInventory          4   the request was made from another inventory than the daemon's
   + NotApproved               5   denied, expired, or the plan has changed since
   + Unreachable               6   a host, a store or a server did not answer or refused the connection
     - Forbidden               6   an API server answers but denies the permission, perhaps only while it starts
@@ -63,8 +63,8 @@ class OtherVersion(Refusal):
     kind = "other-version"
 
 
-class InventoryDiffers(Refusal):
-    kind = "inventory-differs"
+class OtherInventory(Refusal):
+    kind = "other-inventory"
 
 
 class NotApproved(QuorateError):

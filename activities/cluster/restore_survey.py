@@ -28,6 +28,13 @@ from quorate.node.probe import NodeState, Probe
 from quorate.ports import ObjectStore
 from quorate.remote.command import Node, build_node
 from quorate.restore.kept_data import find_kept_data
+from quorate.restore.removed_members import (
+    RemovedMember,
+    describe_removed_member,
+    has_rejoined,
+    leave_out_removed,
+    select_listed,
+)
 from quorate.runbooks import lay
 from quorate.runbooks.restore import plan_restore
 
@@ -57,10 +64,24 @@ class RestoreSurveyor(ClusterSurveyor):
     why_no_kubeconfig: Callable[[str], str] = skip_kubeconfig_check  # why it is unusable
     why_not_forwarded: Callable[[Node, str, int], str] = skip_forwarding_check
     why_no_rights: Callable[[str, Cluster], str] = skip_rights_check  # the missing rights on API servers
+    read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
 
     def plan(self, request: RestoreRequest) -> Plan:
-        """Survey the cluster, then plan a restore. Commands and workers use the same code."""
-        seen = self._settled(request)
+        """Survey the cluster, then plan a restore. Commands and workers use the same code.
+
+        Members that an operation has removed are left out, even if the inventory still lists them.
+        """
+        removed = select_listed(request.settings, self.read_removed(request.cluster))
+        narrowed = leave_out_removed(request, removed)
+        seen = self._settled(narrowed)
+        if (still := tuple(each for each in removed if not has_rejoined(each, seen))) != removed:
+            narrowed = leave_out_removed(request, still)
+            seen = self._settled(narrowed)
+        plan = self._plan_surveyed(narrowed, seen)
+        notices = () if narrowed is request else tuple(map(describe_removed_member, still))
+        return replace(plan, afterwards=(*notices, *plan.afterwards))
+
+    def _plan_surveyed(self, request: RestoreRequest, seen: ClusterState) -> Plan:
         if request.from_kept:
             seen = self._formerly(request, seen)
         if request.without:
