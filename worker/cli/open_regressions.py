@@ -4,6 +4,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from quorate.comparison.descriptions import describe_difference
+from quorate.comparison.kubernetes_observations import map_machine_hosts
 from quorate.comparison.observations import OBJECT_KINDS, Look
 from quorate.comparison.regressions import Difference, Verdict, compare_looks
 from quorate.diagnosis.context import DiagnosisContext
@@ -34,7 +35,7 @@ def find_regression_findings(wiring: "Wiring", case: DiagnosisContext) -> tuple[
 def select_due(regressions: tuple[OpenRegression, ...], case: DiagnosisContext) -> tuple[OpenRegression, ...]:
     """Leave out what may still start, and what belongs to a machine or a Kubernetes that the cluster has no more."""
     settings = case.settings
-    machines = {"", *(each.name for each in (*settings.members, *settings.api_servers))} - set(case.seen.left_out_by)
+    machines = {"", *map_machine_hosts(settings)} - set(case.seen.left_out_by)
     return tuple(
         each
         for each in regressions
