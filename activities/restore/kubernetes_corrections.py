@@ -28,6 +28,7 @@ from quorate.remote.command import Ticket
 from quorate.restore.former_members import find_control_plane_role, has_control_plane_role, list_url_hosts
 
 POLL_S = 1.0
+SURVEY_S = 30.0
 Correction = Callable[[ApiServerClient, AuditWriter], None]
 
 
@@ -63,7 +64,7 @@ class CorrectionActivities:
     def _correct_record(self, attempt: Attempt) -> list[str]:
         task = attempt.task
         nodes = {share.member: share.node for share in task.shares}
-        states = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], Probe(running=True)))
+        states = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], Probe(running=True)), SURVEY_S)
         images = find_running_images(each for each in states.values() if isinstance(each, NodeState))
 
         def correct(api: ApiServerClient, audit: AuditWriter) -> None:

@@ -1,6 +1,6 @@
 """Turn what was read on a node into observations."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 
 from quorate.comparison.observations import MISSING, RUNNING, STARTING, Gap, Kind, Look, Observation, format_time
@@ -41,14 +41,18 @@ def list_replaceable_files(settings: Cluster, state: NodeState) -> tuple[str, ..
     return (*state.signs.pems, *((program,) if PurePosixPath(program).is_absolute() else ()))
 
 
-def select_file_uses(users: Iterable[FileUser], certificates: NodeCertificates) -> FileUses:
-    """Select the files that a service or a pod has read at its start, and does not read again."""
+def select_file_uses(users: Sequence[FileUser], certificates: NodeCertificates) -> FileUses:
+    """Select the files that a service or a pod has read at its start, and does not read again.
+
+    The start script of a program that reads them again names them too, so its whole service is left out.
+    """
+    rereading = {user.title for user in users if user.program.startswith(REREADING_PROGRAMS)}
     leaves = {path for path, found in certificates.items() if not all(each.authority for each in found)}
     return {
         (user.pid, path): user.title
         for user in users
         for path in user.paths
-        if (user.unit or user.pod) and not (path in leaves and user.program in REREADING_PROGRAMS)
+        if (user.unit or user.pod) and not (path in leaves and user.title in rereading)
     }
 
 

@@ -93,7 +93,7 @@ def parse_service_listing(printed: str) -> RunningServices:
 
 def _parse_service(properties: dict[str, str], uptime_s: float) -> Service:
     active_s = uptime_s - int(properties.get("ActiveEnterTimestampMonotonic") or 0) / 1e6
-    looping = int(properties.get("NRestarts") or 0) > 0 and active_s < CRASH_LOOP_S
+    looping = int(properties.get("NRestarts") or 0) > 0 and 0 <= active_s < CRASH_LOOP_S
     return Service(
         name=properties["Id"],
         running=properties.get("SubState") in {"running", "reload"} and not looping,

@@ -200,6 +200,7 @@ def test_etcd_needs_a_restart_for_an_authority_but_not_for_its_own_certificate()
         FileUser(1, "etcd", uses, "events.service"),
         FileUser(2, "nginx", uses, "proxy.service"),
         FileUser(3, "vi", uses),
+        FileUser(4, "bash", uses[1:], "events.service"),
     )
     assert set(select_file_uses(users, certificates)) == {(1, "/ca"), (2, "/ca"), (2, "/leaf")}
 

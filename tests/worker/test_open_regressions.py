@@ -58,6 +58,12 @@ def test_what_was_starting_becomes_a_finding_only_if_it_does_not_start(tmp_path:
     assert list_findings(tmp_path, MENDED, late) == ()
 
 
+def test_what_has_started_in_time_is_not_blamed_on_the_operation_later(tmp_path: Path) -> None:
+    keep_result(tmp_path, starting=(replace(EXPORTER, new=STARTING),))
+    assert list_findings(tmp_path, MENDED) == ()
+    assert list_findings(tmp_path, Look(), timedelta(days=30)) == ()
+
+
 def test_machine_that_has_left_the_inventory_is_no_finding(tmp_path: Path) -> None:
     keep_result(tmp_path, worse=(replace(EXPORTER, node="retired"),))
     assert list_findings(tmp_path, Look()) == ()

@@ -3,7 +3,7 @@
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from quorate.comparison.descriptions import describe_difference
+from quorate.comparison.descriptions import describe_difference, is_cluster_process
 from quorate.comparison.kubernetes_observations import map_machine_hosts
 from quorate.comparison.observations import OBJECT_KINDS, Look
 from quorate.comparison.regressions import Difference, Verdict, compare_looks
@@ -33,15 +33,13 @@ def find_regression_findings(wiring: "Wiring", case: DiagnosisContext) -> tuple[
 
 
 def select_due(regressions: tuple[OpenRegression, ...], case: DiagnosisContext) -> tuple[OpenRegression, ...]:
-    """Leave out what may still start, and what belongs to a machine or a Kubernetes that the cluster has no more."""
+    """Leave out what belongs to a machine or a Kubernetes that the cluster has no more."""
     settings = case.settings
     machines = {"", *map_machine_hosts(settings)} - set(case.seen.left_out_by)
     return tuple(
         each
         for each in regressions
-        if each.regression.node in machines
-        and (settings.kubernetes or each.regression.kind not in OBJECT_KINDS)
-        and (not each.starting or case.now.timestamp() - each.ended > START_S)
+        if each.regression.node in machines and (settings.kubernetes or each.regression.kind not in OBJECT_KINDS)
     )
 
 
@@ -58,9 +56,19 @@ def review_regressions(
         each.line: build_finding(case, each, difference)
         for each in due
         if (difference := left.get(each.regression.observation))
-        and not (each.starting and difference.verdict is Verdict.UNKNOWN)
+        and (not each.starting or has_failed_to_start(case, each, difference))
     }
     return merge_findings(findings.values())
+
+
+def has_failed_to_start(case: DiagnosisContext, entry: OpenRegression, difference: Difference) -> bool:
+    """Tell whether it has had its time. etcd and the control plane have findings of their own, as has an outage."""
+    return (
+        case.now.timestamp() - entry.ended > START_S
+        and case.seen.has_quorum
+        and difference.verdict is not Verdict.UNKNOWN
+        and not is_cluster_process(case.settings, difference.before)
+    )
 
 
 def build_finding(case: DiagnosisContext, entry: OpenRegression, difference: Difference) -> Finding:
