@@ -14,7 +14,7 @@ from quorate.converge import Clock, Heartbeat
 from quorate.engine.before_and_after import LOOK_S, LookInput
 
 POLL_S = 2.0
-PASSING_KINDS = (Kind.UNIT, Kind.STATIC_POD, Kind.API_SERVER, Kind.LABEL)  # may recover by themselves
+PASSING_KINDS = (Kind.UNIT, Kind.STATIC_POD, Kind.API_SERVER)  # may recover by themselves
 
 
 @dataclass(frozen=True)

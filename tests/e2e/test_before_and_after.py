@@ -2,6 +2,7 @@
 
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -12,11 +13,12 @@ from deploy.lab.https import Caller
 from deploy.lab.ready import api_identity
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
-from tests.support.e2e.rolling_work import list_members, override, run_runbook
+from tests.support.e2e.rolling_work import list_members, on_node, override, run_runbook
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 RECORD = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config"
 ROLE = "node-role.kubernetes.io/control-plane"
+ENDPOINT = "kubernetes.default"  # every API server's certificate has this name
 HEALTHY = override("quorum-healthy")
 # systemd stops it together with etcd, and does not start it again.
 DEPENDENT_UNIT = """
@@ -93,23 +95,37 @@ def stacked() -> Iterator[QuorateCli]:
     yield from work.run_changing_lab("comparek", **shape)
 
 
-@pytest.mark.kubeadm
-def test_backup_from_before_an_upgrade_leaves_kubeadms_record_true(stacked: QuorateCli) -> None:
-    old = stacked.backup()["snapshot"]
-    gates = override("single-member", "no-rehearsal")
-    assert run_runbook(stacked, "upgrade", ETCD["3.6"].version, *gates)["worse"] == []
-    assert stacked.restore("--snapshot", old, *HEALTHY)["worse"] == []
-    record = yaml.safe_load(call_api(stacked, "GET", RECORD)["data"]["ClusterConfiguration"])
-    assert record["etcd"]["local"]["imageTag"] == f"{ETCD['3.6'].version}-0"
+@contextmanager
+def edit_record(quorate: QuorateCli) -> Iterator[dict[str, Any]]:
+    there = call_api(quorate, "GET", RECORD)
+    record = yaml.safe_load(there["data"]["ClusterConfiguration"])
+    yield record
+    call_api(quorate, "PUT", RECORD, {**there, "data": {"ClusterConfiguration": yaml.safe_dump(record)}})
 
 
 @pytest.mark.kubeadm
-def test_backup_from_before_a_join_leaves_the_new_node_its_role(stacked: QuorateCli) -> None:
-    old = stacked.backup()["snapshot"]
-    (new,) = work.enlist(stacked, 1)
-    assert run_runbook(stacked, "scale", *override("disk-slow", "far", "even-size"))["worse"] == []
-    assert f"{new.name} has joined" in stacked.run("plan", "restore", stacked.cluster, "--snapshot", old).stdout
-    assert stacked.restore("--snapshot", old, *HEALTHY)["worse"] == []
+def test_backup_from_before_an_upgrade_and_a_migration_leaves_record_and_role_true(stacked: QuorateCli) -> None:
+    (old,), (new,) = stacked.lab.nodes, stacked.lab.spares
+    with edit_record(stacked) as record:
+        record["controlPlaneEndpoint"] = f"{ENDPOINT}:6443"
+    on_node(stacked, new, f"echo {old.address} {ENDPOINT} >>/etc/hosts")
+    snapshot, version = stacked.backup()["snapshot"], ETCD["3.6"].version
+    assert run_runbook(stacked, "upgrade", version, *override("single-member", "no-rehearsal"))["worse"] == []
+    work.enlist(stacked, 1)
+    assert run_runbook(stacked, "migrate", *work.BUSY_MACHINE)["worse"] == []
+    on_node(
+        stacked,
+        new,
+        f"hosts=$(sed '$d' /etc/hosts); printf '%s\\n{new.address} {ENDPOINT}\\n' \"$hosts\" >/etc/hosts",
+    )
+    on_node(stacked, new, f"kubectl --kubeconfig /etc/kubernetes/admin.conf label node {new.name} rack=7")
+
+    assert f"{new.name} has joined" in stacked.run("plan", "restore", stacked.cluster, "--snapshot", snapshot).stdout
+    result = stacked.restore("--snapshot", snapshot, *HEALTHY)
+    assert [each["next"] for each in result["worse"]] == [f"kubectl label --overwrite node {new.name} rack=7"]
+    assert [each.rpartition(": ")[2] for each in result["findings"]] == [f"`kubectl delete node {old.name}`"]
+    with edit_record(stacked) as record:
+        assert record["etcd"]["local"]["imageTag"] == f"{version}-0"
     node = call_api(stacked, "GET", f"/api/v1/nodes/{new.name}")
     assert ROLE in node["metadata"]["labels"]
     assert {"key": ROLE, "effect": "NoSchedule"} in node["spec"]["taints"]
