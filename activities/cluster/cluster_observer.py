@@ -25,6 +25,7 @@ from quorate.comparison.observations import (
 )
 from quorate.errors import Forbidden, NoAnswer, QuorateError, Unreachable
 from quorate.inventory.models import Cluster
+from quorate.kubernetes.kubeadm_fields import RunningImages
 from quorate.node.file_users import build_user_listing, parse_file_users
 from quorate.node.probe import NodeState
 from quorate.node.running_services import build_service_listing, parse_service_listing
@@ -128,12 +129,11 @@ class ClusterObserver:
             return Look()
         if not ready_urls:
             return Look(gaps=(Gap(OBJECT_KINDS, "", "no API server was ready to show Nodes and kubeadm's record"),))
+        recorded = any(each.kind is Kind.KUBEADM for each in earlier or ())
         images = kubernetes.find_running_images(states)
         readers: dict[str, Callable[[ApiServerClient], Look]] = {
             "the list of Nodes": lambda api: kubernetes.observe_node_marks(settings, api.nodes(), earlier or ()),
-            "kubeadm's record": lambda api: Look(
-                tuple(kubernetes.observe_kubeadm_record(api.read_kubeadm_config(), images))
-            ),
+            "kubeadm's record": lambda api: observe_kubeadm_record(api, images, seen_before=recorded),
         }
         answers = ask_all(
             readers,
@@ -158,6 +158,16 @@ def select_sources(sources: Iterable[str], earlier: Earlier, get_source: Callabl
     """Select the machines or URLs that earlier observations came from; all for a first look."""
     known = {get_source(each) for each in earlier or ()}
     return [each for each in sources if earlier is None or each in known]
+
+
+def observe_kubeadm_record(api: ApiServerClient, images: RunningImages, *, seen_before: bool) -> Look:
+    """Read the record. Without static pods there may be none, so a missing permission is not worth a word."""
+    try:
+        return Look(tuple(kubernetes.observe_kubeadm_record(api.read_kubeadm_config(), images)))
+    except Forbidden:
+        if images == RunningImages() and not seen_before:
+            return Look()
+        raise
 
 
 def check_api_server(api: ApiServerClient) -> tuple[str, str]:
