@@ -19,7 +19,6 @@ from quorate.runbooks.verify import VerifyRequest
 from quorate.runbooks.verify import build_verify_request as verify_request
 
 DUE_BACKUP_WORKFLOW, DUE_DRILL_WORKFLOW, DUE_MAINTENANCE_WORKFLOW = "backup.due", "drill.due", "maintain.due"
-DUE_WORKFLOWS = (DUE_BACKUP_WORKFLOW, DUE_DRILL_WORKFLOW, DUE_MAINTENANCE_WORKFLOW)
 PLACE_ACTIVITY, BEGIN_SIGNAL = (
     "due.place",
     "begin",

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 DEFAULT_ROOT = "quorate"  # for inventories without an `id`
 BACKUP_TASK, MAINTAIN_TASK = "backup", "maintain"  # last part of schedule ids; that of drills is `drill/SCENARIO`
+DUE_WORKFLOWS = ("backup.due", "drill.due", "maintain.due")  # what schedules start
 STEPS_QUEUE, STREAMS_QUEUE, SCHEDULED_QUEUE, PLACES_QUEUE = "steps", "streams", "scheduled", "places"
 
 

@@ -59,9 +59,9 @@ from worker.cli.options import make_operation_id
 from worker.daemon.health import DaemonReadiness
 from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard, serve_metrics
 from worker.daemon.monitor import measure_schedules
-from worker.daemon.operation_history import parse_start_time
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.daemon_status import read_status_file
+from worker.state.operation_record import parse_start_time
 
 pytestmark = pytest.mark.slow
 

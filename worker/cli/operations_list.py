@@ -5,6 +5,7 @@ import calendar
 import json
 import time
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from worker.cli.open_operation import format_state, format_utc_time, open_operation_json
@@ -54,6 +55,8 @@ def build_operation_rows(
 
 
 def build_record_row(record: "OperationRecord") -> dict[str, Any]:
+    from worker.state.operation_record import read_operation_cluster
+
     outcome, plan = record.outcome or {}, (record.plan or {}).get("chosen", {})
     snapshot = outcome.get("snapshot") or plan.get("snapshot", {}).get("id")
     began, ended, actor = read_time_span(record)
@@ -62,7 +65,11 @@ def build_record_row(record: "OperationRecord") -> dict[str, Any]:
         took = round(ended - began, 3)
     return {
         "operation": record.operation,
-        "cluster": plan.get("cluster") or outcome.get("cluster") or (snapshot or "").partition("/")[0] or None,
+        "cluster": plan.get("cluster")
+        or outcome.get("cluster")
+        or (snapshot or "").partition("/")[0]
+        or read_operation_cluster(Path(record.where))
+        or None,
         "kind": record.operation.rpartition("-")[0],
         "outcome": outcome.get("outcome"),
         "state": outcome.get("outcome", "no outcome on record"),
@@ -88,7 +95,7 @@ def merge_run(row: dict[str, Any], found: "OperationRun") -> dict[str, Any]:
 
 def read_time_span(record: "OperationRecord") -> tuple[float, float, str | None]:
     """Return start, end and requester from the operation's id and audit trail; 0 for an unknown time."""
-    from worker.daemon.operation_history import parse_start_time
+    from worker.state.operation_record import parse_start_time
 
     ends = [parse_audit_entry(lines[-1]) for lines in record.chains.values() if lines]
     acts = [parse_audit_entry(line) for lines in record.chains.values() for line in lines if '"actor":"' in line]

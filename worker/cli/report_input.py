@@ -17,8 +17,7 @@ from quorate.report.trends import PREVIOUS_MAX, TREND_KINDS
 from quorate.runbooks.drill import DataLoss
 from quorate.ssh_signatures import format_fingerprint, parse_signature
 from worker.cli.record_lookup import read_local_record
-from worker.daemon.operation_history import parse_start_time, read_operation_cluster
-from worker.state.operation_record import OperationRecord, read_plan
+from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
 
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest

@@ -16,18 +16,16 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.drill.coverage import DrillCoverage, DrillRun, list_drill_coverage, select_drill_runs
-from quorate.engine.operation_records import CLUSTER_FILE, OUTCOME_KEY
+from quorate.engine.operation_records import OUTCOME_KEY
 from quorate.engine.recovery_times import DrillVerdict, RecoveryTimes
 from quorate.engine.runbook import Outcome
 from quorate.inventory.models import Inventory
 from quorate.monitoring.metrics import MetricSample, RunOutcome, list_outcomes
-from quorate.operation_ids import parse_operation_time
-from worker.state.operation_record import OperationRecord
+from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster
 from worker.state.record_names import RecordNames
 from worker.state.removed_records import RunCounts, add_removed_counts
 
 PROVEN_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)  # verdicts of drills whose recovery time counts
-TIME_LETTERS = 10  # time part of a ULID
 CLOCK_ADAPTER: TypeAdapter[RecoveryTimes] = TypeAdapter(RecoveryTimes)
 CHECKED_IN_TURN = 120  # at each look; a year of hourly backups of one cluster then takes an hour
 REMOVING_DIRECTORY = "record.part"  # relative to the state directory
@@ -141,12 +139,6 @@ def read_finished_operation(home: Path, files: Mapping[str, os.stat_result]) -> 
     )
 
 
-def read_operation_cluster(home: Path) -> str:
-    """Return the cluster of the operation; "" until its first file is recorded."""
-    file = home / CLUSTER_FILE
-    return file.read_text() if file.exists() else ""
-
-
 def build_runs(record: OperationRecord, cluster: str, ended: dict[str, float]) -> Iterator[RunOutcome]:
     kind = record.operation.rpartition("-")[0]
     if kind not in list_outcomes():
@@ -188,14 +180,6 @@ def read_seal_time(lines: list[str]) -> float:
             except (ValueError, KeyError, TypeError):
                 return 0.0
     return 0.0
-
-
-def parse_start_time(operation: str) -> float:
-    """Parse the start time from the operation's id; 0 if it contains no ULID."""
-    try:
-        return parse_operation_time(operation) if len(operation.rpartition("-")[2]) >= TIME_LETTERS else 0.0
-    except ValueError:
-        return 0.0
 
 
 def measure_audit(past: Mapping[str, FinishedOperation]) -> Iterator[MetricSample]:

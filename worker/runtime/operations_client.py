@@ -47,7 +47,7 @@ from quorate.errors import (
     list_error_kinds,
 )
 from quorate.runbooks import find_runbook, get_runbook
-from quorate.schedule.temporal_names import ServerNames
+from quorate.schedule.temporal_names import DUE_WORKFLOWS, ServerNames
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
 from worker.runtime.activity_status import ActivityStatus, read_activities
@@ -318,8 +318,6 @@ class OperationsClient:
 
         A scheduled run is represented by the operation that it started.
         """
-        from quorate.schedule.due_runs import DUE_WORKFLOWS
-
         due = " AND ".join(f"WorkflowType != '{each}'" for each in DUE_WORKFLOWS)
         query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND {due}"
         limit = min(limit or LISTED, LISTED)

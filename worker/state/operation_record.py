@@ -2,12 +2,16 @@
 
 import json
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.engine.operation_records import OUTCOME_KEY, get_type_adapter
+from quorate.engine.operation_records import CLUSTER_FILE, OUTCOME_KEY, get_type_adapter
 from quorate.engine.plan import Plan
+from quorate.operation_ids import parse_operation_time
+
+TIME_LETTERS = 10  # time part of a ULID
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,3 +59,17 @@ def read_plan(record: OperationRecord) -> Plan | None:
 
 def parse_turn(name: str) -> int:
     return int(name.removesuffix(".json").partition("-")[2] or 0)
+
+
+def read_operation_cluster(home: Path) -> str:
+    """Return the cluster of the operation; "" until its first file is recorded."""
+    file = home / CLUSTER_FILE
+    return file.read_text() if file.exists() else ""
+
+
+def parse_start_time(operation: str) -> float:
+    """Parse the start time from the operation's id; 0 if it contains no ULID."""
+    try:
+        return parse_operation_time(operation) if len(operation.rpartition("-")[2]) >= TIME_LETTERS else 0.0
+    except ValueError:
+        return 0.0
