@@ -136,13 +136,21 @@ class ClusterSurveyor:
         asked: dict[str, Future[Any]] = {}
         with report_late_answers(asked, self.tell):
             seen = self._survey(name, cluster, store, asked)
-        late = [each for each in list_undecided(cluster, seen) if each not in {*gone, *seen.left_out_by}]
-        if not late or self.patient is None:
+        if self.patient is None:
+            return seen
+        undecided = list_undecided(cluster, self._omit_awaited_nodes(seen, asked))
+        if not (late := [each for each in undecided if each not in {*gone, *seen.left_out_by}]):
             return seen
         self.tell(f"{', '.join(late)} did not answer in time; asking again and waiting up to {LONGER_LOOK_S:g} s")
         patience = self.patience.extend(LONGER_LOOK_S)
         longer = replace(self, hosts=self.patient.hosts, etcds=self.patient.etcds, patience=patience)
         return longer.survey(name, cluster, store)
+
+    def _omit_awaited_nodes(self, seen: ClusterState, asked: Mapping[str, "Future[Any]"]) -> ClusterState:
+        """Omit the nodes whose inspection has had the time of a longer look. A second one would slow them further."""
+        if (self.patience.node_s or 0.0) < LONGER_LOOK_S:
+            return seen
+        return replace(seen, nodes={name: each for name, each in seen.nodes.items() if asked[name].done()})
 
     def _survey(
         self, name: str, cluster: Cluster, store: StoreSettings, asked: dict[str, "Future[Any]"]

@@ -146,16 +146,19 @@ def restore(
         if not plan.refusals:
             following = here.typed(*list_source_options(plan), verb="restore", without=(*SOURCE_PARAMETERS, "output"))
             print_text(f"\nnext: {here.command(following)}")
-        elif following := get_longer_look_command(plan):
-            print_text(f"\nnext: {here.command(following)}")
+        elif following := format_patient_retry(plan, here):
+            print_text(f"\nnext: {following}")
     return REFUSED_EXIT if plan.refusals else 0
 
 
-def get_longer_look_command(plan: "Plan") -> str:
-    """Return the command that waits longer, if time-outs may be the reason for a refusal."""
+def format_patient_retry(plan: "Plan", here: CliContext) -> str:
+    """Format the typed command so that it waits longer, if time-outs may be the reason for its refusal; else ""."""
+    from quorate.cluster.late_answers import format_longer_look
     from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 
-    return next((way.command for way in plan.ways[:1] if way.id == LONGER_LOOK_OPTION), "")
+    if not plan.ways or plan.ways[0].id != LONGER_LOOK_OPTION:
+        return ""
+    return here.command(format_longer_look(here.typed().removeprefix("quorate ")))
 
 
 def build_restore_request(

@@ -23,7 +23,7 @@ from worker.cli.options import (
     print_text,
     print_warning,
 )
-from worker.cli.plan import REFUSED_EXIT, gate_json, get_longer_look_command, plan_json, use_other_store
+from worker.cli.plan import REFUSED_EXIT, format_patient_retry, gate_json, plan_json, use_other_store
 from worker.cli.plan_view import render_plan
 from worker.cli.results import print_result
 from worker.cli.server_query import ask_server_or_none
@@ -80,7 +80,7 @@ def run_planned_command(
         fields |= {field: value for field, value in list_planned_fields(plan) if field in fields}
         if plan.refusals:
             plan = use_other_store(plan, store)
-            following = here.command(get_longer_look_command(plan)) or after_refusal(plan, here)
+            following = format_patient_retry(plan, here) or after_refusal(plan, here)
             return print_refusal(here, output, fields, plan, following)
         if dry_run:
             return print_dry_run(here, output, fields, plan)
@@ -160,7 +160,9 @@ def print_refusal(here: CliContext, output: OutputForm, fields: dict[str, Any], 
     else:
         print_text(render_plan(plan, here))
         print_warning(f"error: refused, nothing was changed: {', '.join(gate.id for gate in plan.refusals)}")
-        if plan.ways and plan.ways[0].lossless:
+        if retry := format_patient_retry(plan, here):
+            print_warning(f"next: {retry}")
+        elif plan.ways and plan.ways[0].lossless:
             print_warning(f"next: {here.command(plan.ways[0].command)}")
         elif "  # " in following:  # it leaves something to a person, so it leads into no circle
             print_warning(f"next: {following}")
