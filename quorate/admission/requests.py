@@ -25,6 +25,7 @@ from quorate.runbooks.prune import PruneRequest, build_prune_request
 from quorate.runbooks.verify import VerifyRequest, build_verify_request
 
 OperationRequest = RestoreRequest | BackupRequest | VerifyRequest | ProveRequest | PruneRequest | DrillRequest
+T = TypeVar("T")
 R = TypeVar("R", bound=OperationRequest)
 
 
@@ -114,7 +115,7 @@ def rebuild_planned_request(request: RestoreRequest, inventory: Inventory) -> Re
     )
     if request.shown is None or request.shown.digest() != request.approved:
         return own
-    shown = use_own_references(request.shown, settings)
+    shown = use_own_references(request.shown, request.settings, settings)
     return replace(own, shown=shown, approved=shown.digest())
 
 
@@ -124,20 +125,31 @@ def find_own_store(inventory: Inventory, cluster: str, asked: Store) -> Store:
     return next((each for each in stores if each.place == asked.place), stores[0])
 
 
-def use_own_references(plan: ApprovedPlan, settings: Cluster) -> ApprovedPlan:
+def use_own_references(plan: ApprovedPlan, asked: Cluster, own: Cluster) -> ApprovedPlan:
     """Put the daemon's SSH settings and credentials into a plan that a person has confirmed with their own."""
-    credentials = build_etcd_target(settings, settings.members[0])
+    asked_login, own_login = (build_etcd_target(each, each.members[0]) for each in (asked, own))
 
     def convert_share(share: NodePlan) -> NodePlan:
-        target = replace(credentials, name=share.target.name, url=share.target.url, dial=share.target.dial)
-        return replace(share, node=replace(share.node, ssh=settings.ssh), target=target)
+        address = share.target
+        asked_target, own_target = (
+            replace(each, name=address.name, url=address.url, dial=address.dial, through=address.through)
+            for each in (asked_login, own_login)
+        )
+        node = replace(share.node, ssh=exchange(share.node.ssh, asked.ssh, own.ssh))
+        return replace(share, node=node, target=exchange(share.target, asked_target, own_target))
 
+    identities = plan.snapshot.identities and own.backup.identities
+    asked_config, own_config = (each.kubernetes.kubeconfig if each.kubernetes else "" for each in (asked, own))
     return replace(
         plan,
         shares=tuple(map(convert_share, plan.shares)),
-        snapshot=replace(plan.snapshot, identities=plan.snapshot.identities and settings.backup.identities),
-        kubeconfig=settings.kubernetes.kubeconfig if plan.kubeconfig and settings.kubernetes else plan.kubeconfig,
+        snapshot=replace(plan.snapshot, identities=identities),
+        kubeconfig=exchange(plan.kubeconfig, asked_config, own_config),
     )
+
+
+def exchange(value: T, old: T, new: T) -> T:
+    return new if value == old else value
 
 
 def read_compared_fields(request: OperationRequest) -> dict[str, object]:

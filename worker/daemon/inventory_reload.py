@@ -12,6 +12,7 @@ from typing import Protocol
 
 import structlog
 
+from activities.user_files import read_user_file
 from quorate.admission.inventory_edits import keep_start_fields, list_changed_fields, list_weakening_edits
 from quorate.inventory.models import Cluster
 from worker.inventory_file import Settings, load_settings
@@ -91,6 +92,8 @@ class InventoryInForce:
     def _apply_file(self, *, confirmed: bool) -> InventoryStatus:
         running = self.settings.inventory
         try:
+            if self.source.is_fifo():  # reading it again could block for ever
+                return InventoryStatus(str(self.source), BROKEN, error="a pipe can be read only once")
             edited = load_settings(self.source)
         except Exception as error:  # noqa: BLE001 - no defect of a file may stop the daemon or refuse a restore
             return InventoryStatus(str(self.source), BROKEN, error=str(error))
@@ -211,7 +214,6 @@ def read_file_version(path: Path) -> FileVersion:
 
 def hash_file(path: Path) -> str:
     try:
-        with path.open("rb") as file:
-            return hashlib.file_digest(file, "sha256").hexdigest()
+        return hashlib.sha256(read_user_file(path)).hexdigest() if path.is_file() else ""
     except OSError:
         return ""

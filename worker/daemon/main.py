@@ -210,23 +210,21 @@ class HttpEndpoint(ExitStack):
         self.served: Metrics | None = None
 
     async def follow_inventory(self) -> None:
+        """Serve at the present address. If it is taken, log that and work without it until the next reload."""
         settings = self.operations.settings
-        if settings.inventory.metrics != self.served:
-            self.close()
-            self.served = settings.inventory.metrics
-            serve_http(settings, self.board, self.readiness, self)
-
-
-def serve_http(settings: Settings, board: MetricBoard, readiness: DaemonReadiness, stack: ExitStack) -> None:
-    """Serve metrics and health. If the port is taken, log that and work without them until the next start."""
-    if (wanted := settings.inventory.metrics) is None:
-        return
-    try:
-        port = stack.enter_context(serve_metrics(board, wanted.host, wanted.port, readiness))
-    except Unreachable as error:
-        log.error("no metrics", error=str(error))  # noqa: TRY400 - the reason, not our stack
-        return
-    daemon_status.write_status(settings, metrics=f"{wanted.listen.rpartition(':')[0]}:{port}")
+        if (wanted := settings.inventory.metrics) == self.served:
+            return
+        self.close()
+        self.served = None
+        if wanted is None:
+            return
+        try:
+            port = self.enter_context(serve_metrics(self.board, wanted.host, wanted.port, self.readiness))
+        except Unreachable as error:
+            log.error("no metrics", error=str(error))  # noqa: TRY400 - the reason, not our stack
+            return
+        self.served = wanted
+        daemon_status.write_status(settings, metrics=f"{wanted.listen.rpartition(':')[0]}:{port}")
 
 
 def make_chain_name() -> str:
