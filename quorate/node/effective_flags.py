@@ -38,7 +38,7 @@ for p in $(pidof {" ".join(CLUSTER_PROGRAMS)}); do
     "$(tr '\n\t' '  ' </proc/"$p"/cgroup)"
 done
 for p in $(pidof etcd); do
-  tr '\0' '\n' </proc/"$p"/environ | sed -n "s/^\(ETCD_[A-Z_]*=.*\)/env\t$p\t\1/p"
+  tr '\0' '\n' </proc/"$p"/environ | sed -n "s/^\(ETCD_[A-Z0-9_]*=.*\)/env\t$p\t\1/p"
   f=$(tr '\0' '\n' </proc/"$p"/cmdline | {_PATH})
   [ -n "$f" ] || f=$(tr '\0' '\n' </proc/"$p"/environ | sed -n 's/^ETCD_CONFIG_FILE=//p')
   case "$f" in /*) f=/proc/$p/root$f ;; ?*) f=/proc/$p/cwd/$f ;; esac

@@ -7,6 +7,7 @@ it ignores them.
 from collections.abc import Iterator
 
 from quorate.etcd.members import parse_vendor_version
+from quorate.node.effective_flags import parse_arguments
 from quorate.node.probe import UnitState
 
 # No version of etcd has these flags. The text says what provides the promised function instead.
@@ -26,7 +27,31 @@ NONEXISTENT_FLAGS = {
     "encryption-provider-config": "it is a flag of kube-apiserver",
 }
 # Flags that an earlier etcd does not know, by the minor version that added them.
-FLAG_ADDED_IN = {"feature-gates": (3, 6, 0), "max-learners": (3, 6, 0)}
+FLAG_ADDED_IN = dict.fromkeys(
+    (
+        "bootstrap-defrag-threshold-megabytes",
+        "compact-hash-check-time",
+        "compaction-batch-limit",
+        "compaction-sleep-interval",
+        "corrupt-check-time",
+        "distributed-tracing-address",
+        "distributed-tracing-instance-id",
+        "distributed-tracing-sampling-rate",
+        "distributed-tracing-service-name",
+        "downgrade-check-time",
+        "enable-distributed-tracing",
+        "feature-gates",
+        "log-format",
+        "max-learners",
+        "memory-mlock",
+        "peer-skip-client-san-verification",
+        "snapshot-catchup-entries",
+        "warning-apply-duration",
+        "warning-unary-request-duration",
+        "watch-progress-notify-interval",
+    ),
+    (3, 6, 0),
+)
 EXPERIMENTAL_GONE_IN = (3, 7, 0)  # removed all flags that begin with experimental-
 # Other flags that may remain in a unit after an upgrade, by the version that dropped them.
 FLAG_DROPPED_IN = {
@@ -50,25 +75,30 @@ FLAG_DROPPED_IN = {
 
 def list_unknown_flags(unit: UnitState, version: str = "") -> Iterator[tuple[str, str]]:
     """List flags that this etcd does not know, with what to use instead."""
-    at = parse_vendor_version(version) if version else None
-    for flag in unit.flags:
-        if flag in NONEXISTENT_FLAGS:
-            yield flag, NONEXISTENT_FLAGS[flag]
-        elif at and flag in FLAG_ADDED_IN and at < FLAG_ADDED_IN[flag]:
-            yield flag, f"etcd has it since {'.'.join(map(str, FLAG_ADDED_IN[flag][:2]))}"
-        elif at and flag in FLAG_DROPPED_IN and at >= FLAG_DROPPED_IN[flag]:
-            yield flag, f"etcd has removed it in {'.'.join(map(str, FLAG_DROPPED_IN[flag][:2]))}"
-        elif at and is_renamed_flag(flag) and at >= EXPERIMENTAL_GONE_IN:
-            yield flag, "etcd has removed it, or renamed it without `experimental-`"
+    return ((flag, reason) for flag in unit.flags if (reason := explain_unknown_flag(flag, version)))
+
+
+def explain_unknown_flag(flag: str, version: str = "") -> str:
+    """Say why this etcd does not know a flag; "" if it may know it."""
+    if flag in NONEXISTENT_FLAGS or not version:
+        return NONEXISTENT_FLAGS.get(flag, "")
+    at = parse_vendor_version(version)
+    if flag in FLAG_ADDED_IN and at < FLAG_ADDED_IN[flag]:
+        return f"etcd has it since {'.'.join(map(str, FLAG_ADDED_IN[flag][:2]))}"
+    if flag in FLAG_DROPPED_IN and at >= FLAG_DROPPED_IN[flag]:
+        return f"etcd has removed it in {'.'.join(map(str, FLAG_DROPPED_IN[flag][:2]))}"
+    if is_renamed_flag(flag) and at >= EXPERIMENTAL_GONE_IN:
+        return "etcd has removed it, or renamed it without `experimental-`"
+    return ""
 
 
 def list_dropped_flags(unit: UnitState, version: str) -> tuple[str, ...]:
-    """List flags with which the next minor version does not start."""
+    """List the arguments with which the next minor version does not start. It ignores other settings."""
     major, minor, _ = parse_vendor_version(version)
     following = (major, minor + 1, 0)
     return tuple(
         flag
-        for flag in unit.flags
+        for flag in parse_arguments(unit.argv)
         if FLAG_DROPPED_IN.get(flag) == following
         or (following == EXPERIMENTAL_GONE_IN and is_renamed_flag(flag) and flag not in NONEXISTENT_FLAGS)
     )

@@ -7,8 +7,8 @@ from quorate.etcd.members import CORRUPTING_VERSIONS, parse_vendor_version
 from quorate.node.etcd_release import ReleaseProgram, derive_image
 from quorate.node.free_space import RESERVE_BYTES, format_mib
 from quorate.node.restore_tool import PROGRAM_BYTES, get_etcd_image
+from quorate.node.stranded_settings import Fate, list_stranded_settings
 from quorate.node.temporary_etcd import find_etcd_program
-from quorate.node.unknown_flags import list_unknown_flags
 from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingContext, omit_gates
 
 KNOWN_MINORS = range(4, 8)
@@ -53,6 +53,17 @@ class UpgradeContext(RollingContext):
         present = get_etcd_image(self.settings.etcd, self.get_node(name))
         return present, self.target.image or derive_image(present, self.target.version)
 
+    def describe_stranded_settings(self, fate: Fate) -> list[str]:
+        """Describe each setting with this fate that the target does not know, once for all its nodes."""
+        nodes: dict[tuple[str, str], list[str]] = {}
+        for name in self.changing:
+            unit, version = self.get_unit(name), self.up[name].version
+            files = self.files.get((name, unit.unit), {})
+            for each in list_stranded_settings(unit, files, present=version, target=self.target.version):
+                if each.fate is fate:
+                    nodes.setdefault((each.written, each.reason), []).append(name)
+        return [f"{written} on {', '.join(names)}: {reason}" for (written, reason), names in nodes.items()]
+
 
 def check_path(case: UpgradeContext) -> str:
     if case.target_minor not in KNOWN_MINORS:
@@ -96,16 +107,12 @@ def check_patch_level(case: UpgradeContext) -> str:
 
 
 def check_flags(case: UpgradeContext) -> str:
-    found = []
-    for name in case.changing:
-        unit = case.get_unit(name)
-        ignored = dict(list_unknown_flags(unit, case.up[name].version))
-        found += [
-            f"--{flag} on {name}: {why}"
-            for flag, why in list_unknown_flags(unit, case.target.version)
-            if flag not in ignored
-        ]
-    return "; ".join(found)
+    return "; ".join(case.describe_stranded_settings(Fate.STOPS_ETCD))
+
+
+def check_ignored_settings(case: UpgradeContext) -> str:
+    found = "; ".join(case.describe_stranded_settings(Fate.LOSES_EFFECT))
+    return f"etcd {case.target.version} starts, but without the effect of {found}" if found else ""
 
 
 def check_authentication(case: UpgradeContext) -> str:
@@ -162,6 +169,7 @@ UPGRADE_GATES: GateTable[UpgradeContext] = (
     ("patch-level", check_patch_level, False),
     ("known-bad", check_target, False),
     ("flags", check_flags, False),
+    ("settings-ignored", check_ignored_settings, True),
     ("auth-rolling", check_authentication, False),
     ("no-program", check_programs, False),
     ("no-room", check_room, False),

@@ -18,6 +18,7 @@ from quorate.kubernetes.kubeadm_config import has_local_etcd
 from quorate.node.etcd_release import EtcdRelease
 from quorate.node.flag_edit import SettingsEdit
 from quorate.node.processes import ETCD_PROGRAM
+from quorate.node.stranded_settings import Fate
 from quorate.node.temporary_etcd import find_etcd_program
 from quorate.restore.outage import format_age
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
@@ -82,7 +83,11 @@ def plan_upgrade(case: UpgradeContext) -> Plan:
     whole = build_rolling_plan(case, RUNBOOK.name, gates, steps, shares)
     # A recent backup may be of another version, and is the only way back from some.
     return replace(
-        whole, changes=tuple(describe_versions(case)), afterwards=tuple(list_followups(case)), recent_backup=""
+        whole,
+        changes=(*describe_versions(case), *describe_idle_settings(case)),
+        losses=(*whole.losses, *describe_losses(case)),
+        afterwards=tuple(list_followups(case)),
+        recent_backup="",
     )
 
 
@@ -131,6 +136,15 @@ def describe_versions(case: UpgradeContext) -> Iterator[str]:
         where = release.image or ", ".join(each.path for each in release.programs)
         yield f"{name}: etcd {case.up[name].version} to {release.version}, {where}"
     yield from (f"{each.name} from {case.target.release} has sha256 {each.sha256}" for each in case.programs)
+
+
+def describe_idle_settings(case: UpgradeContext) -> Iterator[str]:
+    for setting in case.describe_stranded_settings(Fate.HAD_NO_EFFECT):
+        yield f"{setting}. It has no effect today, and may stay"
+
+
+def describe_losses(case: UpgradeContext) -> Iterator[str]:
+    yield from (f"the effect of {setting}" for setting in case.describe_stranded_settings(Fate.LOSES_EFFECT))
 
 
 def list_followups(case: UpgradeContext) -> Iterator[str]:

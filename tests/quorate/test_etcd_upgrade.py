@@ -13,6 +13,8 @@ from quorate.engine.plan import HoldChoice, Plan
 from quorate.errors import BadInput, Refusal
 from quorate.kubernetes.kubeadm_config import set_etcd_image
 from quorate.node.etcd_release import ReleaseProgram, derive_image, list_rehearsal_flags
+from quorate.node.flag_edit import format_variable
+from quorate.node.probe import NodeState
 from quorate.rolling.upgrade_gates import UpgradeContext
 from quorate.runbooks.upgrade import plan_upgrade
 from tests.support.rolling_states import etcd_node, first_commit, observe, refused, request, settings, step_keys
@@ -79,6 +81,50 @@ def test_upgrade_that_has_stopped_halfway_is_finished_or_taken_back() -> None:
 )
 def test_upgrade_is_refused_by_one_gate(gate, versions, more) -> None:
     assert refused(plan(*versions, **more)) == [gate]
+
+
+def nodes_with_settings(flags: dict[str, str], *arguments: str) -> dict[str, NodeState]:
+    return {name: etcd_node(name, flags=arguments, told=flags) for name in "abc"}
+
+
+@pytest.mark.parametrize(
+    ("versions", "flags", "written"),
+    [
+        (("3.5.33", "3.6.14"), {"proxy": "off"}, "ETCD_PROXY in the variables of etcd.service"),
+        (
+            ("3.5.33", "3.6.14"),
+            {"config-file": "/e.yml", "proxy-failure-wait": "5"},
+            "`proxy-failure-wait` in /e.yml",
+        ),
+        (("3.5.33", "3.6.14"), {"config-file": "/e.yml", "enable-v2": "false"}, "`enable-v2` in /e.yml"),
+        (("3.6.14", "3.7.1"), {"config-file": "/e.yml", "discovery": "https://d/secret"}, "`discovery` in /e.yml"),
+    ],
+)
+def test_setting_without_effect_is_only_named(versions, flags, written) -> None:
+    made = plan(*versions, nodes=nodes_with_settings(flags))
+    assert refused(made) == []
+    assert made.changes[-1].startswith(f"{written} on a, b, c: etcd has removed it")
+    assert "secret" not in str(made.changes)
+
+
+@pytest.mark.parametrize(
+    ("versions", "flags"),
+    [
+        (("3.5.33", "3.6.14"), {"enable-v2": "true"}),
+        (("3.6.14", "3.7.1"), {"experimental-initial-corrupt-check": "True"}),
+        (("3.6.14", "3.7.1"), {"experimental-txn-mode-write-with-shared-buffer": "false"}),
+        (("3.6.14", "3.5.33"), {"watch-progress-notify-interval": "5s"}),
+    ],
+)
+def test_variable_that_would_lose_its_effect_needs_an_override_and_is_a_loss(versions, flags) -> None:
+    made = plan(*versions, nodes=nodes_with_settings(flags))
+    assert [(gate.id, gate.overridable) for gate in made.refusals] == [("settings-ignored", True)]
+    assert made.losses[-1].startswith(f"the effect of {format_variable(*flags)} in ")
+
+
+def test_argument_beside_a_configuration_file_still_stops_etcd() -> None:
+    made = plan("3.5.33", "3.6.14", nodes=nodes_with_settings({"config-file": "/e.yml"}, "--proxy=off"))
+    assert [(gate.id, gate.overridable) for gate in made.refusals] == [("flags", False)]
 
 
 def test_upgrade_to_the_present_version_is_refused() -> None:
