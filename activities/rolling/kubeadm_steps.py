@@ -22,7 +22,7 @@ from quorate.node.kubeadm_join import (
     format_join_config,
 )
 from quorate.node.kubeadm_settings import JoinSettings
-from quorate.node.log_errors import build_error_query, find_exit_reason
+from quorate.node.log_errors import build_error_query, choose_cause_line, find_exit_reason
 from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.remote.command import Command, build_write_commands
 from quorate.rolling.api_servers import get_host
@@ -83,11 +83,16 @@ def invite_node(cluster: RollingCluster, join: KubeadmJoin) -> str:
 
 
 def quote_logs(cluster: RollingCluster, join: KubeadmJoin) -> Iterator[str]:
-    """Quote etcd first: if it does not start, kubeadm only says that its learner cannot be promoted."""
+    """Quote etcd unless it votes, and else the API server: kubeadm only says that it has waited in vain."""
     share = cluster.task.get_share()
-    for process in (share.etcd, *(each for each in share.control if each.role == API_SERVER_PROGRAM)):
-        if reason := find_exit_reason(cluster.read_output(share.member, build_error_query(process)).splitlines()):
-            yield f"the log of {process.role} says: {reason}"
+    status = cluster.including(share.member).statuses().get(share.member)
+    if status is None or status.learner:
+        lines = cluster.read_output(share.member, build_error_query(share.etcd)).splitlines()
+        yield f"the log of etcd says: {find_exit_reason(lines) or 'nothing'}"
+    else:
+        for process in (each for each in share.control if each.role == API_SERVER_PROGRAM):
+            line = choose_cause_line(cluster.read_output(share.member, build_error_query(process)))
+            yield f"the log of {process.role} says: {line or 'nothing'}"
     journal = cluster.read_output(share.member, join.build_log_query())
     yield f"the journal of kubeadm ends: {' '.join(journal.split())}"
 

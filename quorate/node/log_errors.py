@@ -20,7 +20,8 @@ _ERROR_LINES = "^[WEF][0-9]{4} |panic|rror|Control process exited"
 SHUTDOWN_MESSAGES = re.compile(r"use of closed network connection|[Ss]erver closed")
 # Causes that an operator can fix; they are preferred to the errors that follow from them.
 CAUSE_WORDS = re.compile(
-    r"expired|x509|tls: |certificate|no such file|permission denied|already in use|unknown flag|no space left",
+    r"expired|x509|tls: |certificate|no such file|permission denied|already in use|unknown flag|no space left"
+    r"|unable to transform",  # a Secret that an API server cannot decrypt
     re.IGNORECASE,
 )
 

@@ -89,6 +89,11 @@ def change_local_etcd(quorate: QuorateCli, **fields: object) -> Iterator[None]:
             config["etcd"]["local"] = former
 
 
+def record_encryption(quorate: QuorateCli) -> None:
+    with edit_kubeadm_config(quorate) as config:
+        config["apiServer"]["extraArgs"][1:] = [{"name": "encryption-provider-config", "value": KEY_FILE}]
+
+
 def assert_join_is_undone(quorate: QuorateCli, result: dict[str, Any]) -> None:
     (old,), (new,) = quorate.lab.nodes, quorate.lab.spares
     with work.temporary_inventory(quorate):
@@ -151,12 +156,17 @@ def test_kubeadm_plan_names_a_flag_by_hand_an_old_image_and_the_pods_of_the_leav
 
 
 @pytest.mark.kubeadm
-def test_kubeadm_node_that_reads_no_secret_is_taken_back_before_the_old_one_stops(stacked: QuorateCli) -> None:
-    (new,) = stacked.lab.spares
+def test_kubeadm_node_that_differs_once_it_runs_is_taken_back_before_the_old_one_stops(stacked: QuorateCli) -> None:
+    (old,), (new,) = stacked.lab.nodes, stacked.lab.spares
     write_key(stacked, new)
-    result = run_runbook(stacked, "migrate", *ACCEPT, exit_code=9)
+    record_encryption(stacked)
+    with work.begin_runbook(stacked, "migrate", *BUSY_MACHINE) as running:
+        assert running.reach(f"kubeadm:{new.name}")
+        on_node(stacked, old, f"echo '# changed after the plan' >>{KEY_FILE}")
+        result = running.finish(exit_code=9)
+    write_key(stacked, old)
     assert list_failed_steps(result) == [f"prove:{new.name}"]
-    assert "cannot read every Secret" in result["error"]["message"]
+    assert f"{KEY_FILE}, whose contents differ from those on {old.name}" in result["error"]["message"]
     assert_join_is_undone(stacked, result)
 
 
@@ -175,8 +185,7 @@ def test_failed_kubeadm_join_quotes_the_log_of_etcd(stacked: QuorateCli) -> None
 def test_kubeadm_node_takes_over_with_the_key_the_taints_and_a_list_of_living_members(stacked: QuorateCli) -> None:
     (old,), (new,) = stacked.lab.nodes, stacked.lab.spares
     write_key(stacked, new)
-    with edit_kubeadm_config(stacked) as config:
-        config["apiServer"]["extraArgs"].append({"name": "encryption-provider-config", "value": KEY_FILE})
+    record_encryption(stacked)
     on_node(stacked, old, f"kubectl --kubeconfig /etc/kubernetes/admin.conf taint node {old.name} own=yes:NoSchedule")
     result = run_runbook(stacked, "migrate", *BUSY_MACHINE)
     work.assert_whole(stacked, result, "migrated")
@@ -231,6 +240,9 @@ def test_systemd_node_needs_the_flag_and_the_key_of_the_present_one() -> None:
         assert read_refusals(quorate) == {
             "node-differs": f"{flag} names {KEY_FILE}, whose contents differ from those on {old.name}"
         }
+        result = run_runbook(quorate, "migrate", *ACCEPT, exit_code=9)
+        assert list_failed_steps(result) == [f"prove:{new.name}"]
+        assert "cannot read every Secret" in result["error"]["message"]
         write_key(quorate, new)
         work.assert_whole(quorate, run_runbook(quorate, "migrate", *BUSY_MACHINE), "migrated")
         assert call_api(quorate, "GET", f"{SYSTEM}/secrets/kept")["data"] == SECRET_DATA
