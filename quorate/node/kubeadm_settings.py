@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from quorate.kubernetes.taints import parse_taint
 from quorate.node.certificates import normalize_address
 from quorate.node.effective_flags import parse_arguments
 from quorate.remote.command import Command
@@ -115,9 +116,3 @@ def copy_taints(present: Sequence[Sequence[str]]) -> tuple[str, ...] | None:
         return None
     common = set.intersection(*map(set, present))
     return tuple(sorted(each for each in common if not each.startswith(STATE_TAINTS)))
-
-
-def parse_taint(text: str) -> dict[str, str]:
-    pair, _, effect = text.rpartition(":")
-    key, _, value = pair.partition("=")
-    return {"key": key, "effect": effect, **({"value": value} if value else {})}
