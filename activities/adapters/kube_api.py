@@ -14,6 +14,7 @@ from activities.adapters.kubeconfig_files import read_kubeconfig
 from activities.adapters.memory_file import open_memory_file
 from quorate.errors import Denied, Forbidden, Unreachable
 from quorate.kubernetes.kubeconfig import Kubeconfig
+from quorate.kubernetes.taints import format_taint, parse_taint
 from quorate.ports import ApiServerClient, ControllerLease, KubeNode, SecretResolver
 
 NAMESPACES = "/apis/coordination.k8s.io/v1/namespaces"
@@ -200,17 +201,6 @@ def build_lease_path(name: str) -> str:
     """Return the path of NAME in kube-system, or of NAMESPACE/NAME."""
     namespace, slash, rest = name.partition("/")
     return f"{NAMESPACES}/{namespace}/leases/{rest}" if slash else f"{LEASES}/{name}"
-
-
-def format_taint(taint: Mapping[str, str]) -> str:
-    value = f"={taint['value']}" if taint.get("value") else ""
-    return f"{taint['key']}{value}:{taint['effect']}"
-
-
-def parse_taint(text: str) -> dict[str, str]:
-    pair, _, effect = text.rpartition(":")
-    key, _, value = pair.partition("=")
-    return {"key": key, "value": value, "effect": effect}
 
 
 def format_lease_time() -> str:
