@@ -43,6 +43,7 @@ class Restore(PlannedOperation):
     def use_request(self, request: RestoreRequest) -> None:
         """Replace the request by the one that the daemon has admitted."""
         self.request = request
+        self.walked = list_finished_steps(request.adopted) if request.adopted else ()
 
     @workflow.run
     async def run(self, request: RestoreRequest) -> RestoreResult:
