@@ -44,7 +44,7 @@ def reload(ctx: typer.Context, *, who: ActorOption = "", output: OutputOption = 
     if output is OutputForm.JSON:
         print_json({**fields, "findings": findings, "error": None})
     else:
-        lines = [f"{status.config} is in force{'' if status.changed else '; nothing has changed'}"]
+        lines = [f"{status.config} {'is now' if status.changed else 'was already'} in force"]
         lines += [f"changed    {each}" for each in status.changed]
         lines += [f"confirmed  {each}" for each in status.weakening]
         lines += [f"finding    {each}" for each in findings]
