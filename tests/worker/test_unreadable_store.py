@@ -67,3 +67,15 @@ def test_status_shows_unknown_backups_for_unreadable_store(cli: InProcessCli, re
     row = dict(zip(filter(None, heading), map(str.strip, filter(None, row)), strict=True))
     assert (code, row["NEWEST BACKUP"], row["PROVED"]) == (3, "unknown", "unknown")
     assert "no backups" not in cli("inspect", "demo")[1]
+
+
+@pytest.mark.parametrize("words", LOOKING[1:], ids=" ".join)
+def test_unmounted_directory_store_is_unreachable_and_not_made_again(
+    cli: InProcessCli, words: tuple[str, ...]
+) -> None:
+    cli.keep_snapshot()
+    assert cli(*words)[0] == 0
+    (cli.root / "store").rename(cli.root / "disk")
+    code, _, error = cli(*words)
+    assert (code, "its disk may not be mounted" in error) == (6, True)
+    assert not (cli.root / "store").exists()

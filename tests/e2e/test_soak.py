@@ -1,0 +1,29 @@
+"""Twenty scheduled runs through one daemon leave it no more files and threads than it had after the first few."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from deploy.lab.lab import Lab
+from deploy.soak.runs import ScheduleDriver, prepare_inventory
+from deploy.soak.usage import measure_idle_usage
+from tests.support.e2e.labs import run_daemon
+
+pytestmark = pytest.mark.lab
+
+EARLY_RUN, LAST_RUN = 5, 20
+POOL_SLACK = 4  # pools of threads and connections may still fill; a leak of one in three runs exceeds this
+
+
+def test_scheduled_runs_with_outages_leave_no_files_and_no_threads(alone_lab: Lab) -> None:
+    prepare_inventory(alone_lab, records={"keep_routine": "1h"})
+    driver = ScheduleDriver(alone_lab, outage_every=6)
+    with contextmanager(run_daemon)(alone_lab) as quorate:
+        driver.run_until(EARLY_RUN)
+        early = measure_idle_usage(quorate.pid("daemon"), 1.0)
+        driver.run_until(LAST_RUN)
+        last = measure_idle_usage(quorate.pid("daemon"), 2.0)
+        assert driver.unexplained == []
+        assert last.files <= early.files + POOL_SLACK
+        assert last.threads <= early.threads + POOL_SLACK
+        assert len(quorate.json("snapshots", "ls", quorate.cluster)["snapshots"]) == 3
