@@ -87,7 +87,10 @@ class ClusterObserver:
                 *on_node.observe_quota(settings, node.name, state),
             )
         )
-        return state, merge_looks((on_node.observe_services(settings, node.name, running, uses), settings_look))
+        had_pods = any(each.node == node.name and each.kind in {Kind.STATIC_POD, Kind.POD} for each in earlier or ())
+        expects_pods = had_pods or bool(state.programs.manifests)
+        services = on_node.observe_services(settings, node.name, running, uses, expects_pods=expects_pods)
+        return state, merge_looks((services, settings_look))
 
     def _read(self, node: Node, command: Command) -> str:
         return b"".join(self.hosts.read(node, command)).decode(errors="replace")

@@ -65,7 +65,10 @@ def list_known_uses(earlier: Iterable[Observation], node: str) -> FileUses:
     }
 
 
-def observe_services(settings: Cluster, node: str, running: RunningServices, uses: FileUses) -> Look:
+def observe_services(
+    settings: Cluster, node: str, running: RunningServices, uses: FileUses, *, expects_pods: bool = False
+) -> Look:
+    """Observe what runs. A silent runtime of containers is a gap only on a node that `expects_pods`."""
     needed = {*list_cluster_processes(settings, node), KUBELET_UNIT}
     units = (
         Observation(Kind.UNIT, node, each.name, RUNNING if each.running else STARTING)
@@ -84,13 +87,13 @@ def observe_services(settings: Cluster, node: str, running: RunningServices, use
     )
     # Of several processes of one unit, the oldest one stands for all.
     oldest = {each.key: each for each in sorted(users, key=lambda each: -int(each.detail.partition(":")[2]))}
-    return Look((*units, *pods, *oldest.values()), tuple(list_service_gaps(settings, node, running)))
+    return Look((*units, *pods, *oldest.values()), tuple(list_service_gaps(node, running, expects_pods=expects_pods)))
 
 
-def list_service_gaps(settings: Cluster, node: str, running: RunningServices) -> Iterator[Gap]:
+def list_service_gaps(node: str, running: RunningServices, *, expects_pods: bool) -> Iterator[Gap]:
     if running.services is None:
         yield Gap((Kind.UNIT,), node, f"systemd on {node} does not list its services")
-    if running.pods is None and any(each.startswith("/") for each in list_cluster_processes(settings, node)):
+    if running.pods is None and expects_pods:
         yield Gap((Kind.STATIC_POD, Kind.POD), node, f"the pods of {node} cannot be listed with crictl")
 
 

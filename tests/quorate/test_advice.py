@@ -90,7 +90,10 @@ FLAGS: tuple[tuple[ClusterState, dict[str, str]], ...] = (
     ),
     (
         replace(running(a="3.5.30"), nodes=nodes(a=node_with_flags("--enable-v2", "--proxy=off")).nodes),
-        {"flag-ending": "3.6 does not start with these flags: enable-v2, proxy"},
+        {
+            "v2-keys": "keys of the v2 API are in no backup",
+            "flag-ending": "3.6 does not start with these flags: enable-v2, proxy",
+        },
     ),
     (
         replace(running(a="3.4.30"), nodes=nodes(a=node_with_flags("--log-package-levels=x")).nodes),
