@@ -501,6 +501,16 @@ def test_member_reports_authentication_to_client_without_user(minor: str, tmp_pa
             etcd.auth_enabled()
 
 
+@server
+def test_refused_login_names_white_space_around_password(tmp_path: Path) -> None:
+    (tmp_path / "password").write_text("secret \n")
+    with run_etcd("3.6", tmp_path / "etcd") as cluster:
+        enable_auth(cluster, "secret")
+        login = replace(cluster.first.target, user="root", password=f"file:{tmp_path}/password")
+        with ETCD_CLIENTS.at(login) as etcd, pytest.raises(LoginRefused, match="ends with white space"):
+            etcd.linearizable_revision()
+
+
 def fill(etcd: EtcdClient) -> None:
     for number in range(100):
         etcd.put(f"key-{number}", b"x" * (100 << 10))
