@@ -10,6 +10,8 @@ from quorate.node.probe import UnitState
 from quorate.remote.command import Command
 
 ANCHOR_FLAGS = ("data-dir", "name")  # a flag that is set nowhere is written beside one of these
+_PACKAGED_UNIT = re.compile(r"/(usr/)?lib/systemd/")
+_PACKAGE_VARIABLES = re.compile(r"/(default|sysconfig)/etcd[^/]*$")
 _VALUE = r"""(?P<value>[^\s"'\\]+)"""
 _PRINT = r"""for f; do
   [ ! -f "$f" ] || printf '%s\t%s\n' "$(readlink -f -- "$f")" "$(base64 -w0 "$f")"
@@ -57,11 +59,21 @@ def set_flag(texts: Mapping[str, str], flag: str, value: str) -> dict[str, str] 
     places = {path: find_settings(text, flag) for path, text in texts.items()}
     if any(places.values()):
         return {path: replace_values(text, places[path], value) for path, text in texts.items()}
+    own = [(path, text) for path, text in reversed(tuple(texts.items())) if not is_packaged_unit(path, text)]
     for anchor in ANCHOR_FLAGS:
-        for path, text in reversed(tuple(texts.items())):  # a later file wins
+        for path, text in own:  # a later file wins
             if found := find_settings(text, anchor):
                 return {**texts, path: insert_setting(text, found[-1], flag, value)}
+    for path, text in own:
+        if _PACKAGE_VARIABLES.search(path):
+            line_end = "\n" if text and not text.endswith("\n") else ""
+            return {**texts, path: f"{text}{line_end}{format_variable(flag)}={value}\n"}
     return None
+
+
+def is_packaged_unit(path: str, text: str) -> bool:
+    """Whether the next update of a package replaces the unit. Such a unit leaves settings to a file of variables."""
+    return bool(_PACKAGED_UNIT.match(path) and re.search(r"^EnvironmentFile=", text, re.MULTILINE))
 
 
 def find_settings(text: str, flag: str) -> list[re.Match[str]]:

@@ -1,5 +1,6 @@
 """The gates of `update-member`, and the URLs at which a member listens on its way to another address."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
@@ -16,6 +17,7 @@ from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingConte
 
 ANY_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
 LISTEN_DEFAULTS = {"listen-peer-urls": "http://localhost:2380", "listen-client-urls": "http://localhost:2379"}
+FURTHER_LISTEN_FLAGS = ("listen-metrics-urls", "listen-client-http-urls")  # etcd exits if it cannot bind these too
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +47,7 @@ class AddressContext(RollingContext):
         """Return the URL at which etcd listens for an advertised one: it takes addresses only."""
         parts = urlsplit(url)
         host = self.resolved.get(get_host(url), get_host(url))
-        return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{parts.port}"
+        return f"{parts.scheme}://{format_address(host, parts.port)}"
 
     def choose_listeners(self, *, keep_former: bool) -> dict[str, str]:
         """Choose the values of both flags that tell etcd where to listen."""
@@ -62,6 +64,38 @@ class AddressContext(RollingContext):
             for (flag, default), (old, new) in zip(LISTEN_DEFAULTS.items(), sides, strict=True)
         }
 
+    def choose_final_listeners(self) -> dict[str, str]:
+        """Choose the values of all flags with listeners, so that none stays at a former address."""
+        flags = self.get_unit(self.member.name).flags
+        further = {flag: flags[flag] for flag in FURTHER_LISTEN_FLAGS if flags.get(flag)}
+        moved = {flag: new for flag, old in further.items() if (new := self._move_listeners(old)) != old}
+        return {
+            flag: self._move_listeners(urls) for flag, urls in self.choose_listeners(keep_former=False).items()
+        } | moved
+
+    @property
+    def moved_hosts(self) -> dict[str, str]:
+        """The address that follows each one which the member gives up. That for clients wins over that for peers."""
+        row, member = self.row, self.member
+        kept = (
+            {get_host(self.bind(url)) for url in (*member.peer_urls, *member.client_urls)}
+            | LOOPBACK_HOSTS
+            | ANY_HOSTS
+        )
+        return {
+            host: get_host(self.bind(new[0]))
+            for old, new in ((row.peer_urls, member.peer_urls), (row.client_urls, member.client_urls))
+            for url in old
+            if (host := get_host(self.bind(url))) not in kept
+        }
+
+    def _move_listeners(self, urls: str) -> str:
+        def move(url: str) -> str:
+            parts, host = urlsplit(url), self.moved_hosts.get(get_host(url))
+            return parts._replace(netloc=format_address(host, parts.port)).geturl() if host else url
+
+        return ",".join(dict.fromkeys(map(move, urls.split(","))))
+
     @property
     def can_listen_twice(self) -> bool:
         """Whether it can serve at its former and its new address at once. One port has only one scheme."""
@@ -76,6 +110,10 @@ class AddressContext(RollingContext):
     def has_address(self, url: str) -> bool:
         host, known = get_host(self.bind(url)), self.get_node(self.member.name).signs.addresses
         return host in LOOPBACK_HOSTS or not known or normalize_address(host) in known
+
+
+def format_address(host: str, port: int | None) -> str:
+    return f"{f'[{host}]' if ':' in host else host}:{port}"
 
 
 def is_listening_at(listener: str, url: str) -> bool:
@@ -143,6 +181,15 @@ def check_addresses(case: AddressContext) -> str:
     return "; ".join(found)
 
 
+def check_probes(case: AddressContext) -> str:
+    """Refuse if the kubelet would go on probing a static pod at the former address, and restart it for ever."""
+    manifest = case.settings.etcd.manifest
+    texts = case.files.get((case.member.name, manifest), {}).values() if manifest else ()
+    hosts = {host for text in texts for host in re.findall(r"""\bhost["']?:\s*["']?([\w.:]+)""", text)}
+    former = ", ".join(sorted(hosts & case.moved_hosts.keys()))
+    return f"a probe in {manifest} asks {former}: let it ask a listener at 127.0.0.1 first" if former else ""
+
+
 def check_reach(case: AddressContext) -> str:
     return "; ".join(
         f"{name} gets no answer from {address}"
@@ -167,6 +214,7 @@ ADDRESS_GATES: GateTable[AddressContext] = (
     ("no-data", check_member_data, False),
     ("stacked", check_not_stacked, False),
     ("address", check_addresses, False),
+    ("probes", check_probes, False),
     ("reach", check_reach, False),
     ("api-servers", check_api_servers_follow, True),
     ("unknown-clients", check_clients, True),

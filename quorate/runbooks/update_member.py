@@ -86,7 +86,7 @@ def plan_update(case: AddressContext, certificates: RotationContext) -> Plan:
 def list_move_steps(case: AddressContext, former: FormerAddress, everybody: tuple[str, ...]) -> Iterator[Step]:
     """List the steps. A member that cannot listen at both addresses is away between the update and its restart."""
     member, name = case.member, case.member.name
-    final = case.choose_listeners(keep_former=False) | {
+    final = case.choose_final_listeners() | {
         "initial-advertise-peer-urls": ",".join(member.peer_urls),
         "advertise-client-urls": ",".join(member.client_urls),
     }

@@ -57,6 +57,25 @@ def test_flag_that_is_set_nowhere_is_written_like_its_neighbour(text: str, edite
     assert set_flag({"/f": text}, FLAG, "X") == {"/f": edited}
 
 
+PACKAGED = {
+    "/usr/lib/systemd/system/etcd.service": "Environment=ETCD_DATA_DIR=/d\nEnvironmentFile=-/etc/default/%p\n"
+}
+
+
+@pytest.mark.parametrize(
+    ("text", "edited"),
+    [
+        ('# ETCD_NAME="default"', '# ETCD_NAME="default"\nETCD_LISTEN_PEER_URLS=X\n'),
+        ("ETCD_NAME=a\n", "ETCD_LISTEN_PEER_URLS=X\nETCD_NAME=a\n"),
+    ],
+)
+def test_new_flag_goes_into_the_file_of_variables_and_not_into_a_packaged_unit(text: str, edited: str) -> None:
+    variables = {"/etc/default/etcd": text}
+    edit = plan_edit(PACKAGED | variables, {FLAG: "X"})
+    assert (edit.files, edit.apply(variables)) == (("/etc/default/etcd",), {"/etc/default/etcd": edited})
+    assert plan_edit(PACKAGED, {FLAG: "X"}).files == ()
+
+
 def test_image_of_another_container_or_a_longer_tag_stays() -> None:
     text = "image: etcd:3.5.1\nimage: 'etcd:3.5.12'\nimage: my-etcd:3.5.1\n"
     edit = SettingsEdit(("/f",), images=("etcd:3.5.1", "etcd:3.5.12"))
