@@ -9,7 +9,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import RestoreRequest, RestoreResult, StepRecord
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-    from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP
+    from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP, V2_UNCHECKED
     from workflows.planned_operation import StepAnswer
     from workflows.rolling_operation import RollingOperation
 
@@ -27,7 +27,11 @@ class Upgrade(RollingOperation):
             await self.soak(step)
         if verb in SANDBOX_VERBS and isinstance(task, ClusterStepInput):
             task = replace(task, settings=self.request.settings)
-        return await super().at_place(task, verb, key, step)
+        answer = await super().at_place(task, verb, key, step)
+        if answer.receipt and (member := answer.receipt.facts.get(V2_UNCHECKED)):
+            remark = f"{member} was not checked for keys of the v2 API: no etcdutl there has `check v2store`"
+            self.remarks = (*self.remarks, remark)
+        return answer
 
     async def soak(self, step: Step) -> None:
         """Wait, until a cancel at the latest. The memo lets scheduled backups run meanwhile."""

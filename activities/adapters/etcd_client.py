@@ -23,7 +23,16 @@ from activities.adapters.etcd_connection import (
 )
 from activities.adapters.tls_diagnosis import ClientIdentity, explain_tls_refusal
 from quorate.converge import Heartbeat
-from quorate.errors import BadInput, CredentialUnreadable, Denied, Failed, QuorateError, TlsRefused, Unreachable
+from quorate.errors import (
+    BadInput,
+    CredentialUnreadable,
+    Denied,
+    Failed,
+    LoginRefused,
+    QuorateError,
+    TlsRefused,
+    Unreachable,
+)
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue, ListedMember, parse_vendor_version
 from quorate.ports import EtcdClient, SecretResolver
@@ -137,6 +146,7 @@ class GrpcEtcd:
             learner=status.isLearner,
             quota_bytes=status.dbSizeQuota,
             storage_version=status.storageVersion,
+            downgrade_target=status.downgradeInfo.targetVersion if status.downgradeInfo.enabled else "",
             errors=tuple(status.errors),
             alarms=parse_alarms(status.errors),
             members=tuple(build_member(each) for each in listed.members),
@@ -311,6 +321,23 @@ class GrpcEtcd:
     def cancel_downgrade(self) -> None:
         self._downgrade(rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL), "no inflight downgrade job")
 
+    def has_cluster_version(self, minor_version: str) -> bool:
+        """Validate a downgrade to the minor version before: etcd accepts only the one below the cluster's.
+
+        No other call tells this version, and the client port may serve no HTTP.
+        """
+        major, minor, _ = parse_vendor_version(minor_version)
+        request = rpc.DowngradeRequest(action=rpc.DowngradeRequest.VALIDATE, version=f"{major}.{minor - 1}")
+        try:
+            self._downgrade(request, "downgrade job in progress")
+        except QuorateError as error:
+            if "unknown method" in str(error):
+                return minor_version == "3.4"
+            if "invalid downgrade target version" in str(error):
+                return False
+            raise
+        return True
+
     def _downgrade(self, request: rpc.DowngradeRequest, *done: str) -> None:
         """Send the request; `done` are etcd's errors if an earlier one has had its effect."""
         try:
@@ -342,8 +369,20 @@ class GrpcEtcd:
             return self._call("Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, self.call_s).enabled
         except Denied as error:
             if "unknown method" in str(error):  # 3.4
+                return self._checks_logins()
+            raise
+
+    def _checks_logins(self) -> bool:
+        """Log in without a name. With authentication disabled, etcd says so before it looks for the user."""
+        try:
+            self._call("Auth/Authenticate", rpc.AuthenticateRequest(), rpc.AuthenticateResponse, self.call_s)
+        except LoginRefused:
+            return True
+        except Failed as error:
+            if "authentication is not enabled" in str(error):
                 return False
             raise
+        return True
 
     def _alarm(self, request: rpc.AlarmRequest, deadline_s: float) -> rpc.AlarmResponse:
         return self._call("Maintenance/Alarm", request, rpc.AlarmResponse, deadline_s)

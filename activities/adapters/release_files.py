@@ -25,6 +25,15 @@ class LocalReleases:
             raise BadInput(f"{source} has no program `etcd`")
         return tuple(found[name] for name in RELEASE_PROGRAMS if name in found)
 
+    def hash_archive(self, source: str) -> str:
+        if Path(source).is_dir():
+            return ""
+        try:
+            with Path(source).open("rb") as archive:
+                return hashlib.file_digest(archive, "sha256").hexdigest()
+        except OSError as error:
+            raise BadInput(f"{source}: {error.strerror or error}") from error
+
     def read_program(self, source: str, program: ReleaseProgram) -> Iterator[bytes]:
         for name, data in read_programs(source):
             if name == program.name and hashlib.sha256(data).hexdigest() == program.sha256:

@@ -217,6 +217,9 @@ class AuditedEtcd:
     def cancel_downgrade(self) -> None:
         self.pen.called(("etcd", "downgrade", "cancel"), self.etcd.cancel_downgrade)
 
+    def has_cluster_version(self, minor_version: str) -> bool:
+        return self.etcd.has_cluster_version(minor_version)
+
     def compact(self, revision: int) -> None:
         self.pen.called(("etcd", "compact", str(revision)), lambda: self.etcd.compact(revision))
 

@@ -1,12 +1,14 @@
 """The steps of an upgrade around its restarts: bring the new version, rehearse it, move the cluster's version."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import PurePosixPath
 
-from activities.cluster.tunnels import read_metrics
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.restore.node_activities import define_activity
+from activities.rolling.other_etcds import list_other_clusters
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from activities.streams.node_upload import send_to_node
 from quorate.converge import Receipt, require_success
@@ -20,24 +22,26 @@ from quorate.node.etcd_release import (
     ReleaseProgram,
     build_flag_trial,
     build_v2_check,
+    build_v2_tool_query,
     list_rehearsal_flags,
     parse_program_version,
 )
 from quorate.node.probe import Probe
-from quorate.node.restore_tool import PROGRAM_BYTES, UploadedTool
-from quorate.ports import ClusterViewReader, ReleaseFiles, RemoteNode
+from quorate.node.restore_tool import PROGRAM_BYTES, ImagePrograms, UploadedTool
+from quorate.ports import ReleaseFiles, RemoteNode
 from quorate.remote.command import Command
 from quorate.runbooks.prove import ProveRequest, ProveStepInput
+from quorate.runbooks.upgrade import V2_UNCHECKED
 from quorate.sandbox.etcd_server import build_sandbox_node
 
 REHEARSED_PROGRAM = "new-etcd"
+V2_TOOL = "etcdutl"
 
 
 @dataclass(frozen=True)
 class UpgradeActivities:
     rolling: RollingServices
     releases: ReleaseFiles
-    views: ClusterViewReader
 
     @define_activity("upgrade.equip")
     def equip(self, task: ClusterStepInput) -> Receipt:
@@ -61,11 +65,11 @@ class UpgradeActivities:
 
     @define_activity("upgrade.lower")
     def lower_version(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, self._lower)
+        return self.rolling.run(task, lambda cluster: apply_to_clusters(cluster, enable_downgrade))
 
     @define_activity("upgrade.raise")
     def raise_version(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda cluster: cluster.insist(lambda: cancel_downgrade(cluster)))
+        return self.rolling.run(task, lambda cluster: apply_to_clusters(cluster, cancel_downgrade))
 
     @define_activity("upgrade.soaked")
     def soaked(self, task: ClusterStepInput) -> Receipt:
@@ -73,7 +77,7 @@ class UpgradeActivities:
 
     @define_activity("upgrade.agree")
     def agree(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda cluster: cluster.insist(lambda: self._require_version(cluster)))
+        return self.rolling.run(task, lambda cluster: apply_to_clusters(cluster, require_version))
 
     def _equip(self, cluster: RollingCluster) -> None:
         """Bring the programs or the image, and see that etcd has the version and takes the member's arguments."""
@@ -98,38 +102,34 @@ class UpgradeActivities:
             )
             raise Refusal(f"etcd of {release.image or release.source} {why}; no member was restarted")
 
-    def _lower(self, cluster: RollingCluster) -> None:
-        """Enable the downgrade, and wait until every member has rewritten its files for the older version."""
-        minor = get_minor_version(get_release(cluster).version)
 
-        def lower() -> None:
-            seen = cluster.statuses()
-            late = [
-                name
-                for name in cluster.shares
-                if name not in seen or get_minor_version(seen[name].storage_version) != minor
-            ]
-            if late == list(cluster.shares):
-                with cluster.leader() as etcd:
-                    etcd.enable_downgrade(minor)
-            if late:
-                raise Failed(f"the storage version of {', '.join(late)} is not {minor} yet")
+def apply_to_clusters(cluster: RollingCluster, attempt: Callable[[RollingCluster], None]) -> None:
+    """Repeat an attempt until it succeeds: for the members, then for each second etcd that shares their program."""
+    for each in (cluster, *list_other_clusters(cluster)):
+        each.insist(partial(attempt, each))
 
-        cluster.settle(0.0)
-        cluster.insist(lower)
 
-    def _require_version(self, cluster: RollingCluster) -> None:
-        if late := self._list_other_versions(cluster):
-            raise Failed(f"{', '.join(late)} still has the cluster's former version")
+def enable_downgrade(cluster: RollingCluster) -> None:
+    """Enable the downgrade. Failed until every member has rewritten its files for the older version."""
+    minor = get_minor_version(get_release(cluster).version)
+    late = [
+        name
+        for name, status in get_statuses(cluster.settle(0.0)).items()
+        if minor not in {get_minor_version(status.storage_version), get_minor_version(status.version)}
+    ]
+    if len(late) == len(cluster.shares):
+        with cluster.leader() as etcd:
+            etcd.enable_downgrade(minor)
+    if late:
+        raise Failed(f"the storage version of {', '.join(late)} is not {minor} yet")
 
-    def _list_other_versions(self, cluster: RollingCluster) -> list[str]:
-        """List the members for which the cluster is not of the requested minor version."""
-        minor, tunnels = get_minor_version(get_release(cluster).version), self.rolling.tunnels
-        return [
-            name
-            for name, share in cluster.shares.items()
-            if get_minor_version(read_metrics(tunnels, share.target, self.views.read_cluster_view).version) != minor
-        ]
+
+def require_version(cluster: RollingCluster) -> None:
+    minor = get_minor_version(get_release(cluster).version)
+    for name, share in cluster.shares.items():
+        with cluster.member(name) as etcd:
+            if not etcd.has_cluster_version(minor):
+                raise Failed(f"{share.target.name} still has the cluster's former version")
 
 
 def get_release(cluster: RollingCluster) -> EtcdRelease:
@@ -154,16 +154,39 @@ def remove_copies(cluster: RollingCluster) -> None:
         cluster.run_commands(name, get_release(cluster).remove(cluster.get_home(name)))
 
 
-def check_v2_content(cluster: RollingCluster) -> None:
-    share = cluster.task.get_share()
-    tool = str(PurePosixPath(share.tool).with_name("etcdutl"))
-    check = build_v2_check(tool, data_dir=share.data_dir, wal_dir=share.wal_dir, home=cluster.get_home())
+def check_v2_content(cluster: RollingCluster) -> dict[str, str]:
+    """Refuse if the member has keys of the v2 API. Without a tool for it, report that nobody has looked."""
+    share, home = cluster.task.get_share(), cluster.get_home()
+    copy = ImagePrograms(get_release(cluster).image, (V2_TOOL,), f"{home}/v2-tool")
     try:
-        cluster.run_commands(share.member, check)
+        if not (tool := find_v2_tool(cluster, copy)):
+            return {V2_UNCHECKED: share.member}
+        cluster.run_commands(
+            share.member, build_v2_check(tool, data_dir=share.data_dir, wal_dir=share.wal_dir, home=home)
+        )
     except CommandFailed as error:
-        if "custom" not in (said := str(error).rpartition(" exited ")[2]):
+        if "custom" not in (message := str(error).rpartition(" exited ")[2]):
             raise
-        raise Refusal(f"v2-content: etcd 3.6 does not start with keys of the v2 API: {said[-300:]}") from error
+        raise Refusal(
+            f"v2-content: etcd 3.6 does not start with keys of the v2 API: {share.member}: {message[-300:]}",
+            next="quorate page upgrade",
+        ) from error
+    finally:
+        cluster.run_commands(share.member, Command(("rm", "-rf", copy.home)))
+    return {}
+
+
+def find_v2_tool(cluster: RollingCluster, copy: ImagePrograms) -> str:
+    """Find an etcdutl with that check: on the node, or else in the member's present image."""
+    share = cluster.task.get_share()
+    installed = str(PurePosixPath(share.tool).with_name(V2_TOOL))
+    if cluster.read_output(share.member, build_v2_tool_query(installed)):
+        return installed
+    if not copy.image:
+        return ""
+    with suppress(CommandFailed):  # Kubernetes' own images of 3.5 have none
+        cluster.run_commands(share.member, Command(("mkdir", "-p", copy.home)), *copy.list_copy_commands())
+    return copy.tool if cluster.read_output(share.member, build_v2_tool_query(copy.tool)) else ""
 
 
 def cancel_downgrade(cluster: RollingCluster) -> None:

@@ -46,6 +46,7 @@ class EtcdStatus:
     alarms: tuple[tuple[str, str], ...] = ()  # (member id, NOSPACE | CORRUPT)
     members: tuple[ListedMember, ...] = ()
     storage_version: str = ""  # of its files; reported from 3.6 on
+    downgrade_target: str = ""  # the version at which an enabled downgrade holds the cluster; from 3.6 on
 
     @property
     def leads(self) -> bool:

@@ -13,7 +13,6 @@ RELEASE_PROGRAMS = ("etcd", "etcdctl", "etcdutl")
 OWN_FLAGS = re.compile(r"^(name|initial-|discovery|force-|log|auth-token)|url|dir$|file$|cert|tls|cipher|tracing")
 # The check wants a directory that no etcd uses. It reads the snapshots of the v2 store and the log after them.
 _CHECK_V2 = r"""
-"$1" check v2store --help 2>&1 | grep -q -- --data-dir || exit 0
 d=$4; trap 'rm -rf "$d"' EXIT; rm -rf "$d"; mkdir -p -m 0700 "$d" "$d/member/snap" "$d/member/wal" || exit
 for f in "$2"/member/snap/*.snap; do [ ! -f "$f" ] || cp --reflink=auto "$f" "$d/member/snap/" || exit; done
 cp --reflink=auto "$3"/*.wal "$d/member/wal/" && "$1" check v2store --data-dir "$d"
@@ -83,7 +82,17 @@ def list_rehearsal_flags(flags: Mapping[str, str]) -> tuple[str, ...]:
     )
 
 
+def skips_v2_check(flags: Mapping[str, str]) -> bool:
+    """Whether etcd 3.6 was told to start despite keys of the v2 API."""
+    return flags.get("v2-deprecation") == "write-only-skip-check"
+
+
+def build_v2_tool_query(tool: str) -> Command:
+    """Print a line if the tool exists and can look for keys of the v2 API."""
+    return Command(("sh", "-c", '"$1" check v2store --help 2>&1 | grep -- --data-dir; true', "v2", tool))
+
+
 def build_v2_check(tool: str, *, data_dir: str, wal_dir: str, home: str) -> Command:
-    """Look for keys of the v2 API, with which etcd 3.6 does not start. A node without that check passes."""
+    """Look for keys of the v2 API, with which etcd 3.6 does not start."""
     wal = wal_dir or f"{data_dir}/member/wal"
     return Command(("sh", "-c", _CHECK_V2, "v2", tool, data_dir, wal, f"{home}/v2-check"))

@@ -159,7 +159,7 @@ class ImagePrograms:
     def copy(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Copy the programs and rename them together; raise Refusal if the tool does not have the image's version."""
         if self.folder not in seen.paths:
-            return self._copy()
+            return self.list_copy_commands()
         told, named = seen.tools.get(self.tool, ""), parse_image_version(self.image)
         if self.tool and get_minor_version(told) != get_minor_version(named):
             says = f"is etcd {told}" if told else "does not run"
@@ -170,7 +170,7 @@ class ImagePrograms:
         left = tuple(path for path in (self.folder, self.part, self.mount) if path in seen.paths)
         return (Command(("rm", "-rf", *left)),) if left else ()
 
-    def _copy(self) -> tuple[Command, ...]:
+    def list_copy_commands(self) -> tuple[Command, ...]:
         inside = tuple(f"{self.mount}{IMAGE_PROGRAMS_DIRECTORY}/{program}" for program in self.programs)
         copy = ("unshare", "--mount", "sh", "-c", _COPY, self.mount, self.part, self.image, *inside)
         return (

@@ -30,7 +30,7 @@ class SharedFiles:
             replace(each, cluster_id=status.cluster_id)
             for name, node in sorted(self.found.items())
             for each in node.other_etcds
-            if each.unit in self._list_users(name) and not self._explain_obstacle(each)
+            if each.unit in self._list_users(name) and not explain_restart_obstacle(each, self.statuses)
             if isinstance(status := self.statuses[each], EtcdStatus)
         )
 
@@ -39,7 +39,11 @@ class SharedFiles:
         for name, node in sorted(self.found.items()):
             etcds = {each.unit: each for each in node.other_etcds}
             for title, paths in self._list_users(name).items():
-                reason = self._explain_obstacle(etcds[title]) if title in etcds else "Quorate does not restart it"
+                reason = (
+                    explain_restart_obstacle(etcds[title], self.statuses)
+                    if title in etcds
+                    else "Quorate does not restart it"
+                )
                 if reason:
                     yield f"{title} on {name} uses {', '.join(paths)}, and {reason}"
 
@@ -59,18 +63,19 @@ class SharedFiles:
         node = self.found[name]
         return list_users_of(node, node.list_files_of(self.public_key))
 
-    def _explain_obstacle(self, other: OtherEtcd) -> str:
-        """Say why it cannot be restarted in turn with the other members of its cluster; "" if it can."""
-        status = self.statuses.get(other, NoAnswer("it was not asked"))
-        if isinstance(status, NoAnswer):
-            return f"it serves no read to Quorate: {status.reason}"
-        answering = {
-            each.member_id
-            for each in self.statuses.values()
-            if isinstance(each, EtcdStatus) and each.cluster_id == status.cluster_id
-        }
-        missing = sorted(row.name or row.id for row in status.members if row.id not in answering)
-        return f"its cluster also has {', '.join(missing)}, which is down or runs elsewhere" if missing else ""
+
+def explain_restart_obstacle(other: OtherEtcd, statuses: OtherStatuses) -> str:
+    """Say why a second etcd cannot be restarted in turn with the other members of its cluster; "" if it can."""
+    status = statuses.get(other, NoAnswer("it was not asked"))
+    if isinstance(status, NoAnswer):
+        return f"it serves no read to Quorate: {status.reason}"
+    answering = {
+        each.member_id
+        for each in statuses.values()
+        if isinstance(each, EtcdStatus) and each.cluster_id == status.cluster_id
+    }
+    missing = sorted(row.name or row.id for row in status.members if row.id not in answering)
+    return f"its cluster also has {', '.join(missing)}, which is down or runs elsewhere" if missing else ""
 
 
 def list_users_of(node: NodeLeaves, files: Collection[str]) -> dict[str, tuple[str, ...]]:

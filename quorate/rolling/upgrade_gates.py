@@ -1,68 +1,21 @@
 """The gates of `upgrade`: which version may follow which, and what would keep it from starting."""
 
-from dataclasses import dataclass
-
-from quorate.engine.operation import UpgradeTarget
 from quorate.etcd.members import CORRUPTING_VERSIONS, parse_vendor_version
-from quorate.node.etcd_release import ReleaseProgram, derive_image
+from quorate.kubernetes.kubeadm_config import has_local_etcd
+from quorate.kubernetes.kubeadm_record import read_etcd_arguments
 from quorate.node.free_space import RESERVE_BYTES, format_mib
-from quorate.node.restore_tool import PROGRAM_BYTES, get_etcd_image
-from quorate.node.stranded_settings import Fate, list_stranded_settings
+from quorate.node.restore_tool import PROGRAM_BYTES
+from quorate.node.stranded_settings import Fate
 from quorate.node.temporary_etcd import find_etcd_program
-from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingContext, omit_gates
+from quorate.node.unknown_flags import explain_unknown_flag
+from quorate.rolling.etcd_pin import explain_unstartable_etcd, read_kubernetes_minor
+from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, omit_gates
+from quorate.rolling.upgrade_context import UpgradeContext
 
 KNOWN_MINORS = range(4, 8)
 # The lowest patch from which a minor version may be reached: etcd's upgrade guides.
 PATCH_BEFORE = {6: (3, 5, 32), 7: (3, 6, 11)}
 FIRST_WITH_DOWNGRADE = 6
-
-
-@dataclass(frozen=True, slots=True)
-class UpgradeContext(RollingContext):
-    """A request for another version, and the programs of its release."""
-
-    programs: tuple[ReleaseProgram, ...] = ()
-    auth_enabled: bool = False
-
-    @property
-    def target(self) -> UpgradeTarget:
-        assert self.request.upgrade, "the command has set it"
-        return self.request.upgrade
-
-    @property
-    def target_minor(self) -> int:
-        return parse_vendor_version(self.target.version)[1]
-
-    @property
-    def minors(self) -> dict[str, int]:
-        return {name: parse_vendor_version(each.version)[1] for name, each in self.up.items()}
-
-    @property
-    def distance(self) -> int:
-        """Minor versions from that of the cluster, which is its oldest member's, to the target."""
-        return self.target_minor - min(self.minors.values(), default=self.target_minor)
-
-    @property
-    def changing(self) -> tuple[str, ...]:
-        """The members to restart. Those of another minor version come last: they change the cluster's."""
-        names = (name for name in self.serving if self.up[name].version != self.target.version)
-        return tuple(sorted(names, key=lambda name: self.minors[name] != self.target_minor))
-
-    def get_images(self, name: str) -> tuple[str, str]:
-        """Return the present image of a static pod, and the new one."""
-        present = get_etcd_image(self.settings.etcd, self.get_node(name))
-        return present, self.target.image or derive_image(present, self.target.version)
-
-    def describe_stranded_settings(self, fate: Fate) -> list[str]:
-        """Describe each setting with this fate that the target does not know, once for all its nodes."""
-        nodes: dict[tuple[str, str], list[str]] = {}
-        for name in self.changing:
-            unit, version = self.get_unit(name), self.up[name].version
-            files = self.files.get((name, unit.unit), {})
-            for each in list_stranded_settings(unit, files, present=version, target=self.target.version):
-                if each.fate is fate:
-                    nodes.setdefault((each.written, each.reason), []).append(name)
-        return [f"{written} on {', '.join(names)}: {reason}" for (written, reason), names in nodes.items()]
 
 
 def check_path(case: UpgradeContext) -> str:
@@ -71,6 +24,8 @@ def check_path(case: UpgradeContext) -> str:
     if abs(case.distance) > 1:
         following = case.target_minor - case.distance + (1 if case.distance > 0 else -1)
         return f"etcd changes by one minor version at a time: go to 3.{following} first"
+    if case.held_minor and case.target_minor > case.held_minor + 1:
+        return f"a downgrade holds the cluster at 3.{case.held_minor}: go to 3.{case.held_minor + 1} first"
     return ""
 
 
@@ -90,7 +45,9 @@ def check_downgrade(case: UpgradeContext) -> str:
         return ""
     older = [each.id for each in case.seen.counting if parse_vendor_version(each.version)[1] == case.target_minor]
     return (
-        "a cluster of 3.5 cannot go back to 3.4 while it serves. Install 3.4 on frozen nodes and restore a backup "
+        "Quorate does not take 3.5 back to 3.4. By hand it loses nothing: etcd's guide \"Downgrade etcd from 3.5 to "
+        '3.4" changes one member after another to 3.4.32 or later with --next-cluster-version-compatible, if '
+        "authentication is disabled. Otherwise install 3.4 on frozen nodes and restore a backup "
         f"of 3.4, which loses later writes: `quorate plan restore {case.request.cluster} --snapshot "
         f"{older[-1] if older else 'SNAPSHOT'}`"
     )
@@ -132,6 +89,8 @@ def check_target(case: UpgradeContext) -> str:
 def check_programs(case: UpgradeContext) -> str:
     names = [name for name in case.changing if name in case.seen.reachable]
     if case.settings.etcd.manifest:
+        if without := [name for name in names if not case.get_node(name).images]:
+            return f"Quorate tries an image only with containerd, and `ctr` lists none on {', '.join(without)}"
         unknown = [name for name in names if not all(case.get_images(name))]
         return f"the image on {', '.join(unknown)} has no version in its tag: give --image" if unknown else ""
     unknown = [name for name in names if not find_etcd_program(case.settings, case.get_node(name))]
@@ -140,6 +99,36 @@ def check_programs(case: UpgradeContext) -> str:
         if unknown
         else ""
     )
+
+
+def check_shared_program(case: UpgradeContext) -> str:
+    return "; ".join(
+        f"{user.title} on {user.node} runs {user.program} too, and {reason}"
+        for user, reason in case.list_left_running()
+    )
+
+
+def check_image_name(case: UpgradeContext) -> str:
+    """Refuse an image that kubeadm's configuration cannot name: it has only a repository and a tag."""
+    if not (case.settings.etcd.manifest and has_local_etcd(case.kubeadm_config)):
+        return ""
+    images = sorted({case.get_images(name)[1] for name in case.changing} - {""})
+    others = [each for each in images if not each.partition("@")[0].rpartition(":")[0].endswith("/etcd")]
+    return f"kubeadm starts only an image named REPOSITORY/etcd, not {', '.join(others)}" if others else ""
+
+
+def check_kubeadm_flags(case: UpgradeContext) -> str:
+    """Refuse a version that exits with the manifest that kubeadm writes at the next join or upgrade."""
+    config, version = case.kubeadm_config, case.target.version
+    if not (case.settings.etcd.manifest and has_local_etcd(config) and case.changing):
+        return ""
+    extra = (
+        f"etcd.local.extraArgs in the ConfigMap kubeadm-config sets --{flag}: {reason}"
+        for flag in read_etcd_arguments(config)
+        if (reason := explain_unknown_flag(flag, version))
+    )
+    found = "; ".join(filter(None, (explain_unstartable_etcd(read_kubernetes_minor(config), version), *extra)))
+    return f"`kubeadm join` and `kubeadm upgrade` would fail: {found}" if found else ""
 
 
 def check_room(case: UpgradeContext) -> str:
@@ -154,7 +143,7 @@ def check_room(case: UpgradeContext) -> str:
 
 def check_sandbox(case: UpgradeContext) -> str:
     """Refuse without a rehearsal. There is none for a downgrade: an older etcd does not open a newer backup."""
-    if case.distance < 0:
+    if case.distance < 0 or not case.changing:
         return ""
     if case.settings.sandbox is None:
         return "the inventory has no `sandbox`, so the new version cannot be tried on a backup first"
@@ -172,6 +161,9 @@ UPGRADE_GATES: GateTable[UpgradeContext] = (
     ("settings-ignored", check_ignored_settings, True),
     ("auth-rolling", check_authentication, False),
     ("no-program", check_programs, False),
+    ("shared-program", check_shared_program, True),
+    ("image-name", check_image_name, False),
+    ("kubeadm-flags", check_kubeadm_flags, True),
     ("no-room", check_room, False),
     ("no-rehearsal", check_sandbox, True),
 )

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+from quorate.comparison.announcements import Announcement
+from quorate.comparison.observations import Kind
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import RestoreResult
 from quorate.engine.plan import Plan
@@ -15,14 +17,17 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import Refusal
 from quorate.kubernetes.kubeadm_config import has_local_etcd
-from quorate.node.etcd_release import EtcdRelease
+from quorate.kubernetes.kubeadm_fields import get_image_tag
+from quorate.node.etcd_release import EtcdRelease, skips_v2_check
 from quorate.node.flag_edit import SettingsEdit
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.node.stranded_settings import Fate
 from quorate.node.temporary_etcd import find_etcd_program
 from quorate.restore.outage import format_age
+from quorate.rolling.etcd_pin import UNPIN_COMMAND, describe_pin
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
-from quorate.rolling.upgrade_gates import UPGRADE_GATES, UpgradeContext
+from quorate.rolling.upgrade_context import UpgradeContext
+from quorate.rolling.upgrade_gates import UPGRADE_GATES
 from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
     LAST_STEPS,
@@ -45,6 +50,7 @@ EQUIP_STEP = Step(
 V2_STEP = Step(
     "v2-content", "Look for keys of the v2 API", "upgrade.check_v2", "cluster", patience_s=300, expected_s=2
 )
+V2_UNCHECKED = "unchecked"  # the fact with which that step names a member for which there is no tool
 REHEARSE_STEP = Step(
     "rehearse",
     "Start it on the backup in the sandbox",
@@ -64,6 +70,7 @@ DOWNGRADE_STEP = Step(
     patience_s=300,
     expected_s=10,
 )
+CANCEL_STEP = Step("cancel", "End the downgrade that is enabled", "upgrade.raise", "cluster", commits=True)
 SWITCH_STEP = replace(RESTART_STEP, title="Restart etcd with the new version")
 SOAK_STEP = Step("soak", "Wait before the last member", "upgrade.soaked", "cluster", patience_s=300)
 VERSION_STEP = Step("version", "See the cluster's version", "upgrade.agree", "cluster", patience_s=180, may_skip=True)
@@ -75,11 +82,11 @@ UPGRADE_STEPS = (*FIRST_STEPS, EQUIP_STEP, REHEARSE_STEP, SWITCH_STEP, VERSION_S
 def plan_upgrade(case: UpgradeContext) -> Plan:
     """Plan the restarts; Refusal if every member runs the version already."""
     gates = tuple(list_gates(UPGRADE_GATES, case))
-    if case.up and not case.changing and len(case.up) == len(case.rows):
+    if case.up and not case.changing and not case.ends_downgrade and len(case.up) == len(case.rows):
         raise Refusal(f"nothing to do: every member runs etcd {case.target.version}")
     members = (each for each in case.members if each.name in case.up)
     shares = (build_member_plan(case, each, with_control=True) for each in members)
-    steps = list_upgrade_steps(case) if case.changing else ()
+    steps = list_upgrade_steps(case) if case.changing else list_closing_steps(case)
     whole = build_rolling_plan(case, RUNBOOK.name, gates, steps, shares)
     # A recent backup may be of another version, and is the only way back from some.
     return replace(
@@ -88,15 +95,17 @@ def plan_upgrade(case: UpgradeContext) -> Plan:
         losses=(*whole.losses, *describe_losses(case)),
         afterwards=tuple(list_followups(case)),
         recent_backup="",
-    )
+    ).announce(announce_left_running(case))
 
 
 def list_upgrade_steps(case: UpgradeContext) -> Iterator[Step]:
-    details = {name: StepDetail(case.serving, release=build_release(case, name)) for name in case.changing}
+    details = {
+        name: StepDetail(case.serving, release=build_release(case, name), other_etcds=case.other_etcds)
+        for name in case.changing
+    }
     first, last = case.changing[0], case.changing[-1]
     yield from (assign_step(EQUIP_STEP, name, detail) for name, detail in details.items())
-    if (case.distance, case.target_minor) == (1, 6):
-        yield assign_step(V2_STEP, last, details[last])
+    yield from list_v2_steps(case)
     if case.distance < 0:
         yield replace(DOWNGRADE_STEP, detail=details[first])
     elif "no-rehearsal" not in case.request.overrides:
@@ -112,10 +121,30 @@ def list_upgrade_steps(case: UpgradeContext) -> Iterator[Step]:
         yield (
             replace(step, undo="", commits=True) if name == last and case.minors[name] != case.target_minor else step
         )
-    yield replace(VERSION_STEP, detail=details[first])
-    if case.settings.etcd.manifest and has_local_etcd(case.kubeadm_config):
+    yield from list_closing_steps(case)
+    if is_recorded_for_kubeadm(case):
         yield replace(RECORD_STEP, detail=details[first])
     yield replace(UNEQUIP_STEP, detail=details[first])
+
+
+def list_v2_steps(case: UpgradeContext) -> Iterator[Step]:
+    """Check every member that leaves 3.5: each has its own log. Only the present release has the tool for it."""
+    for name in case.changing:
+        if (case.minors[name], case.target_minor) == (5, 6) and not skips_v2_check(case.get_unit(name).flags):
+            present = EtcdRelease(case.up[name].version, image=case.get_images(name)[0])
+            yield assign_step(V2_STEP, name, StepDetail(case.serving, release=present))
+
+
+def list_closing_steps(case: UpgradeContext) -> Iterator[Step]:
+    """List the steps after the last restart. A downgrade ends only now: until then the older programs may return."""
+    detail = StepDetail(case.serving, release=EtcdRelease(case.target.version), other_etcds=case.other_etcds)
+    if case.ends_downgrade:
+        yield replace(CANCEL_STEP, detail=detail)
+    yield replace(VERSION_STEP, detail=detail)
+
+
+def is_recorded_for_kubeadm(case: UpgradeContext) -> bool:
+    return bool(case.changing and case.settings.etcd.manifest) and has_local_etcd(case.kubeadm_config)
 
 
 def build_release(case: UpgradeContext, name: str) -> EtcdRelease:
@@ -135,6 +164,13 @@ def describe_versions(case: UpgradeContext) -> Iterator[str]:
         release = build_release(case, name)
         where = release.image or ", ".join(each.path for each in release.programs)
         yield f"{name}: etcd {case.up[name].version} to {release.version}, {where}"
+    for other in case.other_etcds:
+        if other.node in case.changing:
+            yield f"{other.node}: {other.unit} runs the same program, and is restarted after the member"
+    if case.ends_downgrade:
+        yield f"the downgrade to 3.{case.held_minor} ends, and the cluster's version becomes 3.{case.target_minor}"
+    if case.archive_sha256:
+        yield f"{case.target.release} has sha256 {case.archive_sha256}; compare it with etcd's SHA256SUMS"
     yield from (f"{each.name} from {case.target.release} has sha256 {each.sha256}" for each in case.programs)
 
 
@@ -145,6 +181,14 @@ def describe_idle_settings(case: UpgradeContext) -> Iterator[str]:
 
 def describe_losses(case: UpgradeContext) -> Iterator[str]:
     yield from (f"the effect of {setting}" for setting in case.describe_stranded_settings(Fate.LOSES_EFFECT))
+    for unit in sorted({each.unit for each in case.other_etcds if each.node in case.changing}):
+        yield f"{unit} changes its version too, without a backup or a rehearsal of its data"
+
+
+def announce_left_running(case: UpgradeContext) -> Iterator[Announcement]:
+    for user, _ in case.list_left_running():
+        loss = f"{user.node}: {user.title} keeps the former etcd, and gets {case.target.version} at its next start"
+        yield Announcement(Kind.FILE_USER, user.node, user.title, loss=loss)
 
 
 def list_followups(case: UpgradeContext) -> Iterator[str]:
@@ -156,6 +200,9 @@ def list_followups(case: UpgradeContext) -> Iterator[str]:
         yield f"replace {tool} on the nodes by that of etcd {case.target.version}: a restore needs it"
     if case.distance and settings.sandbox:
         yield f"install etcd {case.target.version} in the sandbox as {settings.sandbox.etcd}: proofs need it"
+    if is_recorded_for_kubeadm(case):
+        pin = describe_pin(case.kubeadm_config, get_image_tag(case.get_images(case.changing[0])[1]))
+        yield f"{pin}. Remove it before an upgrade of Kubernetes that brings a newer etcd: `{UNPIN_COMMAND}`"
     if any(
         each.path.startswith("/usr/bin/") for name in case.changing for each in build_release(case, name).programs
     ):

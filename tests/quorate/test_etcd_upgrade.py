@@ -1,5 +1,6 @@
 """What `upgrade` plans, when it refuses, and which releases it reads."""
 
+import hashlib
 import tarfile
 from dataclasses import replace
 from pathlib import Path
@@ -15,7 +16,7 @@ from quorate.kubernetes.kubeadm_config import set_etcd_image
 from quorate.node.etcd_release import ReleaseProgram, derive_image, list_rehearsal_flags
 from quorate.node.flag_edit import format_variable
 from quorate.node.probe import NodeState
-from quorate.rolling.upgrade_gates import UpgradeContext
+from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.runbooks.upgrade import plan_upgrade
 from tests.support.rolling_states import etcd_node, first_commit, observe, refused, request, settings, step_keys
 from worker.cli.upgrade import add_target
@@ -36,7 +37,7 @@ def plan(present: str, target: str, *, cluster=WITH_SANDBOX, first: str = "", au
     ("present", "target", "before", "commit"),
     [
         ("3.4.23", "3.5.33", ["rehearse"], "restart:c"),
-        ("3.5.33", "3.6.14", ["v2-content:c", "rehearse"], "restart:c"),
+        ("3.5.33", "3.6.14", ["v2-content:a", "v2-content:b", "v2-content:c", "rehearse"], "restart:c"),
         ("3.6.14", "3.7.1", ["rehearse"], "restart:c"),
         ("3.6.4", "3.6.14", ["rehearse"], "release"),
         ("3.6.14", "3.5.33", ["downgrade"], "restart:c"),
@@ -197,6 +198,8 @@ def test_archive_has_the_programs_of_its_directory_and_half_of_it_is_bad_input(u
         b"etcd" * 1000,
         b"etcdutl" * 1000,
     ]
+    assert releases.hash_archive(str(archive)) == hashlib.sha256(archive.read_bytes()).hexdigest()
+    assert releases.hash_archive(str(unpacked)) == ""
     archive.write_bytes(archive.read_bytes()[: archive.stat().st_size // 2])
     with pytest.raises(BadInput):
         releases.list_programs(str(archive))
