@@ -110,6 +110,9 @@ class ReleaseFiles(Protocol):
     def list_programs(self, source: str) -> tuple[ReleaseProgram, ...]:
         """List the programs in an archive or a directory; BadInput if it is unreadable or has no etcd."""
 
+    def hash_archive(self, source: str) -> str:
+        """Return the SHA-256 of an archive, as etcd publishes it; "" for a directory."""
+
     def read_program(self, source: str, program: ReleaseProgram) -> Iterator[bytes]:
         """Read one; BadInput if it has changed since it was listed."""
 
@@ -218,6 +221,9 @@ class EtcdClient(Protocol):
 
     def cancel_downgrade(self) -> None:
         """End a downgrade. It is no error if none is enabled."""
+
+    def has_cluster_version(self, minor_version: str) -> bool:
+        """Tell whether this is the version that all members have agreed on. It needs a quorum."""
 
     def compact(self, revision: int) -> None: ...
 

@@ -1,6 +1,6 @@
 """Read the certificates of etcd's members and clients on every node, and find the keys of their authorities."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -79,7 +79,7 @@ class CertificateSurveyor:
 
 
 def ask_other_etcds(
-    etcds: EtcdClients, request: RestoreRequest, found: Mapping[str, NodeLeaves]
+    etcds: EtcdClients, request: RestoreRequest, others: Iterable[OtherEtcd]
 ) -> dict[OtherEtcd, EtcdStatus | NoAnswer]:
     """Ask each second etcd on a member's node for a read and its status, with the member's credentials."""
     settings = request.settings
@@ -91,5 +91,5 @@ def ask_other_etcds(
             etcd.linearizable_revision()
             return etcd.look()
 
-    others = (other for each in settings.members if each.name in found for other in found[each.name].other_etcds)
-    return {other: try_asking(ask, other) for other in others}
+    members = {each.name for each in settings.members}
+    return {other: try_asking(ask, other) for other in others if other.node in members}

@@ -9,9 +9,10 @@ from typing import TypeVar
 from activities.cluster.api_rights import read_kubeadm_config, require_kubeadm_rights
 from activities.cluster.certificate_survey import CertificateSurveyor, ask_other_etcds
 from activities.cluster.membership_survey import survey_changing_nodes
-from activities.cluster.queries import PARALLEL, ask_all, ask_any_member, try_asking
+from activities.cluster.queries import PARALLEL, ask_all, try_asking
 from activities.cluster.survey import ClusterSurveyor
 from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.upgrade_survey import survey_upgrade
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Plan
@@ -31,7 +32,7 @@ from quorate.rolling.authority_gates import AuthorityContext
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members
 from quorate.rolling.rolling_gates import RollingContext
-from quorate.rolling.upgrade_gates import UpgradeContext
+from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.runbooks import migrate, rotate_authority, scale, update_member, upgrade
 from quorate.runbooks.rolling_plan import RECORD_STEP
 
@@ -100,14 +101,16 @@ class RollingSurveyor:
 
     def _plan_upgrade(self, request: RestoreRequest) -> Plan:
         assert request.upgrade, "the command has set it"
-        programs = self.releases.list_programs(request.upgrade.release) if request.upgrade.release else ()
-        seen, etcds = self.surveyor.survey(request.cluster, request.settings, request.store), self.surveyor.etcds
-        case = UpgradeContext(request, seen, read_hashes(etcds, request, seen), programs=programs)
-        targets = [build_etcd_target(request.settings, each) for each in case.members if each.name in seen.reads]
-        enabled = bool(targets) and ask_any_member(etcds.at, targets, lambda etcd: etcd.auth_enabled())
-        return upgrade.plan_upgrade(
-            replace(case, auth_enabled=enabled, kubeadm_config=self._read_kubeadm_config(case))
+        release = request.upgrade.release
+        programs = self.releases.list_programs(release) if release else ()
+        seen = self.surveyor.survey(request.cluster, request.settings, request.store)
+        case = UpgradeContext(request, seen, read_hashes(self.surveyor.etcds, request, seen), programs=programs)
+        case = replace(
+            survey_upgrade(case, self.surveyor, partial(self._read, case)),
+            archive_sha256=self.releases.hash_archive(release) if release else "",
+            kubeadm_config=self._read_kubeadm_config(case),
         )
+        return upgrade.plan_upgrade(case)
 
     def _plan_authority(self, request: RestoreRequest) -> Plan:
         seen = self._survey(request)
@@ -115,7 +118,8 @@ class RollingSurveyor:
             read_hashes(self.surveyor.etcds, request, seen),
             self._survey_certificates(request, seen),
         )
-        others = ask_other_etcds(self.surveyor.etcds, request, certificates.found)
+        found = (other for node in certificates.found.values() for other in node.other_etcds)
+        others = ask_other_etcds(self.surveyor.etcds, request, found)
         case = AuthorityContext(request, seen, hashes, certificates=certificates, others=others)
         return rotate_authority.plan_authority(case)
 

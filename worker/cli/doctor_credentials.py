@@ -44,6 +44,7 @@ def check_api_servers(
     wiring: "Wiring", name: str, cluster: "Cluster", urls: tuple[str, ...]
 ) -> Iterator[DoctorCheck]:
     """Check all API servers at the same time."""
+    from worker.cli.doctor_etcd_pin import check_etcd_pin
     from worker.cli.doctor_kubernetes import describe_api_rights
 
     remedy = format_manual_remedy("set the kubeconfig of an administrator in `kubernetes`")
@@ -55,6 +56,7 @@ def check_api_servers(
 
     with ThreadPoolExecutor(len(urls)) as pool:
         yield from pool.map(asked, urls)
+    yield from check_etcd_pin(wiring, name, cluster, urls)
 
 
 def check_certificate_file(wiring: "Wiring", about: str, reference: str) -> DoctorCheck:

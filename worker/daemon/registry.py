@@ -136,7 +136,7 @@ def list_rolling_activities(wiring: Wiring) -> Activities:
         MembershipActivities(rolling),
         KubeadmActivities(rolling, apis),
         NewNodeActivities(rolling, apis),
-        UpgradeActivities(rolling, wiring.releases, wiring.disks),
+        UpgradeActivities(rolling, wiring.releases),
         AuthorityActivities(rolling, leaves, restarts),
     )
     methods = (method for group in groups for _, method in inspect.getmembers(group, inspect.ismethod))
