@@ -17,7 +17,7 @@ from quorate.kubernetes.kubeadm_config import read_external_endpoints
 from quorate.node.flag_edit import plan_edit
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.rolling.address_gates import ADDRESS_GATES, AddressContext
-from quorate.rolling.api_servers import list_api_processes
+from quorate.rolling.api_servers import get_host, list_api_processes
 from quorate.rolling.certificate_ends import announce_earlier_ends
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
@@ -80,7 +80,16 @@ def plan_update(case: AddressContext, certificates: RotationContext) -> Plan:
     paths = {(each.member, one.cert) for each in shares for one in each.renews}
     ends = [each for each in certificates.list_ends() if (each.node, each.path) in paths]
     changes = (moves, *renewed, *(each.describe() for each in ends), *whole.changes)
-    return replace(whole, changes=changes).announce(announce_earlier_ends(ends))
+    afterwards = tuple(describe_etcds_left_behind(case, certificates))
+    return replace(whole, changes=changes, afterwards=afterwards).announce(announce_earlier_ends(ends))
+
+
+def describe_etcds_left_behind(case: AddressContext, certificates: RotationContext) -> Iterator[str]:
+    """Name each second etcd on the member's node that stays at the former address."""
+    node = certificates.found.get(case.member.name)
+    for other in node.other_etcds if node else ():
+        if urls := [url for url in (other.client_url, other.peer_url) if get_host(url) in case.moved_hosts]:
+            yield f"{other.unit} on {other.node} stays at {', '.join(urls)}: move it before you remove that address"
 
 
 def list_move_steps(case: AddressContext, former: FormerAddress, everybody: tuple[str, ...]) -> Iterator[Step]:

@@ -4,7 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.node.leaf_files import NodeLeaves
+from quorate.node.other_etcd import OtherEtcd
 from quorate.rolling.address_gates import AddressContext, check_probes
+from quorate.rolling.certificate_gates import RotationContext
+from quorate.runbooks.update_member import plan_update
 from tests.support.demo_cluster import LIVE
 from tests.support.rolling_states import entry, etcd_node, observe, request, settings, url
 
@@ -45,3 +49,11 @@ def test_probe_of_a_static_pod_at_the_former_address_is_refused(host: str, is_re
     case = build_move(etcd={"data_dir": LIVE, "manifest": manifest})
     case = replace(case, files={("c", manifest): {manifest: f"livenessProbe:\n  httpGet:\n    host: {host}\n"}})
     assert bool(check_probes(case)) == is_refused
+
+
+def test_second_etcd_that_stays_at_the_former_address_is_left_to_a_person() -> None:
+    case, events = build_move(), OtherEtcd("c", "etcd-events.service", "https://127.0.0.1:2383", url("c", 2382))
+    plan = plan_update(case, RotationContext(case.request, case.seen, {"c": NodeLeaves(other_etcds=(events,))}))
+    assert plan.afterwards == (
+        "etcd-events.service on c stays at https://10.0.0.3:2382: move it before you remove that address",
+    )
