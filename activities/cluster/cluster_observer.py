@@ -24,6 +24,7 @@ from quorate.comparison.observations import (
     merge_looks,
 )
 from quorate.errors import Forbidden, NoAnswer, QuorateError, Unreachable
+from quorate.inventory.machines import ApiServer, Member
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeadm_fields import RunningImages
 from quorate.node.file_users import build_user_listing, parse_file_users
@@ -55,9 +56,8 @@ class ClusterObserver:
         return self._look(cluster, settings, earlier, within_s)
 
     def _look(self, cluster: str, settings: Cluster, earlier: Earlier, within_s: float) -> Look:
-        nodes = {
-            each.name: build_node(cluster, settings, each) for each in (*settings.members, *settings.api_servers)
-        }
+        machines: tuple[Member | ApiServer, ...] = (*settings.members, *settings.api_servers)
+        nodes = {each.name: build_node(cluster, settings, each) for each in machines}
         names = select_sources(nodes, earlier, lambda each: each.node if each.kind in NODE_KINDS else "")
         if not names and any(each.kind is Kind.KUBEADM for each in earlier or ()):
             names = list(nodes)  # for the images that run

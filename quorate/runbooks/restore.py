@@ -322,7 +322,7 @@ def list_correction_steps(aim: RestoreContext) -> Iterator[Step]:
     settings, changes = aim.settings, aim.member_changes
     if settings.kubernetes is None or (aim.source and not aim.source.operation):
         return
-    if any(each.manifest for each in (settings.etcd, *settings.control_plane)) or changes != MemberChanges():
+    if any(each.startswith("/") for each in list_processes(settings)) or changes != MemberChanges():
         yield RECORD_STEP
     if settings.control_plane and changes.added:
         yield ROLES_STEP
