@@ -95,7 +95,7 @@ def format_summary(origin: str, lab: str, steps: tuple[Step, ...], results: list
     numbers = ", ".join(map(str, failed))
     return (
         f"year: {origin}: FAILED at step {numbers}; {results[-1].number} of {len(steps)} were run\n"
-        f"  again: make year ON={lab} SEQUENCE={format_sequence(steps[: max(failed[-1], 1)])}"
+        f"  again: make year ON={lab} SEQUENCE={format_sequence(steps)}"
     )
 
 

@@ -131,16 +131,16 @@ def judge_overview(
     findings = [f"{each['id']}: {each['message']}" for each in (*cluster["findings"], *overview["findings"])]
     answering = members - len(lost)
     pairs = {
-        "the exit code": (exit_code, EXIT_FINDINGS if lost else 0),
-        "that a daemon runs": (overview["daemon"], True),
-        "that the state is OK": (cluster["state"] == "OK", not lost),
-        "that the quorum holds": (cluster["quorum"]["holds"], answering > members // 2),
-        "the number of members that answer": (cluster["quorum"]["answering"], answering),
-        "the number of voters": (cluster["quorum"]["voters"], members),
-        "the newest backup": ((cluster["newest_backup"] or {}).get("snapshot") if snapshot else "", snapshot),
+        "exit code": (exit_code, EXIT_FINDINGS if lost else 0),
+        "daemon": (overview["daemon"], True),
+        "state is OK": (cluster["state"] == "OK", not lost),
+        "quorum.holds": (cluster["quorum"]["holds"], answering > members // 2),
+        "quorum.answering": (cluster["quorum"]["answering"], answering),
+        "quorum.voters": (cluster["quorum"]["voters"], members),
+        "newest_backup": ((cluster["newest_backup"] or {}).get("snapshot") if snapshot else "", snapshot),
     }
     flaws = [
-        f"`quorate` gives {shown} for {what}, not {true}" for what, (shown, true) in pairs.items() if shown != true
+        f"`quorate` has `{what}` as {shown}, not {true}" for what, (shown, true) in pairs.items() if shown != true
     ]
     if not lost:
         return [f"`quorate` has the finding {each}" for each in findings] or flaws

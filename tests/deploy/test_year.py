@@ -156,11 +156,11 @@ def test_true_overview_is_accepted() -> None:
 @pytest.mark.parametrize(
     ("overview", "exit_code", "truth", "flaw"),
     [
-        (build_overview(), 0, {"snapshot": "prod/3"}, "gives prod/2 for the newest backup"),
-        (build_overview(), 0, {"lost": ["etcd-2"]}, "gives True for that the state is OK"),
+        (build_overview(), 0, {"snapshot": "prod/3"}, "`newest_backup` as prod/2"),
+        (build_overview(), 0, {"lost": ["etcd-2"]}, "`state is OK` as True"),
         (build_overview(3, "etcd-2 is down"), 3, {}, "has the finding member-down"),
         (build_overview(2, "etcd-1 is down"), 3, {"lost": ["etcd-2"]}, "no finding names the lost etcd-2"),
-        (build_overview(2, "etcd-2 is down", holds=False), 3, {"lost": ["etcd-2"]}, "that the quorum holds"),
+        (build_overview(2, "etcd-2 is down", holds=False), 3, {"lost": ["etcd-2"]}, "`quorum.holds` as False"),
         ({"error": {"message": "broken"}}, 1, {}, "shows no cluster"),
     ],
 )
