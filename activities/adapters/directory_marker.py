@@ -39,10 +39,11 @@ class DirectoryMarker:
                 self._write_note(marked=True)
         elif was_marked or (was_marked is not None and self._is_empty()):
             root, marker = shlex.quote(str(self.root)), shlex.quote(str(self.marker))
+            parent = shlex.quote(str(next(each for each in (self.root, *self.root.parents) if each.exists())))
             problem = "is empty or missing" if self._is_empty() else f"has lost its file {MARKER_FILE}"
             raise Unreachable(
                 f"the store {self.root} was in use and now {problem}; its disk may not be mounted",
-                next=f"findmnt --target {root}  # mount the disk; to use the directory as it is: "
+                next=f"df -h {parent}  # mount the disk; to use the directory as it is: "
                 f"mkdir -p {root} && touch {marker}",
             )
         elif was_marked is None and not self._is_empty():

@@ -92,7 +92,8 @@ def test_down_stops_temporal_server_of_killed_daemon(settings: Settings) -> None
         }
         (settings.state / "temporal.json").write_text(json.dumps(record))
         assert down(settings) == 0
-        assert server.wait(10) != 0
+        server.wait(10)  # its exit code is lost if `down`, which runs in this process, has collected it
+        assert temporal_server.read_start_time(server.pid) == ""
 
 
 @pytest.mark.parametrize("daemon", [[]], indirect=True)

@@ -70,6 +70,7 @@ LOOKED = {  # they are the time of a look, or grow with it
     "quorate_clock_last_tick_timestamp_seconds",
     "quorate_rpo_current_seconds",
     "quorate_schedule_next_run_timestamp_seconds",
+    "quorate_state_free_bytes",
 }
 
 

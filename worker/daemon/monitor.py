@@ -306,7 +306,7 @@ class DaemonMonitor:
 
     def is_resolved(self, notice: Notification) -> bool:
         """Whether the incident of a notification is seen to be over. Right after a start nothing has been seen."""
-        if notice.outcome == NOT_IN_FORCE_OUTCOME:
+        if notice.outcome == NOT_IN_FORCE_OUTCOME and not notice.operation:
             return self.inventory_notice.since is None
         if notice.incident in self.obstacles.began or self.readiness.find_own_obstacle():
             return False
