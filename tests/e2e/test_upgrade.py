@@ -9,6 +9,7 @@ import pytest
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.server
 
@@ -61,8 +62,9 @@ def test_daemon_that_cannot_replay_open_operation_does_not_start(
     installed: Path, quorate: QuorateCli, etcd: EtcdCluster
 ) -> None:
     quorate.up()
-    quorate.json("backup", "demo", "--wait-timeout", "0.5", exit_code=8)
-    (open_one,) = [each for each in quorate.json("operations", "ls")["operations"] if each["state"] == "running"]
+    open_one = quorate.json("backup", "demo", "--wait-timeout", "0.5", exit_code=8)
+    wait_until(lambda: "backup.choose" in (quorate.state / "daemon.log").read_text())
+    quorate.kill("daemon")  # at once: without etcd the backup fails after a few attempts, and is no longer open
     quorate.down()
     edit(installed / "quorate/runbooks/backup.py", '"backup.choose"', '"backup.elect"')
     refused = quorate.json("up", "--detach", exit_code=4)["error"]
