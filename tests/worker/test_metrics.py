@@ -61,6 +61,7 @@ from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard, serv
 from worker.daemon.monitor import measure_schedules
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.daemon_status import read_status_file
+from worker.runtime.wiring import Wiring
 from worker.state.operation_record import parse_start_time
 
 pytestmark = pytest.mark.slow
@@ -184,7 +185,7 @@ class TestCatalogue:
         write_mark(
             store,
             Mark(bad.directory, MarkKind.RESTORED, BACKUP_TIME + timedelta(hours=2), "tester", "drill-1"),
-            SIGNING_KEY,
+            Wiring(site.settings, "cli").signing,  # only a trusted mark ends a quarantine
         )
         exporter.look()
         newest = BACKUP_TIME.timestamp() + 60
