@@ -133,7 +133,9 @@ def list_missing_needs(scenario: Scenario, settings: Cluster, store: Store) -> I
         yield "a second store (backup.copies)"
     if any(stage.store == "away" for stage in scenario.stages) and not store.s3:
         yield "an S3 store"
-    if scenario.needs.approvers and len(settings.approval.names) < 2:
+    # One approval is enough while the requester is absent. Without names the requester could give that one.
+    lowers_approval = scenario.absent and settings.approval.people > 1
+    if (scenario.needs.approvers or lowers_approval) and len(settings.approval.names) < 2:
         yield "two named approvers"
     if scenario.needs.control_plane and not settings.control_plane:
         yield "a control plane"

@@ -456,3 +456,12 @@ def test_drill_records_are_read_and_others_skipped(tmp_path: Path) -> None:
     (tmp_path / "drill-broken" / "outcome.json").write_text("{")
     (found,) = list_held_drills(tmp_path)
     assert (found.cluster, found.scenario, found.verdict, found.rto_s) == ("demo", "restore-sandbox", "passed", 2.5)
+
+
+@pytest.mark.parametrize("approvers", ["[]", "[ada]"])
+def test_scenario_of_ones_own_does_not_lower_approval_to_the_requester(approvers: str) -> None:
+    shipped = find_scenario("operator-absent")
+    own = shipped.model_copy(update={"needs": shipped.needs.model_copy(update={"approvers": False})})
+    text = f"{INVENTORY_WITH_DRILLS}    approval: {{people: 2, approvers: {approvers}}}\n"
+    with pytest.raises(Refusal, match="needs two named approvers"):
+        build_drill_request(parse_inventory(text, "quorate.yaml"), "demo", own, "drill-1", "ada")
