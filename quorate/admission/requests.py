@@ -113,6 +113,8 @@ def rebuild_planned_request(request: RestoreRequest, inventory: Inventory) -> Re
         confirmed=False,
         adopted=None,
     )
+    if request.authority:
+        own = own.with_authority(request.authority)
     if request.shown is None or request.shown.digest() != request.approved:
         return own
     shown = use_own_references(request.shown, request.settings, settings)

@@ -1,6 +1,7 @@
 """What goes wrong is said clearly, and nothing is changed by it."""
 
 import os
+import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -179,6 +180,10 @@ def test_missing_restore_tool_refuses_plan_unless_stored(quorate: QuorateCli, tm
     other = edited(
         quorate, tmp_path, "clusters", quorate.cluster, "etcd", "restore_tool", value="/usr/local/bin/no-such-tool"
     )
+    foreign = other.json("plan", "restore", other.cluster, *OVERRIDE, exit_code=4)
+    assert [gate["id"] for gate in foreign["refusals"]] == ["tool-unsigned"]
+    other.state.mkdir(mode=0o700, exist_ok=True)
+    shutil.copy(quorate.state / "signing.key", other.state)
     answer = other.json("plan", "restore", other.cluster, *OVERRIDE)
     assert all(len(node["pushed"]) == 64 for node in answer["hosts"])
     (tools,) = (quorate.lab.folder / "s3" / "data").rglob("tools")

@@ -21,6 +21,7 @@ from quorate.runbooks.verify import build_verify_request
 from tests.support.demo_plans import plan
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, build_inventory
 from tests.support.rolling_states import entry, observe, url
+from worker.cli.rotate_certificates import add_authority
 from worker.scenarios import find_scenario
 
 OWN = build_inventory()
@@ -105,6 +106,13 @@ def test_restore_from_a_copy_without_a_removed_member_is_admitted() -> None:
     assert admit_restore(request_restore(OWN), OWN, (removed,)) == request_restore(OWN)
     with pytest.raises(Refusal, match="in members of demo"):
         admit_restore(asked, OWN, ())
+
+
+def test_authority_that_a_person_names_is_kept_and_that_of_a_copy_is_not() -> None:
+    typed = add_authority(request_restore(OWN), "file:/safe/ca.crt", "file:/safe/ca.key")
+    assert admit_request(typed, OWN) == typed != request_restore(OWN)
+    copy = build_inventory(etcd={"authority": {"cert": "file:/safe/ca.crt", "key": "file:/safe/ca.key"}})
+    assert admit_request(request_restore(copy), OWN).settings.etcd.authority is None
 
 
 def test_unknown_cluster_is_refused() -> None:

@@ -77,12 +77,15 @@ async def read_refusal(handle: Handle) -> str:
     return failure.value.cause.message
 
 
-async def test_lower_approval_and_a_made_up_adoption_change_nothing(daemon: AdmittingDaemon) -> None:
+async def test_lower_approval_another_kind_of_id_and_a_made_up_adoption_change_nothing(
+    daemon: AdmittingDaemon,
+) -> None:
     before = daemon.fakes.state
     made_up = AdoptedOperation(daemon.fakes.plan, "claim", "nodes.claim", undoing=False, turn=1000)
     async with AsyncExitStack() as stack:
         await daemon.start(stack)
         assert "in approval of demo" in await read_refusal(await daemon.request({"approval": {"people": 1}}))
+        assert "not the id of a restore" in await read_refusal(await daemon.request({}, operation="backup-1"))
         assert "nothing to adopt" in await read_refusal(await daemon.request({}, adopted=made_up))
     assert (daemon.fakes.state, daemon.fakes.closed) == (before, [])
 

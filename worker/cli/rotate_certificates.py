@@ -62,8 +62,6 @@ def rotate_certificates(
 
 def add_authority(request: "RestoreRequest", cert: str, key: str) -> "RestoreRequest":
     """Take the authority from the options instead of the inventory. BadInput if one is missing or no reference."""
-    from dataclasses import replace
-
     from pydantic import ValidationError
 
     from quorate.inventory.machines import Authority
@@ -78,5 +76,4 @@ def add_authority(request: "RestoreRequest", cert: str, key: str) -> "RestoreReq
         raise BadInput(
             "--authority-cert and --authority-key are references: file:/absolute/path or env:NAME"
         ) from error
-    etcd = request.settings.etcd.model_copy(update={"authority": given})
-    return replace(request, settings=request.settings.model_copy(update={"etcd": etcd}))
+    return request.with_authority(given)

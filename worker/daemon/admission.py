@@ -54,14 +54,16 @@ class AdmissionActivity:
     def admit_operation(self, request: OperationRequest) -> OperationRequest:
         """Read the file first: a person may have saved it a moment before they typed the command."""
         self.inventory.reload("request")
-        settings = self.inventory.settings
+        settings, kind = self.inventory.settings, str(activity.info().workflow_type)
         try:
             check_request_names(request, settings.inventory)
+            if not request.operation.startswith(f"{kind}-"):  # the id decides how long the record is kept
+                raise Refusal(f"{request.operation} is not the id of a {kind}; nothing was started")
             if isinstance(request, RestoreRequest) and request.adopted:
                 return self.admit_adoption(request, settings)
             if (settings.operations / request.operation).exists():
                 raise Refusal(f"an earlier operation has the id {request.operation}; nothing was started")
-            if activity.info().workflow_type == "restore" and isinstance(request, RestoreRequest):
+            if kind == "restore" and isinstance(request, RestoreRequest):
                 return admit_restore(
                     request, settings.inventory, RemovedMemberNotes(settings.state).read(request.cluster)
                 )
