@@ -1,13 +1,14 @@
 """The request, progress and result of an operation."""
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from quorate.backup.request import BackupRequest
 from quorate.comparison.descriptions import Regression
 from quorate.engine.approved_plan import ApprovedPlan
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.etcd.key_differences import KeyDifference
+from quorate.inventory.machines import Authority
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.ssh_signatures import Signer
@@ -73,6 +74,12 @@ class RestoreRequest:
     remove: tuple[str, ...] = ()  # members that leave the cluster
     only_remove: bool = False  # members of the inventory that the cluster lacks are not added
     upgrade: UpgradeTarget | None = None
+    authority: Authority | None = None  # named by a person; it replaces `etcd.authority` of the inventory
+
+    def with_authority(self, authority: Authority) -> "RestoreRequest":
+        """Return the request with the authority that a person has named."""
+        etcd = self.settings.etcd.model_copy(update={"authority": authority})
+        return replace(self, authority=authority, settings=self.settings.model_copy(update={"etcd": etcd}))
 
 
 @dataclass(frozen=True, slots=True)
