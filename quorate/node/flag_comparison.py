@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from quorate.audit import mask_secrets
+from quorate.node.effective_flags import CONFIG_FILE_FLAG, parse_arguments
 from quorate.node.flag_values import is_same_value
 from quorate.node.probe import UnitState
 
@@ -34,5 +35,12 @@ def list_changed_flags(unit: UnitState, then: Mapping[str, str]) -> Iterator[str
     for name in sorted({*now, *then} - INVENTORY_FLAGS - BOOTSTRAP_FLAGS):
         is_now, was = now.get(name, UNSET_TEXT), then.get(name, UNSET_TEXT)
         unknown = "$" in is_now or (name not in now and not unit.whole)
+        unknown |= name not in then and may_be_unrecorded(unit, name)
         if not is_same_value(is_now, was) and not unknown and not name.startswith(DISCOVERY_PREFIX):
             yield f"--{name} is {is_now or 'empty'}, at the backup it was {was or 'empty'}"
+
+
+def may_be_unrecorded(unit: UnitState, name: str) -> bool:
+    """Whether a manifest may lack a flag that was set: before 0.3, variables with a digit were not recorded."""
+    is_variable = name not in parse_arguments(unit.argv) and CONFIG_FILE_FLAG not in unit.flags
+    return is_variable and any(map(str.isdigit, name))

@@ -67,3 +67,12 @@ def test_flags_with_unresolved_variables_are_not_compared() -> None:
 def test_secret_flag_values_are_masked(word: str, flag: dict[str, str]) -> None:
     assert record_flags(unit((ETCD, word))) == flag
     assert record_flags(unit((ETCD, *word.split("=", 1)))) == flag
+
+
+@pytest.mark.parametrize(
+    ("argv", "then", "count"),
+    [((ETCD,), {}, 0), ((ETCD,), {"enable-v2": "false"}, 1), ((ETCD, "--enable-v2=true"), {}, 1)],
+)
+def test_variable_with_a_digit_that_an_older_backup_lacks_is_no_difference(argv, then, count: int) -> None:
+    now = UnitState("etcd.service", argv=argv, told={"enable-v2": "true"})
+    assert len(list(list_changed_flags(now, then))) == count
