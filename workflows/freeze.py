@@ -24,4 +24,5 @@ class Freeze(Restore):
         whole = super().result(plan, outcome, began)
         if outcome != self.runbook.success:
             return whole
-        return replace(whole, findings=(), next=f"quorate plan restore {plan.chosen.cluster}")
+        # `inspect` ranks the ways to recover. A plan takes the newest backup, although a member may hold more.
+        return replace(whole, findings=(), next=f"quorate inspect {plan.chosen.cluster}")

@@ -11,10 +11,10 @@ from activities.cluster.unread_certificates import add_unread_certificates
 from quorate.comparison import kubernetes_observations as kubernetes
 from quorate.comparison import node_observations as on_node
 from quorate.comparison.observations import (
+    NO_SECRETS,
     NODE_KINDS,
     NOT_READY,
     OBJECT_KINDS,
-    READY,
     SERVING,
     STARTING,
     Gap,
@@ -35,6 +35,7 @@ from quorate.remote.command import Command, Node, build_node
 
 T = TypeVar("T")
 ETCD_CHECK_PASSED = "[+]etcd ok"  # in the answer to /readyz
+INTERNAL_ERROR = " with 500: "
 OBJECTS_S = 10.0  # for an API server that has just answered
 Earlier = tuple[Observation, ...] | None  # the observations to look for again; None for a first look
 
@@ -66,7 +67,7 @@ class ClusterObserver:
             answers = ask_all(names, lambda name: self._observe_node(settings, nodes[name], earlier), within_s)
         seen = [each for each in answers.values() if not isinstance(each, NoAnswer)]
         gaps = (Gap(NODE_KINDS, name, each.reason) for name, each in answers.items() if isinstance(each, NoAnswer))
-        urls = [each.name for each in api_look.result().observations if each.value in {READY, SERVING}]
+        urls = [each.name for each in api_look.result().observations if each.value in {NO_SECRETS, SERVING}]
         objects = self._observe_objects(settings, tuple(nodes.values()), urls, [state for state, _ in seen], earlier)
         return merge_looks((*(look for _, look in seen), Look(gaps=tuple(gaps)), api_look.result(), objects))
 
@@ -176,14 +177,23 @@ def observe_kubeadm_record(api: ApiServerClient, images: RunningImages, *, seen_
 def check_api_server(api: ApiServerClient) -> tuple[str, str]:
     """Return the state of an API server, and its error. A time-out is raised, since it shows no state.
 
-    One that is starting has not read its permissions yet, or fails other checks than that of etcd.
+    One that is starting has not read its permissions yet, or fails other checks than that of etcd. One that cannot
+    decrypt its Secrets fails those checks too, and for good.
     """
-    for check, state in ((api.ready, NOT_READY), (api.read_secret, READY)):
-        try:
-            check()
-        except QuorateError as error:
-            if isinstance(error, Unreachable) and error.late:
-                raise
-            starting = state == NOT_READY and (isinstance(error, Forbidden) or ETCD_CHECK_PASSED in str(error))
-            return STARTING if starting else state, " ".join(str(error).split())
-    return SERVING, ""
+    unready = find_error(api.ready)
+    if unready and not (isinstance(unready, Forbidden) or ETCD_CHECK_PASSED in str(unready)):
+        return NOT_READY, " ".join(str(unready).split())
+    unread = find_error(api.read_secret)
+    if unread and (not unready or INTERNAL_ERROR in str(unread)):
+        return NO_SECRETS, " ".join(str(unread).split())
+    return (STARTING, " ".join(str(unready).split())) if unready else (SERVING, "")
+
+
+def find_error(call: Callable[[], None]) -> QuorateError | None:
+    try:
+        call()
+    except QuorateError as error:
+        if isinstance(error, Unreachable) and error.late:
+            raise
+        return error
+    return None

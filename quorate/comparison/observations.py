@@ -7,8 +7,8 @@ from enum import StrEnum
 
 TIME_FORMAT = "%Y-%m-%d %H:%M:%SZ"
 RUNNING, STARTING, STOPPED, MISSING = "running", "starting", "stopped", "missing"
-NOT_READY, READY, SERVING = "not ready", "ready, but reads no Secret", "ready"
-API_STATES = (NOT_READY, STARTING, READY, SERVING)  # from the worst to the best
+NOT_READY, NO_SECRETS, SERVING = "not ready", "unable to read a Secret", "ready"
+API_STATES = (NOT_READY, STARTING, NO_SECRETS, SERVING)  # from the worst to the best
 
 
 class Kind(StrEnum):

@@ -28,7 +28,6 @@ StepPlace = Literal["node", "cluster", "source", "rehearsal", "member"]
 ADDED_TO_TARGET = ("user", "password")
 ADDED_TO_SSH = ("certificate", "forward", "jump")
 ADDED_TO_STEP = ("admits", "keeps", "may_skip", "member", "detail")
-ADDED_TO_TOOL = ("unsigned",)
 ADDED_TO_DETAIL = ("drains", "join", "accepted", "other_etcds")
 ADDED_TO_CHOSEN = ("signers", "source", "powered_off", "without", "absent", "rehearsal", "replaced", "bundle")
 ADDED_TO_SNAPSHOT = ("recipients", "identities")
@@ -207,7 +206,8 @@ class ApprovedPlan:
         del share["target"]["through"]  # derived from the node
         share["target"] = drop_empty_fields(share["target"], ADDED_TO_TARGET)
         del share["note"]
-        share["pushed"] = share["pushed"] and drop_empty_fields(share["pushed"], ADDED_TO_TOOL)
+        if share["pushed"]:
+            del share["pushed"]["unsigned"]  # depends on the keys of who looks; the hash and the override are covered
         for unit in (share["etcd"], *share["control"]):
             del unit["before"]  # measured: a unit that crashes in a loop is in another state each time
         del share["clients"]["lets_in"]  # measured: the plan may be verified on another machine than it was made on

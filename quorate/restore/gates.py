@@ -121,21 +121,26 @@ def check_causes_removed(cluster: Cluster, seen: ClusterState) -> str:
 
 def check_configuration(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
     upgraded = bool(find_upgraded_version(cluster, seen, origin))
-    moved = compare_members(origin, cluster.members).added  # their flags had to change with their addresses
-    recorded = {name: flags for name, flags in origin.flags.items() if name not in moved}
+    moved = compare_members(origin, cluster.members).added
     found = [
         difference
         for member in cluster.members
         if isinstance(node := seen.nodes.get(member.name), NodeState)
         for difference in list_configuration_differences(
-            cluster, member, node, recorded.get(member.name, {}), upgraded=upgraded
+            cluster, member, node, origin.flags.get(member.name, {}), upgraded=upgraded, moved=member.name in moved
         )
     ]
     return "; ".join(found)
 
 
 def list_configuration_differences(
-    cluster: Cluster, member: Member, node: NodeState, then: Mapping[str, str], *, upgraded: bool = False
+    cluster: Cluster,
+    member: Member,
+    node: NodeState,
+    then: Mapping[str, str],
+    *,
+    upgraded: bool = False,
+    moved: bool = False,
 ) -> Iterator[str]:
     """Compare the flags of the process, or else of its unit, with the inventory and with those at the backup."""
     name, unit = member.name, node.units.get(cluster.etcd.process)
@@ -144,17 +149,20 @@ def list_configuration_differences(
         return
     yield from (f"{name}: {each}" for each in list_inventory_differences(cluster, member, unit, node))
     if then and unit.flags:
-        then = adopt_upgraded_flags(then, record_flags(unit)) if upgraded else then
+        now = record_flags(unit)
+        changing = list_upgraded_flags({*then, *now}) if upgraded else set()
+        changing |= {flag for flag in (*then, *now) if moved and flag.endswith("-urls")}
+        # These had to change with the version or the address, so their present value counts as the recorded one.
+        then = {flag: value for flag, value in then.items() if flag not in changing}
+        then = {**then, **{flag: value for flag, value in now.items() if flag in changing}}
         yield from (f"{name}: {each}" for each in list_changed_flags(unit, then))
 
 
-def adopt_upgraded_flags(then: Mapping[str, str], now: Mapping[str, str]) -> dict[str, str]:
-    """Take the present value of each flag that an upgrade drops, renames or brings along: it had to change."""
-    experimental = {name for name in (*then, *now) if is_renamed_flag(name)}
+def list_upgraded_flags(flags: set[str]) -> set[str]:
+    """List the flags that an upgrade drops, renames or brings along."""
+    experimental = set(filter(is_renamed_flag, flags))
     successors = {name.removeprefix("experimental-") for name in experimental}
-    changing = {*FLAG_DROPPED_IN, *FLAG_ADDED_IN, *experimental, *successors}
-    kept = {name: value for name, value in then.items() if name not in changing}
-    return kept | {name: value for name, value in now.items() if name in changing}
+    return {*FLAG_DROPPED_IN, *FLAG_ADDED_IN, *experimental, *successors}
 
 
 def list_inventory_differences(cluster: Cluster, member: Member, unit: UnitState, node: NodeState) -> Iterator[str]:

@@ -83,7 +83,7 @@ def test_process_with_a_replaced_certificate_is_a_finding_until_it_is_accepted(u
 
 def test_freeze_announces_its_stops_and_the_restore_after_it_says_what_is_unknown(units: QuorateCli) -> None:
     frozen = units.json("freeze", units.cluster, "--confirm", units.cluster, *HEALTHY)
-    assert (frozen["worse"], frozen["next"].endswith(f"plan restore {units.cluster}")) == ([], True)
+    assert (frozen["worse"], frozen["next"].endswith(f"inspect {units.cluster}")) == ([], True)
     result = units.restore("--from-member", list_members(units)[0].name)
     assert (result["worse"], result["undiffered"]) == ([], "etcd was stopped before the restore")
     assert result["not_compared"] == ["before: no API server was ready to show Nodes and kubeadm's record"]

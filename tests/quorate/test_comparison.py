@@ -12,9 +12,9 @@ from quorate.comparison.kubernetes_observations import observe_kubeadm_record, o
 from quorate.comparison.node_observations import observe_services, select_file_uses
 from quorate.comparison.observations import (
     MISSING,
+    NO_SECRETS,
     NODE_KINDS,
     NOT_READY,
-    READY,
     RUNNING,
     SERVING,
     STARTING,
@@ -71,7 +71,7 @@ def test_unchanged_cluster_has_no_differences() -> None:
         (STATIC_POD, None, "pod kube-system/kube-vip-a ran before", "journalctl -n 50 -u kubelet"),
         (USER, replace(USER, value="new"), "uses /pki/ca.pem", "systemctl restart etcd-events.service"),
         (API, replace(API, value=NOT_READY, detail="refused"), "is not ready: refused", "quorate inspect demo"),
-        (API, replace(API, value=READY), "reads no Secret", "quorate inspect demo"),
+        (API, replace(API, value=NO_SECRETS), "is unable to read a Secret", "quorate inspect demo"),
         (CERTIFICATE, ONE_YEAR, "ends on 1971-01-01 00:00:00Z; the one before ended on 2019", "rotate-certificates"),
         (CERTIFICATE, replace(CERTIFICATE, value=MISSING), "is missing", "quorate inspect demo"),
         (QUOTA, replace(QUOTA, value=str(2 << 30)), "is 2048 MiB; it was 8192 MiB", "8589934592 in etcd.service"),

@@ -12,11 +12,13 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.engine.operation import RestoreResult
 from quorate.engine.operation_records import encode_result
+from quorate.monitoring.metrics import RunOutcome
 from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import inventory
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.restore_on_fakes import FakeComparison
-from worker.cli.open_regressions import review_regressions, select_due
+from worker.daemon.late_start_watch import build_late_start_notification
+from worker.runtime.open_regressions import close_mended, review_regressions, select_due
 from worker.state.regression_records import RegressionRecords
 
 OPERATION = "restore-01M8MTFAYM5RFTMDZ3GRPBQR92"
@@ -62,6 +64,17 @@ def test_what_has_started_in_time_is_not_blamed_on_the_operation_later(tmp_path:
     keep_result(tmp_path, starting=(replace(EXPORTER, new=STARTING),))
     assert list_findings(tmp_path, MENDED) == ()
     assert list_findings(tmp_path, Look(), timedelta(days=30)) == ()
+
+
+@pytest.mark.parametrize(("now", "notified"), [(Look(), True), (MENDED, False), (UNSEEN, False)])
+def test_what_is_seen_not_to_have_started_goes_to_the_webhooks(tmp_path: Path, now: Look, notified: bool) -> None:
+    keep_result(tmp_path, starting=(replace(EXPORTER, new=STARTING),))
+    records = RegressionRecords(tmp_path / "state" / "operations", tmp_path / "state")
+    case = DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], HEALTHY, datetime.now(UTC))
+    left = close_mended(FakeComparison(after=now), records, case, records.list_open("demo"))
+    run = RunOutcome("demo", "restore", "restored", 0.0, OPERATION)
+    titles = [each.title for each in build_late_start_notification(case, run, left.values())]
+    assert titles == ["demo: something is worse after restore"] * notified
 
 
 def test_machine_that_has_left_the_inventory_is_no_finding(tmp_path: Path) -> None:

@@ -42,4 +42,4 @@ async def test_freeze_reports_only_the_stops_that_it_has_not_announced(
     async with fakes.worker():
         result = await fakes.run("freeze")
     assert [each.name for each in result.worse] == ["exporter.service"]
-    assert result.next == "quorate plan restore demo"
+    assert result.next == "quorate inspect demo"

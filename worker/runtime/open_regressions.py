@@ -25,11 +25,14 @@ def find_regression_findings(wiring: "Wiring", case: DiagnosisContext) -> tuple[
     records = RegressionRecords(wiring.settings.operations, wiring.settings.state)
     if case.claim or case.frozen or not (due := select_due(records.list_open(case.name), case)):
         return ()
+    return review_regressions(build_observer(wiring), records, case, due)
+
+
+def build_observer(wiring: "Wiring") -> "ClusterObserver":
     from activities.cluster.cluster_observer import ClusterObserver
     from activities.cluster.tunnels import ForwardedApis
 
-    observer = ClusterObserver(wiring.hosts, ForwardedApis(wiring.kube_apis, wiring.hosts), wiring.certificates)
-    return review_regressions(observer, records, case, due)
+    return ClusterObserver(wiring.hosts, ForwardedApis(wiring.kube_apis, wiring.hosts), wiring.certificates)
 
 
 def select_due(regressions: tuple[OpenRegression, ...], case: DiagnosisContext) -> tuple[OpenRegression, ...]:
@@ -43,20 +46,27 @@ def select_due(regressions: tuple[OpenRegression, ...], case: DiagnosisContext) 
     )
 
 
+def close_mended(
+    observer: "ClusterObserver", records: RegressionRecords, case: DiagnosisContext, due: tuple[OpenRegression, ...]
+) -> dict[OpenRegression, Difference]:
+    """Look again, close those that are mended, and return the others with what is seen now."""
+    earlier = tuple(each.regression.observation for each in due)
+    now = observer.look_again(case.name, case.settings, earlier, within_s=ANSWER_S)
+    differences = {each.before: each for each in compare_looks(Look(earlier), now)}
+    left = {entry: differences[old] for entry, old in zip(due, earlier, strict=True) if old in differences}
+    with suppress(OSError):  # whoever may only read the state directory looks again the next time
+        records.close(each for each in due if each not in left)
+    return left
+
+
 def review_regressions(
     observer: "ClusterObserver", records: RegressionRecords, case: DiagnosisContext, due: tuple[OpenRegression, ...]
 ) -> tuple[Finding, ...]:
-    """Close those that are mended, and report the others. Of several about the same thing the newest is reported."""
-    earlier = tuple(each.regression.observation for each in due)
-    now = observer.look_again(case.name, case.settings, earlier, within_s=ANSWER_S)
-    left = {each.before: each for each in compare_looks(Look(earlier), now)}
-    with suppress(OSError):  # whoever may only read the state directory looks again the next time
-        records.close(each for each in due if each.regression.observation not in left)
+    """Report those that are not mended. Of several about the same thing the newest is reported."""
     findings = {
         each.line: build_finding(case, each, difference)
-        for each in due
-        if (difference := left.get(each.regression.observation))
-        and (not each.starting or has_failed_to_start(case, each, difference))
+        for each, difference in close_mended(observer, records, case, due).items()
+        if not each.starting or has_failed_to_start(case, each, difference)
     }
     return merge_findings(findings.values())
 

@@ -1,0 +1,50 @@
+"""The state of an API server, by its answers to /readyz and to the read of a Secret."""
+
+from dataclasses import dataclass
+
+import pytest
+
+from activities.cluster.cluster_observer import check_api_server
+from quorate.comparison.observations import NO_SECRETS, NOT_READY, SERVING, STARTING
+from quorate.errors import Forbidden, QuorateError, Unreachable
+
+NO_ETCD = Unreachable("api answers GET /readyz with 500: [+]ping ok [-]etcd failed")
+NO_INFORMERS = Unreachable("api answers GET /readyz with 500: [+]etcd ok [-]informer-sync failed")
+NO_KEY = Unreachable("api answers GET /api/v1/secrets?limit=1 with 500: no matching prefix found")
+NO_RIGHTS = Forbidden("api refuses GET")
+
+
+@dataclass
+class AnsweringServer:
+    unready: QuorateError | None
+    unread: QuorateError | None
+
+    def ready(self) -> None:
+        if self.unready:
+            raise self.unready
+
+    def read_secret(self) -> None:
+        if self.unread:
+            raise self.unread
+
+
+@pytest.mark.parametrize(
+    ("unready", "unread", "state"),
+    [
+        (None, None, SERVING),
+        (None, NO_KEY, NO_SECRETS),
+        (NO_INFORMERS, NO_KEY, NO_SECRETS),
+        (NO_INFORMERS, None, STARTING),
+        (NO_RIGHTS, NO_RIGHTS, STARTING),
+        (NO_ETCD, NO_KEY, NOT_READY),
+    ],
+)
+def test_only_a_server_that_may_become_ready_is_starting(
+    unready: QuorateError | None, unread: QuorateError | None, state: str
+) -> None:
+    assert check_api_server(AnsweringServer(unready, unread))[0] == state
+
+
+def test_time_out_shows_no_state() -> None:
+    with pytest.raises(Unreachable):
+        check_api_server(AnsweringServer(Unreachable("slow", late=True), None))
