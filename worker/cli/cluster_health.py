@@ -20,8 +20,8 @@ from quorate.errors import Failed, NoDaemon, QuorateError
 from quorate.etcd.readiness import SETTLED_S
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.monitoring.metrics import estimate_snapshot_loss
-from worker.cli.open_regressions import find_regression_findings
 from worker.daemon.operation_history import read_drill_coverage
+from worker.runtime.open_regressions import find_regression_findings
 from worker.state.remedy_waits import read_remedy_waits
 
 if TYPE_CHECKING:

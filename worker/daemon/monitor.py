@@ -41,6 +41,7 @@ from quorate.schedule.temporal_names import BACKUP_TASK, parse_schedule_task
 from worker.daemon.cluster_monitor import ClusterMonitor, build_cluster_monitor
 from worker.daemon.health import DaemonReadiness
 from worker.daemon.inventory_notice import InventoryNotice
+from worker.daemon.late_start_watch import LateStartWatch
 from worker.daemon.left_out_watch import LeftOutWatch
 from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard
 from worker.daemon.obstacle_watch import ObstacleWatch
@@ -68,6 +69,7 @@ ACTIVE_S = 10.0
 SCHEDULES_S = 30.0
 CREDENTIALS_S = 3600.0
 NOTICES_S = 5.0
+LATE_STARTS_S = 60.0
 PING_S = 60.0
 ANSWER_S = 30.0
 T = TypeVar("T")
@@ -112,6 +114,7 @@ class DaemonMonitor:
     outbox: NotificationOutbox = field(init=False)
     last_figures: LastCatalogueFigures = field(init=False)
     obstacles: ObstacleWatch = field(init=False)
+    late_starts: LateStartWatch = field(init=False)
     inventory_notice: InventoryNotice = field(default_factory=InventoryNotice)
     summary: RecordSummary = field(default_factory=RecordSummary)
     summarized: Inventory | None = None  # the inventory that was in force then
@@ -126,6 +129,7 @@ class DaemonMonitor:
         self.outbox = NotificationOutbox(settings.state / "notices.json")
         self.last_figures = LastCatalogueFigures(settings.state / "figures.json")
         self.obstacles = ObstacleWatch(self.readiness)
+        self.late_starts = LateStartWatch(self.wiring, lambda: self.summary.runs)
         self.board.tell("build", [MetricSample("quorate_build_info", (get_version(),), 1.0)])
 
     @property
@@ -148,6 +152,8 @@ class DaemonMonitor:
         yield "operations", self.active, ACTIVE_S
         yield "schedules", self.scheduled, SCHEDULES_S
         yield "obstacles", self.look_for_obstacles, OBSTACLES_S
+        if self.receivers:
+            yield "late starts", self.late_starts.look, LATE_STARTS_S
         for receiver in self.receivers:
             yield f"webhook {receiver.name}", partial(self.tell, receiver), NOTICES_S
         if self.wiring.settings.inventory.notify.deadman:
@@ -300,6 +306,7 @@ class DaemonMonitor:
         yield from self.summary.notices
         yield from self.obstacles.notices
         yield from self.inventory_notice.notices
+        yield from self.late_starts.notices.values()
         yield from self.holds
         for watch in self.remedies:
             yield from watch.notices
