@@ -30,14 +30,16 @@ def group_same_clusters(clusters: Mapping[str, Cluster]) -> list[tuple[str, ...]
 def list_member_addresses(cluster: Cluster) -> Iterator[tuple[object, ...]]:
     """List what identifies a member: its data directory on its machine, and its URLs.
 
-    Networks behind different jump hosts may use the same addresses, and every machine has its own loopback.
+    Networks behind different jump hosts may use the same addresses, and every machine has its own loopback. With
+    `ssh.forward` a URL is one of the node's own network, which another site may use as well.
     """
     network = (cluster.ssh.jump.host.lower(), cluster.ssh.jump.port) if cluster.ssh.jump else None
     for member in cluster.members:
         machine = (network, member.host.lower(), cluster.ssh.port)
         yield machine, cluster.etcd.data_dir
         for url in map(urlsplit, (*member.peer_urls, *member.client_urls)):
-            yield machine if is_loopback(url.hostname or "") else network, url.hostname, url.port
+            is_local = cluster.ssh.forward or is_loopback(url.hostname or "")
+            yield machine if is_local else network, url.hostname, url.port
 
 
 def is_loopback(host: str) -> bool:

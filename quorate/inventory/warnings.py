@@ -40,7 +40,7 @@ def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mist
         for name in others:
             warning = (
                 f"has members of {first}, so they are one cluster, and the stricter environment, approval, drills "
-                "and remedies count for both; `quorate config show` prints them"
+                "and remedies count for both, which may turn off `maintenance`; `quorate config show` prints them"
             )
             yield ("clusters", name, "members"), warning
 

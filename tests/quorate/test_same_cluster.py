@@ -14,6 +14,7 @@ from worker.scenarios import find_scenario
 DEMO = INVENTORY.format(state="/state", store="/store").replace("  demo:", "  demo: &demo")
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIHsKLqeplhpW+uObz5dvMgjz1OxfM/XXUB+VHtZ6isGN"
 BEHIND = "ssh: {{user: root, identity: agent, known_hosts: /k, jump: {{host: {}}}}}"
+FORWARDED = "ssh: {user: root, identity: agent, known_hosts: /k, forward: true}"
 
 
 def format_entry(name: str, host: str, url: str, more: str = "environment: staging") -> str:
@@ -76,6 +77,8 @@ def test_entry_without_keys_does_not_lift_signatures() -> None:
         (("n1", "http://localhost"), ("n2", "http://localhost"), False),
         (("n1", "https://10.0.0.1", BEHIND.format("x")), ("n1", "https://10.0.0.1", BEHIND.format("x")), True),
         (("n1", "https://10.0.0.1", BEHIND.format("x")), ("n1", "https://10.0.0.1", BEHIND.format("y")), False),
+        (("prod.example", "https://10.0.0.1", FORWARDED), ("stage.example", "https://10.0.0.1", FORWARDED), False),
+        (("n1", "https://10.0.0.1", FORWARDED), ("n1", "https://10.0.0.1"), True),
     ],
 )
 def test_entries_are_one_cluster_if_they_share_a_member(one: tuple[str], other: tuple[str], same: bool) -> None:
