@@ -5,6 +5,7 @@ from typing import Any, ClassVar, TypeVar
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError
+from temporalio.exceptions import TimeoutError as TimedOut
 
 with workflow.unsafe.imports_passed_through():
     from quorate.audit import canonical_json
@@ -15,6 +16,7 @@ with workflow.unsafe.imports_passed_through():
 
 T = TypeVar("T")
 
+TIMEOUT_PATCH = "a time-out is recorded"
 STEP_ATTEMPTS = 5  # a failure leaves nothing to undo, and the next run is due soon
 
 
@@ -38,13 +40,13 @@ class LinearOperation:
             result = await self.outcome()
         except (ActivityError, ApplicationError) as error:
             # The cause, without the wrapper that names the activity.
-            said = error if isinstance(error, ApplicationError) else error.cause
-            if not isinstance(said, ApplicationError):
+            cause = error if isinstance(error, ApplicationError) else error.cause
+            if isinstance(cause, TimedOut) and workflow.patched(TIMEOUT_PATCH):
+                await self.seal_failure("timeout", f"step {self.task.step}: {timeouts.describe_failure(cause)}")
+            if not isinstance(cause, ApplicationError):
                 raise
-            trouble = {"kind": said.type, "message": said.message}
-            failed = {"operation": self.task.request.operation, "outcome": "failed", "error": trouble}
-            await self.seal(failed)
-            raise said from None
+            await self.seal_failure(cause.type, cause.message)
+            raise cause from None
         await self.seal(asdict(result))
         return result
 
@@ -60,6 +62,10 @@ class LinearOperation:
             steps=(*done, StepRecord(step.key, "cluster", "running")),
             titles={step.key: step.title for step in self.steps},
         )
+
+    async def seal_failure(self, kind: str | None, message: str) -> None:
+        error = {"kind": kind, "message": message}
+        await self.seal({"operation": self.task.request.operation, "outcome": "failed", "error": error})
 
     async def seal(self, outcome: dict[str, Any]) -> None:
         request = self.task.request

@@ -3,7 +3,7 @@
 A file that is saved only in part can be valid. So the daemon applies a weakening edit only when a person says so.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
 from quorate.inventory.backup_policy import Retention
@@ -33,17 +33,28 @@ def keep_start_fields(running: Inventory, edited: Inventory) -> tuple[Inventory,
     return edited.model_copy(update={name: getattr(running, name) for name in differing}), differing
 
 
-def list_weakening_edits(old: Inventory, new: Inventory, former: Mapping[str, Cluster]) -> tuple[str, ...]:
-    """Describe every edit that shortens a retention, drops a recipient or lowers approval.
+def merge_protections(known: Inventory, new: Inventory) -> Inventory:
+    """Return what the next edit is compared with: `new`, and the clusters and retentions that only `known` has.
 
-    `former` has the last entries of clusters that `old` lacks: a file that is cut short first loses a whole cluster.
+    A file that is cut short loses these without weakening anything. When the whole file is back, it neither has to
+    wait for its own retentions, nor may it bring a cluster back with weaker rules.
     """
-    known = {**former, **old.clusters}
+    clusters = dict(known.clusters)
+    for name, cluster in new.clusters.items():
+        retention = cluster.backup.retention or (clusters[name].backup.retention if name in clusters else None)
+        clusters[name] = cluster.model_copy(
+            update={"backup": cluster.backup.model_copy(update={"retention": retention})}
+        )
+    return new.model_copy(update={"clusters": clusters, "records": new.records or known.records})
+
+
+def list_weakening_edits(old: Inventory, new: Inventory) -> tuple[str, ...]:
+    """Describe every edit that shortens a retention, drops a recipient or lowers approval."""
     of_clusters = tuple(
         f"clusters.{name}.{edit}"
         for name, cluster in new.clusters.items()
-        if name in known
-        for edit in describe_weakened_cluster(known[name], cluster)
+        if name in old.clusters
+        for edit in describe_weakened_cluster(old.clusters[name], cluster)
     )
     fewer_records = new.records and (not old.records or new.records.keep_routine < old.records.keep_routine)
     return (*of_clusters, "records.keep_routine keeps fewer records") if fewer_records else of_clusters

@@ -98,9 +98,24 @@ async def test_weakening_edit_waits_for_a_person(file: WatchedFile, edit: dict[s
     assert file.read_history() == [("edit", "waiting"), ("quorate reload", "applied")]
 
 
-async def test_first_retention_waits_because_all_backups_were_kept(file: WatchedFile) -> None:
+@pytest.mark.parametrize(("daily", "is_applied"), [(7, True), (6, False)])
+async def test_whole_file_does_not_wait_for_the_retentions_that_a_half_saved_one_lacked(
+    file: WatchedFile, daily: int, is_applied: bool
+) -> None:
+    records = {"records": {"keep_routine": "90d"}}
+    file.write(records)
+    file.start()
     file.write(backup={"retention": None})
     await file.settle()
+    file.write(records, backup={"retention": {"daily": daily}})
+    await file.settle()
+    assert file.is_in_force is is_applied
+
+
+async def test_retention_waits_after_a_person_has_confirmed_to_keep_all_backups(file: WatchedFile) -> None:
+    file.write(backup={"retention": None})
+    await file.settle()
+    file.inventory.reload("quorate reload", confirmed=True)
     file.write()
     await file.settle()
     assert not file.is_in_force

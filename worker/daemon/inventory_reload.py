@@ -13,8 +13,12 @@ from typing import Protocol
 import structlog
 
 from activities.user_files import read_user_file
-from quorate.admission.inventory_edits import keep_start_fields, list_changed_fields, list_weakening_edits
-from quorate.inventory.models import Cluster
+from quorate.admission.inventory_edits import (
+    keep_start_fields,
+    list_changed_fields,
+    list_weakening_edits,
+    merge_protections,
+)
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.inventory_status import (
     APPLIED,
@@ -46,7 +50,7 @@ class InventoryInForce:
         self.source = settings.source or settings.path
         self.status = InventoryStatus(str(self.source), UNCHANGED)
         self.version_read: FileVersion | None = None
-        self._former: dict[str, Cluster] = {}  # the last entry of every cluster that has been in force
+        self._protections = settings.inventory  # what an edit must not weaken without a person
         self._holders: dict[int, SettingsHolder] = {}
         self._lock = threading.Lock()
 
@@ -102,14 +106,14 @@ class InventoryInForce:
             config=str(self.source),
             outcome=APPLIED,
             changed=list_changed_fields(running, inventory),
-            weakening=list_weakening_edits(running, inventory, self._former),
+            weakening=list_weakening_edits(self._protections, inventory),
             needs_restart=needs_restart,
         )
         if status.weakening and not confirmed:
             return replace(status, outcome=WAITING)
+        self._protections = inventory if confirmed else merge_protections(self._protections, inventory)
         if not status.changed:
             return replace(status, outcome=UNCHANGED)
-        self._former = {} if confirmed else {**self._former, **running.clusters}
         self.settings = replace(edited, inventory=inventory)
         for holder in self._holders.values():
             holder.settings = self.settings
