@@ -26,13 +26,16 @@ JOIN_PAIRS = (
 )
 JOIN_KUBECONFIGS = ("/etc/kubernetes/controller-manager.conf", "/etc/kubernetes/scheduler.conf")
 
+# Older versions of kubeadm write into a new directory below the given one, at each call.
 _DRY_RUN = r"""d=$(mktemp -d) || exit; trap 'rm -rf "$d"' EXIT
 printf %s "$1" | base64 -d >"$d/config"; export KUBEADM_INIT_DRYRUN_DIR="$d"
 for phase in 'control-plane all' 'etcd local'; do
   kubeadm init phase $phase --dry-run --config "$d/config" >/dev/null 2>"$d/errors" ||
     { printf 'error\t%s\n' "$(grep -v '^To see the stack trace' "$d/errors" | tail -n 1)"; exit 0; }
 done
-for f in "$d"/*.yaml; do [ ! -f "$f" ] || printf '%s\t%s\n' "${f##*/}" "$(base64 -w0 "$f")"; done"""
+for f in "$d"/*.yaml "$d"/tmp/*/*.yaml; do
+  [ ! -f "$f" ] || printf '%s\t%s\n' "${f##*/}" "$(base64 -w0 "$f")"
+done"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """How `scale` and `migrate` compare a new node with the present ones, and what they tell kubeadm."""
 
 import json
+import os
 import subprocess
 from dataclasses import replace
 from pathlib import Path
@@ -12,7 +13,7 @@ from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.etcd.members import ListedMember
 from quorate.kubernetes.kubeadm_record import read_etcd_servers, set_etcd_servers
-from quorate.node.kubeadm_forecast import parse_forecast
+from quorate.node.kubeadm_forecast import build_forecast_command, parse_forecast
 from quorate.node.kubeadm_join import KubeadmJoin, find_joined_member, format_join_config
 from quorate.node.kubeadm_settings import JoinSettings, KubeadmNode, parse_kubeadm_node
 from quorate.node.kubelet_pods import parse_dependent_pods
@@ -208,6 +209,21 @@ def test_kubeadm_migration_is_refused_by_one_gate(gate: str, evidence: str, chan
     (refusal,) = plan_migrate(build_kubeadm_case(**changes)).refusals
     assert refusal.id == gate
     assert evidence in refusal.evidence
+
+
+@pytest.mark.parametrize("below", ["", "tmp/kubeadm-init-dryrun$$"], ids=["kubeadm 1.34", "kubeadm 1.30"])
+def test_manifests_are_found_wherever_the_dry_run_writes_them(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, below: str
+) -> None:
+    program = tmp_path / "kubeadm"
+    program.write_text(f'#!/bin/sh\nd="$KUBEADM_INIT_DRYRUN_DIR/{below}"; mkdir -p "$d"; printf $4 >"$d/$3.yaml"\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    printed = run(build_forecast_command(yaml.safe_dump(CONFIG), JoinSettings(), name="b", host="10.0.0.2"))
+    assert parse_forecast(printed, JoinSettings()).manifests == {
+        "/etc/kubernetes/manifests/control-plane.yaml": "all",
+        "/etc/kubernetes/manifests/etcd.yaml": "local",
+    }
 
 
 def test_manifests_that_kubeadm_cannot_foresee_are_unknown() -> None:
