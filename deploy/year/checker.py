@@ -96,13 +96,15 @@ def check_certificates(expected: Expected, before: Observation, after: Observati
         for path, certificate in machine.certificates.items():
             if not certificate.trusted:
                 yield f"{name}: no authority of the node has signed {path}"
+            if expected.new_authority and any(each.strip() in before.authority for each in certificate.authorities):
+                yield f"{name}: {path} still has the old authority"
             if path in earlier and certificate.ends < earlier[path].ends - CERTIFICATE_SLACK:
                 yield f"{name}: {path} ends on {certificate.ends:%F}, and ended on {earlier[path].ends:%F} before"
     for name in after.servers.keys() & before.servers.keys():
         if expected.new_certificates and after.servers[name].certificate == before.servers[name].certificate:
             yield f"{name} still shows its old certificate"
     if expected.new_authority and before.authority.strip() in after.authority:
-        yield "the old authority is still trusted"
+        yield "Quorate still trusts the old authority"
 
 
 def check_kubeadm(expected: Expected, state: KubeadmState) -> Iterator[str]:

@@ -39,6 +39,7 @@ class Certificate:
 
     ends: datetime
     trusted: bool  # an authority on the same node has signed it
+    authorities: tuple[str, ...] = ()  # all in this file, as PEM
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, TypeVar
 import yaml
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.serialization import Encoding
 from docker.errors import NotFound
 
 from deploy.lab import kubespray
@@ -177,8 +178,12 @@ def read_certificates(lab: Lab, node: Node) -> dict[str, Certificate]:
     }
     authorities = [each for chain in chains.values() for each in chain if each.subject == each.issuer]
     return {
-        path: Certificate(first.not_valid_after_utc, any(is_signed_by(first, each) for each in authorities))
-        for path, (first, *_) in chains.items()
+        path: Certificate(
+            ends=chain[0].not_valid_after_utc,
+            trusted=any(is_signed_by(chain[0], each) for each in authorities),
+            authorities=tuple(each.public_bytes(Encoding.PEM).decode() for each in chain if each in authorities),
+        )
+        for path, chain in chains.items()
     }
 
 

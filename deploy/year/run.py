@@ -67,7 +67,7 @@ class Run:
 
     def run_step(self, step: Step) -> bool:
         site = self.site
-        site.number += 1
+        site.number, site.wiped = site.number + 1, False
         site.expected = replace(site.expected, new_cluster=False, new_certificates=False, new_authority=False)
         try:
             site.expected = replace(site.expected, data=write_changes(site.lab, site.expected.data, site.number))

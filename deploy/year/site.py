@@ -50,6 +50,7 @@ class Site:
     backups: dict[int, Backup] = field(default_factory=dict)  # by the number of the step
     identities: list[Path] = field(default_factory=list)  # keys that were added, and have to open new backups
     flaws: list[str] = field(default_factory=list)  # of the present step
+    wiped: bool = False  # the present step has wiped members, so not everything can be compared with before
 
     @property
     def lab(self) -> Lab:
@@ -86,6 +87,8 @@ class Site:
         approval = ("--confirm", self.cluster)
         answer = self.require(runbook, self.cluster, *words, *overrides, *reason, *approval, outcome=outcome)
         self.flaws += [f"`quorate {runbook}` says that it did harm: {each['message']}" for each in answer["worse"]]
+        if not self.wiped:
+            self.flaws += [f"`quorate {runbook}` has not compared: {each}" for each in answer["not_compared"]]
         return json.dumps({name: value for name, value in answer.items() if name != "steps"})
 
     def check_overview(self, *, lost: Sequence[Node] = (), snapshot: str = "", known: Collection[str] = ()) -> None:

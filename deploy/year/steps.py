@@ -100,6 +100,7 @@ def lose_member(site: Site, position: str) -> None:
 def wipe_members(site: Site, nodes: Sequence[Node]) -> None:
     for node in nodes:
         wipe_data(site.lab, node)
+    site.wiped = True
     site.check_overview(lost=nodes)
 
 

@@ -131,11 +131,19 @@ def test_checker_notices_each_harm_and_nothing_else(harm: str) -> None:
     [
         ("new_cluster", "a has the same cluster id as before the step"),
         ("new_certificates", "a still shows its old certificate"),
-        ("new_authority", "the old authority is still trusted"),
+        ("new_authority", "Quorate still trusts the old authority"),
     ],
 )
 def test_checker_notices_an_operation_without_effect(effect: str, flaw: str) -> None:
     assert judge_cluster(replace(EXPECTED, **{effect: True}), SOUND, SOUND) == [flaw]
+
+
+def test_checker_notices_the_old_authority_on_a_node() -> None:
+    both = Certificate(ENDS, trusted=True, authorities=("successor\n", "authority\n"))
+    after = replace(with_part("machines", certificates={CERT: both}), authority="successor")
+    assert judge_cluster(replace(EXPECTED, new_authority=True), SOUND, after) == [
+        f"a: {CERT} still has the old authority"
+    ]
 
 
 def build_overview(answering: int = 3, *findings: str, holds: bool = True) -> dict[str, Any]:
