@@ -25,6 +25,8 @@ with workflow.unsafe.imports_passed_through():
     from workflows.before_and_after import BeforeAndAfter
     from workflows.planned_operation import PlannedOperation, build_operation_error
 
+WAITS_OF_A_SURVEY = 4  # one after another: login, inspection, members, details
+
 
 @workflow.defn(name=RUNBOOK.name)
 class Restore(PlannedOperation):
@@ -105,8 +107,9 @@ class Restore(PlannedOperation):
 
     async def planned(self) -> Plan:
         self.comparison.start_look(LookInput(self.request.cluster, self.request.settings))
+        options = timeouts.build_step_options(60 + WAITS_OF_A_SURVEY * self.request.timeout_s)
         plan: Plan = await workflow.execute_activity(
-            f"plan.{self.runbook.name}", self.request, result_type=Plan, **timeouts.build_step_options(60)
+            f"plan.{self.runbook.name}", self.request, result_type=Plan, **options
         )
         return plan
 

@@ -12,6 +12,7 @@ from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.rolling_survey import add_api_machines, read_hashes
 from activities.streams.pipeline import run_with_heartbeat
+from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.cluster.state import ClusterState
 from quorate.converge import Clock
 from quorate.diagnosis.context import DiagnosisContext
@@ -63,13 +64,16 @@ class PlanActivities:
     clock: Clock
     secrets: SecretResolver
     rolling: Mapping[str, Callable[[RestoreRequest], Plan]] = field(default_factory=dict)  # planners, by runbook
+    with_timeout: "Callable[[float], PlanActivities] | None" = None  # the same, waiting so long for each answer
 
     def make_activity(self, runbook: Runbook) -> Callable[[RestoreRequest], Plan]:
         """Make the activity `plan.NAME`. Its heartbeats cover reads that wait: without a quorum they take long."""
 
         @activity.defn(name=f"plan.{runbook.name}")
         def plan(request: RestoreRequest) -> Plan:
-            return run_with_heartbeat(lambda _tick: self.plan(runbook, request), activity.heartbeat)
+            is_patient = request.timeout_s > LONGER_LOOK_S
+            planning = self.with_timeout(request.timeout_s) if self.with_timeout and is_patient else self
+            return run_with_heartbeat(lambda _tick: planning.plan(runbook, request), activity.heartbeat)
 
         return plan
 

@@ -75,6 +75,7 @@ class RestoreRequest:
     only_remove: bool = False  # members of the inventory that the cluster lacks are not added
     upgrade: UpgradeTarget | None = None
     authority: Authority | None = None  # named by a person; it replaces `etcd.authority` of the inventory
+    timeout_s: float = 0.0  # of `quorate --timeout`: the daemon waits as long for each answer when it plans again
 
     def with_authority(self, authority: Authority) -> "RestoreRequest":
         """Return the request with the authority that a person has named."""

@@ -1,5 +1,6 @@
 """What is tried on this machine before anything is stopped on a node."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -20,3 +21,12 @@ def test_unusable_kubeconfig_is_reported_with_path(tmp_path: Path, text: str | N
     why = Wiring(load_settings(config), chain="test").why_no_kubeconfig(f"file:{admin}")
     assert message in why
     assert str(admin) in why
+
+
+def test_daemon_plans_with_the_timeout_of_a_request_on_the_same_connections(tmp_path: Path) -> None:
+    config = tmp_path / "quorate.yaml"
+    config.write_text(INVENTORY.format(state=tmp_path, store=tmp_path))
+    wiring = Wiring(load_settings(config), chain="test")
+    surveyor = wiring.planning.with_timeout(60.0).surveyor
+    assert (surveyor.hosts.timeout_s, surveyor.patience.timeout_s) == (60.0, 60.0)
+    assert replace(surveyor.hosts, timeout_s=0.0) == wiring.hosts

@@ -93,7 +93,8 @@ def run_planned_command(
         if not confirm:
             ask_for_name(runbook.question or name.capitalize(), cluster, fields)
         waiting = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-        result = waiting.begin(wiring.settings, name, approve_shown_plan(asked, plan))
+        approved = replace(approve_shown_plan(asked, plan), timeout_s=here.timeout_s)
+        result = waiting.begin(wiring.settings, name, approved)
     return print_result(complete_member_change(result, plan, here), here, output)
 
 

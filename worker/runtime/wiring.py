@@ -299,16 +299,23 @@ class Wiring:
 
     @cached_property
     def planning(self) -> "PlanActivities":
+        return self._build_planning(self.surveyor)
+
+    def _build_patient_planning(self, timeout_s: float) -> "PlanActivities":
+        """Build planners that wait this long for each answer. They share the SSH connections of `hosts`."""
+        hosts, patience = replace(self.hosts, timeout_s=timeout_s), self.surveyor.patience.extend(timeout_s)
+        return self._build_planning(replace(self.surveyor, hosts=hosts, etcds=build_etcds(hosts), patience=patience))
+
+    def _build_planning(self, surveyor: RestoreSurveyor) -> "PlanActivities":
         from activities.cluster.certificate_survey import CertificateSurveyor
         from activities.cluster.plan_activities import PlanActivities
         from activities.cluster.rolling_survey import RollingSurveyor
         from activities.cluster.tunnels import ForwardedApis
 
-        certificates = CertificateSurveyor(self.hosts, self.certificates, self.secrets)
-        rolling = RollingSurveyor(
-            self.surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases
-        )
-        return PlanActivities(self.surveyor, self.hosts, time, self.secrets, rolling.planners)
+        hosts = surveyor.hosts
+        certificates = CertificateSurveyor(hosts, self.certificates, self.secrets)
+        rolling = RollingSurveyor(surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases)
+        return PlanActivities(surveyor, hosts, time, self.secrets, rolling.planners, self._build_patient_planning)
 
     @cached_property
     def releases(self) -> "LocalReleases":
