@@ -155,7 +155,7 @@ class DirectoryStore:
 
     def _list_files(self, prefix: str, skip: str = "") -> Iterator[Path]:
         """Yield the files in the prefix's directory, and in those of its folders that match the prefix."""
-        for folder, folders, files in os.walk(self._path(prefix + "x").parent):
+        for folder, folders, files in os.walk(self._path(prefix + "x").parent, onerror=raise_unless_absent):
             home = Path(folder)
             base = "" if home == self.root else f"{self._key(home)}/"
             folders[:] = [name for name in folders if (key := f"{base}{name}/").startswith(prefix) and key != skip]
@@ -181,6 +181,12 @@ class DirectoryStore:
 
     def _key(self, path: Path) -> str:
         return path.relative_to(self.root).as_posix()
+
+
+def raise_unless_absent(error: OSError) -> None:
+    """A folder that cannot be listed is not empty: it may hold the newest backup, or a mark that protects one."""
+    if error.errno not in {errno.ENOENT, errno.ENOTDIR} and Path(error.filename or "").name != "lost+found":
+        raise error
 
 
 def build_stored(key: str, seen: os.stat_result) -> StoredObject:

@@ -1,6 +1,7 @@
 """`python -m deploy.soak --runs 2000`: compare the daemon after the last run with itself after an early one."""
 
 import argparse
+import json
 import os
 import signal
 import sys
@@ -80,6 +81,9 @@ def measure_runs(lab: Lab, runs: int, idle_s: float) -> Iterator[Row]:
     yield Row("runs that were not verified while nothing was away", 0, "", len(driver.unexplained))
     yield from compare_usages(*usages, compared=f"run {runs} against run {early}")
     state = lab.folder / "state"
+    server = measure_idle_usage(json.loads((state / "temporal.json").read_text())["pid"], 1.0)
+    yield Row("memory of the Temporal server", None, " MiB", server.memory_mib)
+    yield Row("open files of the Temporal server", None, "", server.files)
     yield Row("state directory", None, " MiB", measure_size_mib(state))
     yield Row("of it: database of Temporal", None, " MiB", measure_size_mib(state, "temporal-*.db*"))
     yield Row("of it: logs", None, " MiB", measure_size_mib(state, "*.log*"))

@@ -1,6 +1,6 @@
 """Incidents: routine runs of a cluster that fail for one cause share one, and the next success resolves it."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from quorate.monitoring.metrics import RunOutcome
@@ -19,39 +19,52 @@ class OpenIncident:
     runs_needed: int
 
 
+@dataclass(frozen=True, slots=True)
+class RunIncidents:
+    by_operation: Mapping[str, str]  # the incident of every routine run that was no success
+    open: frozenset[str]
+
+
 def format_incident(place: str, cause: str) -> str:
     """Name an incident; `place` is a cluster, or the daemon's machine."""
     return f"quorate/{place}/{cause}"
 
 
-def name_run_incident(run: RunOutcome) -> str:
-    """Return the incident that a routine run belongs to; "" after a success, and for other operations.
+def name_run_incident(run: RunOutcome, open_incidents: Collection[str]) -> str:
+    """Return the incident that a routine run belongs to; "" after a success.
 
-    A wrong key fails backup, verification and prune with the same kind of error, so that kind is the cause.
+    A wrong key fails backup, verification and prune with the same kind of error, so those that follow join the
+    backup's incident. A backup never joins theirs: a sandbox that is off must not hide that backups fail.
     """
-    if run.kind not in ROUTINE_KINDS or run.result in SUCCESS_OUTCOMES:
+    if run.result in SUCCESS_OUTCOMES:
         return ""
-    cause = (run.error or FAILED_OUTCOME) if run.result == FAILED_OUTCOME else f"{run.kind}-{run.result}"
-    return format_incident(run.cluster, cause)
+    if run.result != FAILED_OUTCOME:
+        return format_incident(run.cluster, f"{run.kind}-{run.result}")
+    cause = run.error or FAILED_OUTCOME
+    if run.kind == "backup" or format_incident(run.cluster, cause) in open_incidents:
+        return format_incident(run.cluster, cause)
+    return format_incident(run.cluster, f"{'upkeep' if run.kind in KINDS_FOR_EACH_STORE else run.kind}-{cause}")
 
 
-def find_open_incidents(runs: Iterable[RunOutcome], store_counts: Mapping[str, int]) -> frozenset[str]:
-    """Return the incidents that no later run has resolved. `store_counts` has every cluster of the inventory.
+def trace_incidents(runs: Iterable[RunOutcome], store_counts: Mapping[str, int]) -> RunIncidents:
+    """Follow the routine runs in order. `store_counts` has every cluster of the inventory.
 
-    If a backup is among the runs that failed, the next backup decides. Otherwise the kind that failed first does. A
-    kind that runs for each store has to succeed for each.
+    The kind of run that opened an incident resolves it. A kind that runs for each store has to succeed for each.
     """
     by_cluster: dict[str, dict[str, OpenIncident]] = {cluster: {} for cluster in store_counts}
+    by_operation: dict[str, str] = {}
     routine = (run for run in runs if run.kind in ROUTINE_KINDS and run.cluster in by_cluster)
     for run in sorted(routine, key=lambda run: (run.began, run.ended)):
-        incidents, own = by_cluster[run.cluster], name_run_incident(run)
+        incidents = by_cluster[run.cluster]
+        own = name_run_incident(run, incidents)
         if run.result != FAILED_OUTCOME:
             for name, incident in tuple(incidents.items()):
                 incident.runs_needed -= incident.kind == run.kind and name != own
                 if not incident.runs_needed:
                     del incidents[name]
-        if own and (own not in incidents or run.kind in {"backup", incidents[own].kind}):
-            incidents[own] = OpenIncident(
-                run.kind, store_counts[run.cluster] if run.kind in KINDS_FOR_EACH_STORE else 1
-            )
-    return frozenset(name for incidents in by_cluster.values() for name in incidents)
+        if own:
+            by_operation[run.operation] = own
+            if own not in incidents or incidents[own].kind == run.kind:
+                runs_needed = store_counts[run.cluster] if run.kind in KINDS_FOR_EACH_STORE else 1
+                incidents[own] = OpenIncident(run.kind, runs_needed)
+    return RunIncidents(by_operation, frozenset(name for incidents in by_cluster.values() for name in incidents))

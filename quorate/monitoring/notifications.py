@@ -1,13 +1,12 @@
 """Notifications: which events of an operation are sent, and the body that each kind of webhook expects."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Literal
 
 from quorate.engine.approval import format_expiry
 from quorate.engine.operation import AwaitedApproval, Hold
-from quorate.monitoring.incidents import name_run_incident
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.obstacles import BackupObstacle
 
@@ -87,7 +86,9 @@ class Notification:
         return f"{datetime.fromtimestamp(self.at, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
-def build_run_notifications(runs: Iterable[RunOutcome]) -> Iterator[Notification]:
+def build_run_notifications(
+    runs: Iterable[RunOutcome], incidents: Mapping[str, str] | None = None
+) -> Iterator[Notification]:
     """Build notifications of runs that failed, were degraded, or left something worse. Others are not sent."""
     for run in runs:
         if run.result in SEVERITY_BY_OUTCOME:
@@ -101,7 +102,7 @@ def build_run_notifications(runs: Iterable[RunOutcome]) -> Iterator[Notification
                 run.result,
                 run.why[:WHY_MAX],
                 run.snapshot,
-                incident=name_run_incident(run),
+                incident=(incidents or {}).get(run.operation, ""),
             )
         if run.worse and run.result != "held":
             id_, why = f"{run.operation}/{run.file}/worse", "; ".join(message for message, _ in run.worse)

@@ -1,5 +1,7 @@
 """A directory store whose disk is not mounted is unreachable, not new."""
 
+import errno
+import os
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -75,3 +77,21 @@ def test_command_in_the_error_begins_the_store_anew(store: DirectoryStore) -> No
     subprocess.run(["sh", "-c", error.value.next.partition("as it is: ")[2]], check=True)
     store.put("prod/b", (b"x",), print)
     assert list_keys(store) == ["prod/b"]
+
+
+@pytest.mark.parametrize("broken", ["prod", "marks"])
+def test_folder_that_cannot_be_listed_is_not_taken_for_empty(
+    store: DirectoryStore, broken: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store.put("prod/a/marks/protected", (b"x",), print)
+    scandir = os.scandir
+
+    def list_folder(path: str) -> object:
+        if Path(path).name == broken:
+            raise OSError(errno.ESTALE, "Stale file handle", path)
+        return scandir(path)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", list_folder)
+        with pytest.raises(Unreachable, match="Stale file handle"):
+            store.ls("prod/")

@@ -86,7 +86,14 @@ def test_prune_that_fails_in_one_of_two_stores_stays_one_incident(daemon: PagedD
         for kind, failure in (("backup", ""), ("prune", ""), ("prune", error)):
             daemon.record(kind, failure)
             events += daemon.send()
-    assert events == [("trigger", "denied"), ("resolve", "denied")]
+    assert events == [("trigger", "upkeep-denied"), ("resolve", "upkeep-denied")]
+
+
+def test_open_incident_of_a_verification_does_not_hide_that_backups_fail(daemon: PagedDaemon) -> None:
+    daemon.record("verify", "unreachable")
+    assert daemon.send() == [("trigger", "upkeep-unreachable")]
+    daemon.record("backup", "unreachable")
+    assert daemon.send() == [("trigger", "unreachable")]
 
 
 def test_restart_neither_repeats_nor_resolves_open_incident(daemon: PagedDaemon) -> None:

@@ -20,7 +20,7 @@ from quorate.drill.coverage import DrillRun, list_drill_coverage, sample_drill_c
 from quorate.errors import Failed, Unreachable
 from quorate.etcd.revision_clock import SAMPLE_EVERY_S
 from quorate.inventory.models import Inventory
-from quorate.monitoring.incidents import find_open_incidents
+from quorate.monitoring.incidents import trace_incidents
 from quorate.monitoring.metrics import (
     MetricSample,
     RunOutcome,
@@ -240,6 +240,8 @@ class DaemonMonitor:
         clusters, now = settings.inventory.clusters, time.time()
         runs = tuple(sorted((run for each in past.values() for run in each.runs), key=lambda run: run.began))
         backups = [run for run in runs if run.kind == "backup"]
+        recent = [run for run in runs if now - run.ended < GIVEN_UP_S]
+        incidents = trace_incidents(runs, {name: len(each.backup.stores) for name, each in clusters.items()})
         self.board.tell("runs", sample_runs(runs, clusters, read_removed_counts(settings.state)))
         self.board.tell("audit", measure_audit(past))
         self.obstacles.last_backups = {run.cluster: run for run in backups}
@@ -248,10 +250,8 @@ class DaemonMonitor:
             RecordSummary(
                 past,
                 runs,
-                notices=tuple(build_run_notifications(run for run in runs if now - run.ended < GIVEN_UP_S)),
-                incidents=find_open_incidents(
-                    runs, {name: len(each.backup.stores) for name, each in clusters.items()}
-                ),
+                notices=tuple(build_run_notifications(recent, incidents.by_operation)),
+                incidents=incidents.open,
                 drills=tuple(select_drill_runs(runs)),
                 failed_backups=tuple({run.cluster: run for run in backups if run.result == "failed"}.values()),
             ),

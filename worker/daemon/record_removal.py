@@ -34,8 +34,9 @@ class RecordRemoval:
 
     def remove_when_due(self) -> None:
         """Remove once an hour, and only while it is known which backups exist."""
-        records, primary = self.monitor.wiring.settings.inventory.records, self.monitor.stock
-        if records and primary.is_readable and time.monotonic() - self.finished >= REMOVE_EVERY_S:
+        records = self.monitor.wiring.settings.inventory.records
+        is_known = self.monitor.stock.is_readable and all(stock.index for stock in self.monitor.stocks)
+        if records and is_known and time.monotonic() - self.finished >= REMOVE_EVERY_S:
             self.finished, self.error = time.monotonic(), None
             if self.remove_before(self.now() - records.keep_routine) >= RECORDS_AT_ONCE:
                 self.finished = -math.inf
