@@ -40,8 +40,23 @@ class Doorman(paramiko.ServerInterface):
 
     def check_channel_exec_request(self, channel: paramiko.Channel, command: bytes) -> bool:
         line = f"{self.sshd.profile}\n{command.decode()}"
-        threading.Thread(target=execute, args=(channel, line), daemon=True).start()
+        channel.transport.start_after_reply(threading.Thread(target=execute, args=(channel, line), daemon=True))
         return True
+
+
+class ServerTransport(paramiko.Transport):
+    """Runs a command only after its request is confirmed. A quick one could close the channel before that."""
+
+    waiting: threading.Thread | None = None
+
+    def start_after_reply(self, command: threading.Thread) -> None:
+        self.waiting = command
+
+    def _send_user_message(self, data: paramiko.Message) -> None:
+        super()._send_user_message(data)
+        if threading.current_thread() is self and (command := self.waiting):
+            self.waiting = None
+            command.start()
 
 
 def execute(channel: paramiko.Channel, line: str) -> None:
@@ -73,7 +88,7 @@ def serve(server: socket.socket, running: Sshd) -> None:
     with suppress(OSError):
         while True:
             client, _ = server.accept()
-            transport = paramiko.Transport(client)
+            transport = ServerTransport(client)
             running.transports.append(transport)
             for key in running.keys:
                 transport.add_server_key(key)

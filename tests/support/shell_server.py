@@ -12,6 +12,8 @@ from pathlib import Path
 import paramiko
 from paramiko.common import AUTH_FAILED, AUTH_SUCCESSFUL, OPEN_SUCCEEDED
 
+from tests.fakes.sshd import ServerTransport
+
 SUDO = """#!/bin/sh
 export AS_ROOT=yes
 exec "$@"
@@ -46,7 +48,8 @@ class Session(paramiko.ServerInterface):
         return OPEN_SUCCEEDED
 
     def check_channel_exec_request(self, channel: paramiko.Channel, command: bytes) -> bool:
-        threading.Thread(target=self.run, args=(channel, command.decode()), daemon=True).start()
+        running = threading.Thread(target=self.run, args=(channel, command.decode()), daemon=True)
+        channel.transport.start_after_reply(running)
         return True
 
     def run(self, channel: paramiko.Channel, command: str) -> None:
@@ -97,7 +100,7 @@ def shell_server(folder: Path, allowed: paramiko.PKey) -> Iterator[ShellServer]:
         with suppress(OSError):
             while True:
                 client, _ = server.accept()
-                transport = paramiko.Transport(client)
+                transport = ServerTransport(client)
                 transports.append(transport)
                 transport.add_server_key(key)
                 with suppress(paramiko.SSHException, EOFError):
