@@ -74,7 +74,7 @@ tools: setup
 test test-long: export GOGC := 400
 
 # Tests wait much, so there are more workers than cores. Files on labs keep their order: the longest come early in it.
-test: setup tools  ## the tests, on the lab (about 26 minutes on two cores)
+test: setup tools  ## the tests, on the lab (about 30 minutes on two cores)
 	@: >$(SECOND_RUNS)
 	@$(BIN)/pytest -n 5 --dist worksteal -m "not lab and not long" tests
 	$(call test_on_labs,-n 3 --dist loadfile --no-loadscope-reorder,"lab and not kubeadm and not long",,$(ON_LABS))
