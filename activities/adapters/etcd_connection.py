@@ -56,7 +56,7 @@ REFUSED_MESSAGES = (
     "etcdserver: permission denied",
 )
 # grpc's messages if TLS may be the reason. A connection that ends early looks the same.
-TLS_ERROR = re.compile(r"handshake|TSI_|SSL", re.IGNORECASE)
+TLS_ERROR = re.compile(r"handshake|TSI_|SSL|Secure (read|write) failed", re.IGNORECASE)
 # etcd's own time limit of a request, and grpc's for a connection and for its keepalive.
 TIMEOUT_ERROR = re.compile(r"timed out|timeout|deadline exceeded", re.IGNORECASE)
 
