@@ -40,7 +40,7 @@ setup: .venv/.done  ## make .venv with .venv/bin/quorate
 	@$(BIN)/python -m compileall -q quorate activities workflows worker  # an installation has its bytecode: 0.3 s a command
 	@touch $@
 
-check: lint  ## lint, types and the fast tests (25 to 35 s on two idle cores)
+check: lint  ## lint, types and the fast tests (about 50 s on two idle cores)
 	@$(MAKE) --no-print-directory -j2 types fast
 
 lint: setup  ## formatting, ruff and the import contracts
