@@ -3,7 +3,6 @@
 The history records the admitted request, so an open operation keeps its settings whatever happens to the inventory.
 """
 
-from datetime import timedelta
 from typing import Any, Protocol, runtime_checkable
 
 from temporalio import workflow
@@ -15,9 +14,11 @@ from temporalio.worker import (
     WorkflowInterceptorClassInput,
 )
 
+from workflows import timeouts
+
 ADMIT_ACTIVITY = "requests.admit"
 ADMISSION_PATCH = "the daemon admits requests"
-ADMISSION_TIMEOUT = timedelta(minutes=3)  # an adoption reads the claims on all nodes
+ADMISSION_S = 180.0  # an adoption reads the claims on all nodes
 
 
 @runtime_checkable
@@ -46,14 +47,11 @@ class AdmittedWorkflow(WorkflowInboundInterceptor):
 
 
 async def admit(request: object) -> object:
-    """Ask the daemon that runs this workflow. A local activity waits in no queue."""
+    """Ask the daemon, on the queue of this workflow. `pyproject.toml` says why this is no local activity."""
+    options = timeouts.build_step_options(ADMISSION_S) | {"task_queue": workflow.info().task_queue}
     try:
-        return await workflow.execute_local_activity(
-            ADMIT_ACTIVITY,
-            args=[type(request).__name__, request],
-            result_type=type(request),
-            start_to_close_timeout=ADMISSION_TIMEOUT,
-            schedule_to_close_timeout=ADMISSION_TIMEOUT,
+        return await workflow.execute_activity(
+            ADMIT_ACTIVITY, args=[type(request).__name__, request], result_type=type(request), **options
         )
     except ActivityError as error:
         if isinstance(error.cause, ApplicationError):

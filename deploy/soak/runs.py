@@ -12,8 +12,12 @@ import yaml
 from temporalio.client import Client, ScheduleOverlapPolicy
 
 from deploy.lab.errors import LabError
+from deploy.lab.https import Caller
 from deploy.lab.lab import Lab
+from deploy.lab.load import encode_base64
+from deploy.lab.ready import etcd_identity
 from deploy.soak.outages import OUTAGES, freeze_store_server
+from quorate.etcd.disk_latency import FSYNCS_KNOWN
 from quorate.schedule.due_runs import DueResult
 from worker.daemon.schedule_status import ScheduleRun, read_schedule_status
 from worker.daemon.wanted_schedules import list_wanted_schedules
@@ -57,6 +61,7 @@ class ScheduleDriver:
         settings = load_settings(Path(self.lab.config))
         (schedule,) = list_wanted_schedules(settings, read_ownership(settings))
         client = await connect_client(settings)
+        write_as_client(self.lab)
         while self.done < last:
             self.done += 1
             outages, since_outage = divmod(self.done, self.outage_every)
@@ -66,6 +71,7 @@ class ScheduleDriver:
                     self.unexplained.append(f"run {self.done}: {run.outcome}: {run.result}")
             else:
                 run = await self._run_with_outage(client, schedule, outages)
+                write_as_client(self.lab)
             self.outcomes[run.outcome] += 1
 
     async def _run_with_outage(self, client: Client, schedule: str, number: int) -> ScheduleRun:
@@ -76,6 +82,13 @@ class ScheduleDriver:
             running = asyncio.create_task(run_schedule(client, schedule))
             await asyncio.wait({running}, timeout=RUN_S if is_long else SHORT_OUTAGE_S)
         return await running
+
+
+def write_as_client(lab: Lab) -> None:
+    """Let the member write as in production. Otherwise every backup first observes its disk for two seconds."""
+    etcd = Caller(lab.nodes[0].client_url, etcd_identity(lab))
+    for number in range(FSYNCS_KNOWN):
+        etcd.call("POST", "/v3/kv/put", {"key": encode_base64(b"/soak"), "value": encode_base64(b"%d" % number)})
 
 
 async def run_schedule(client: Client, schedule: str) -> ScheduleRun:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from temporalio.api.enums.v1 import EventType
 from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import ApplicationError
 from temporalio.testing import WorkflowEnvironment
@@ -31,6 +32,7 @@ from workflows.admission import AdmissionInterceptor
 from workflows.restore import Restore
 
 pytestmark = pytest.mark.server
+SCHEDULED = EventType.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED
 Handle = WorkflowHandle[Restore, RestoreResult]
 
 
@@ -106,7 +108,8 @@ async def test_open_restore_has_the_daemons_references_survives_a_reload_and_rep
         await handle.execute_update(Restore.approve, GivenApproval(awaiting.digest, "kim", until=awaiting.until))
         assert (await asyncio.wait_for(handle.result(), 120)).outcome == "restored"
     events = (await handle.fetch_history()).events
-    inputs = b"".join(each.data for e in events for each in e.activity_task_scheduled_event_attributes.input.payloads)
+    _admission, *steps = (e.activity_task_scheduled_event_attributes for e in events if e.event_type == SCHEDULED)
+    inputs = b"".join(each.data for step in steps for each in step.input.payloads)
     assert (b'"file:/age"' in inputs, b"/ann/id" in inputs) == (True, False)
 
 

@@ -1,6 +1,5 @@
 """The check in front of every operation and every scheduled run: the daemon obeys its own inventory."""
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, get_args
@@ -9,6 +8,7 @@ import structlog
 from temporalio import activity
 from temporalio.common import RawValue
 
+from activities.streams.pipeline import run_with_heartbeat
 from quorate.admission.requests import (
     OperationRequest,
     admit_adoption,
@@ -39,28 +39,28 @@ class AdmissionActivity:
     read_traces: Callable[[str, Cluster], NodeTraces]
 
     @activity.defn(name=ADMIT_ACTIVITY)
-    async def admit(self, type_name: str, encoded: RawValue) -> Any:
-        """Return the request to work with. It uses no thread of the steps, which may all be busy."""
+    def admit(self, type_name: str, encoded: RawValue) -> Any:
+        """Return the request to work with."""
         request = activity.payload_converter().from_payload(encoded.payload, REQUEST_TYPES[type_name])
-        workflow_id = str(activity.info().workflow_id)
+        workflow_id, kind = str(activity.info().workflow_id), str(activity.info().workflow_type)
         try:
             if isinstance(request, DueRun):
-                return await asyncio.to_thread(find_due_run, self.inventory.settings, request, workflow_id)
-            return await asyncio.to_thread(self.admit_operation, request)
+                return find_due_run(self.inventory.settings, request, workflow_id)
+            return run_with_heartbeat(lambda _: self.admit_operation(kind, request), activity.heartbeat)
         except Refusal as error:
             log.warning("request refused", workflow=workflow_id, reason=str(error))
             raise
 
-    def admit_operation(self, request: OperationRequest) -> OperationRequest:
+    def admit_operation(self, kind: str, request: OperationRequest) -> OperationRequest:
         """Read the file first: a person may have saved it a moment before they typed the command."""
         self.inventory.reload("request")
-        settings, kind = self.inventory.settings, str(activity.info().workflow_type)
+        settings = self.inventory.settings
         try:
             check_request_names(request, settings.inventory)
             if not request.operation.startswith(f"{kind}-"):  # the id decides how long the record is kept
                 raise Refusal(f"{request.operation} is not the id of a {kind}; nothing was started")
             if isinstance(request, RestoreRequest) and request.adopted:
-                return self.admit_adoption(request, settings)
+                return self.admit_adoption(kind, request, settings)
             if (settings.operations / request.operation).exists():
                 raise Refusal(f"an earlier operation has the id {request.operation}; nothing was started")
             if kind == "restore" and isinstance(request, RestoreRequest):
@@ -71,11 +71,11 @@ class AdmissionActivity:
         except OtherInventory as error:
             raise self.explain_difference(error) from None
 
-    def admit_adoption(self, request: RestoreRequest, settings: Settings) -> RestoreRequest:
+    def admit_adoption(self, kind: str, request: RestoreRequest, settings: Settings) -> RestoreRequest:
         """Take the plan from the nodes, not from the request, since an adopted plan is not approved again."""
         traces = self.read_traces(request.cluster, settings.cluster(request.cluster))
         found = find_adoption_point(traces, request.cluster)
-        if found.plan.chosen.runbook != activity.info().workflow_type:
+        if found.plan.chosen.runbook != kind:
             raise Refusal(f"{found.plan.operation} is a {found.plan.chosen.runbook}; nothing was started")
         return admit_adoption(request, found, settings.inventory)
 

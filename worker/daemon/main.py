@@ -28,6 +28,7 @@ from worker.daemon.schedules import ScheduleKeeper
 from worker.daemon.server_connection import connect_to_server
 from worker.daemon.systemd_notify import notify_systemd
 from worker.daemon.task_queues import GRACE, build_workers
+from worker.daemon.task_threads import ThreadPerTask
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status, temporal_connection
 from worker.runtime.namespace_ownership import NamespaceOwnership, prepare_ownership
@@ -52,6 +53,7 @@ def run_daemon(settings: Settings, *, standby: bool = False) -> None:
 async def serve_inventory(watch: InventoryWatch, *, standby: bool) -> None:
     stop, settings = asyncio.Event(), watch.inventory.settings
     handle_signals(stop, watch)
+    asyncio.get_running_loop().set_default_executor(ThreadPerTask("asyncio"))
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(watch.running())
         known = prepare_ownership(settings)

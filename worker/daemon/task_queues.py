@@ -1,7 +1,6 @@
 """The Temporal workers of the daemon: the queue that each polls, and how much each runs at once."""
 
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -28,6 +27,7 @@ from worker.daemon.registry import (
     list_stream_activities,
 )
 from worker.daemon.replay_check import WORKFLOW_SANDBOX
+from worker.daemon.task_threads import ThreadPerTask
 from worker.daemon.worker_group import OwnLoopWorker, WorkerGroup
 from worker.runtime.namespace_ownership import NamespaceOwnership
 from worker.runtime.temporal_connection import order_search_attributes
@@ -81,7 +81,8 @@ def build_queue_workers(
             identity=identity,
             workflows=workflows,
             activities=activities,
-            activity_executor=stack.enter_context(ThreadPoolExecutor(slots, queue)),
+            activity_executor=stack.enter_context(ThreadPerTask(queue, slots)),
+            workflow_task_executor=ThreadPerTask("workflow"),
             max_concurrent_activities=slots,
             max_concurrent_workflow_tasks=workflow_slots,
             max_cached_workflows=50,
