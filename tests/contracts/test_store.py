@@ -424,13 +424,15 @@ def test_listing_leaves_out_skipped_folder(store: ObjectStore) -> None:
 
 @pytest.mark.server
 @pytest.mark.parametrize("kind", [OBJECT_LISTING, VERSION_LISTING], ids=["objects", "versions"])
-def test_s3_listing_fetches_at_most_one_page_of_skipped_folder(real_s3: S3Store, kind: ListingKind) -> None:
+def test_s3_listing_fetches_no_key_of_skipped_folder(real_s3: S3Store, kind: ListingKind) -> None:
     for key in ("a/1/x", *(f"a/operations/b-{number}/x" for number in range(9)), "a/z/x"):
         real_s3.put(key, (b"x",), ignore)
-    requests: list[object] = []
-    real_s3.client.meta.events.register("before-send.s3.*", lambda request, **_: requests.append(request))
+    answers: list[bytes] = []
+    real_s3.client.meta.events.register(
+        "after-call.s3.*", lambda http_response, **_: answers.append(http_response.content)
+    )
     home = f"{real_s3.settings.prefix}/a/"
     where = {"Bucket": real_s3.settings.bucket, "Prefix": home, "MaxKeys": 2}
     rows = list_rows(real_s3.client, kind, where, f"{home}operations/")
     assert [row["Key"].removeprefix(home) for row in rows] == ["1/x", "z/x"]
-    assert len(requests) == 2
+    assert answers and b"b-0" not in b"".join(answers)
