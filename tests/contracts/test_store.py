@@ -196,6 +196,7 @@ def test_object_behind_delete_marker_is_listed_as_hidden(store: ObjectStore) -> 
     assert [stored.key for stored in store.ls("")] == ["a/2", "b/1"]
     assert store.hidden("") == store.hidden("a/") == ("a/1",)
     assert store.hidden("b/") == ()
+    assert (store.hidden("", skip="b/"), store.hidden("", skip="a/")) == (("a/1",), ())
     store.remove("a/1")
     assert store.hidden("") == ()
 
