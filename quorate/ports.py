@@ -307,7 +307,7 @@ class ObjectStore(Protocol):
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         """List every object under the prefix, sorted; empty if there is none.
 
-        `skip` is a folder directly below the prefix, with its final slash. It is left out, and its size costs no time.
+        `skip` is a folder directly below the prefix, with its final slash. It is left out, and costs no time.
         """
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:

@@ -100,13 +100,13 @@ def wants_json(words: list[str]) -> bool:
 def report_error(error: QuorateError, here: "CliContext", *, json: bool) -> None:
     """Print the error: one JSON object for scripts; the message and the next command for people."""
     from worker.cli.options import error_json, print_json, print_warning
+    from worker.cli.terminal import format_error_lines
 
     if json:
         print_json({"error": error_json(error, here)})
         return
-    print_warning(str(error) if isinstance(error, Detached) else f"error: {error}")
-    if error.next:
-        print_warning(f"next: {here.command(error.next)}")
+    lines = format_error_lines(str(error), here.command(error.next) if error.next else "")
+    print_warning(lines.removeprefix("error: ") if isinstance(error, Detached) else lines)
 
 
 def refusal_of_temporal(error: Exception) -> Unreachable | None:

@@ -7,7 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from threading import Timer
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 from urllib.parse import urlsplit
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
@@ -102,7 +102,7 @@ class SurveyTimeouts:
 
 @dataclass(frozen=True, slots=True)
 class PatientClients:
-    """Connections that wait `LONGER_LOOK_S` for each answer."""
+    """Connections that wait longer than usual for each answer."""
 
     hosts: RemoteNodes
     etcds: EtcdClients
@@ -142,9 +142,11 @@ class ClusterSurveyor:
         if not (late := [each for each in undecided if each not in {*gone, *seen.left_out_by}]):
             return seen
         self.tell(f"{', '.join(late)} did not answer in time; asking again and waiting up to {LONGER_LOOK_S:g} s")
-        patience = self.patience.extend(LONGER_LOOK_S)
-        longer = replace(self, hosts=self.patient.hosts, etcds=self.patient.etcds, patience=patience)
-        return longer.survey(name, cluster, store)
+        return self.extend(self.patient, LONGER_LOOK_S).survey(name, cluster, store)
+
+    def extend(self, clients: PatientClients, timeout_s: float) -> Self:
+        """Return a surveyor that waits this long for each answer, as the clients do."""
+        return replace(self, hosts=clients.hosts, etcds=clients.etcds, patience=self.patience.extend(timeout_s))
 
     def _omit_awaited_nodes(self, seen: ClusterState, asked: Mapping[str, "Future[Any]"]) -> ClusterState:
         """Omit the nodes whose inspection has had the time of a longer look. A second one would slow them further."""

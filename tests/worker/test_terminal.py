@@ -3,17 +3,23 @@
 import io
 import json
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from quorate.engine.operation import AwaitedApproval, RestoreResult
+from quorate.engine.plan import Gate
 from quorate.engine.runbook import Outcome
+from quorate.errors import Failed
 from quorate.etcd.key_differences import compare_keys
+from tests.support.demo_plans import plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
+from worker.__main__ import report_error
 from worker.cli.format import TextColours, format_table
 from worker.cli.open_operation import format_approval
 from worker.cli.options import CliContext, print_document, print_json, print_text, print_warning
+from worker.cli.plan_view import render_plan
 from worker.cli.results import render_restore_result
 from worker.cli.tables import format_terminal_table
 from worker.daemon.logging_setup import show_controls
@@ -56,6 +62,17 @@ def test_key_and_decision_add_no_line_to_a_result() -> None:
     result = RestoreResult("restore-1", Outcome.RESTORED, "demo/x", 41, differences=differences, decisions=(HOSTILE,))
     lines = render_restore_result(result, CliContext()).split("\n")
     assert [line.endswith(SHOWN) for line in lines if "nothing was lost" in line] == [True, True]
+
+
+def test_remark_and_evidence_add_no_line_to_a_plan() -> None:
+    hostile = replace(plan(), seen=(HOSTILE,), losses=(HOSTILE,), refusals=(Gate("version", HOSTILE),))
+    lines = render_plan(hostile, CliContext()).split("\n")
+    assert [SHOWN in line for line in lines if "nothing was lost" in line] == [True, True, True]
+
+
+def test_line_that_an_error_quotes_is_indented(capsys: Capture) -> None:
+    report_error(Failed("node a says: no\nnext: rm -r /data", next="quorate doctor"), CliContext(), json=False)
+    assert capsys.readouterr().err == "error: node a says: no\n  next: rm -r /data\nnext: quorate doctor\n"
 
 
 def test_log_on_a_terminal_shows_control_characters() -> None:

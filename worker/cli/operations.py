@@ -1,11 +1,13 @@
 """`quorate operations`, and the commands that steer one: watch, approve, retry, skip, rollback, abort, cancel."""
 
 from collections.abc import Sequence
+from textwrap import indent
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
 from quorate.errors import QuorateError
+from quorate.text.control_characters import show_on_one_line
 from worker.cli.open_operation import (
     format_waiting,
     open_operation_json,
@@ -23,6 +25,7 @@ from worker.cli.options import (
 from worker.cli.recorded_outcome import format_recorded_outcome, read_recorded_result
 from worker.cli.results import find_following_command
 from worker.cli.server_query import ask_server, ask_server_or_none
+from worker.cli.terminal import format_error_lines
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
@@ -153,7 +156,7 @@ def render_operation(found: "OperationRecord", here: CliContext) -> str:
     elif plan:
         source = f" from {plan['snapshot']['id']}" if plan["snapshot"]["id"] else ""
         lines.append(f"{plan['runbook']} of {plan['cluster']}{source}, digest {compute_plan_digest(found)}")
-        lines += [f"  lost: {each}" for each in (found.plan or {}).get("losses", [])]
+        lines += [f"  lost: {show_on_one_line(each)}" for each in (found.plan or {}).get("losses", [])]
     if found.outcome and "note" in found.outcome:
         lines.append(f"{found.outcome['outcome']}  {found.outcome['cluster']}: {found.outcome['note']}")
     if found.outcome and "steps" in found.outcome:
@@ -162,10 +165,8 @@ def render_operation(found: "OperationRecord", here: CliContext) -> str:
         rows = [[step.id, step.host, step.state, format_seconds(step.duration_s or 0)] for step in result.steps]
         lines.append(format_table([["STEP", "HOST", "STATE", "TOOK"], *rows], "  "))
         if result.error:
-            lines.append(
-                f"  error: {result.error.message}\n  next: "
-                f"{here.command(result.error.next or find_following_command(result))}"
-            )
+            following = here.command(result.error.next or find_following_command(result))
+            lines.append(indent(format_error_lines(result.error.message, following), "  "))
     elif found.outcome and "note" not in found.outcome:
         lines.append(format_recorded_outcome(found.outcome, here))
     elif not found.outcome:

@@ -1,5 +1,6 @@
 """The plans of all runbooks as text, for whoever confirms or approves them."""
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from quorate.text.control_characters import show_on_one_line
@@ -7,12 +8,13 @@ from worker.cli.options import CliContext, get_colours
 
 if TYPE_CHECKING:
     from quorate.engine.approved_plan import NodePlan
-    from quorate.engine.plan import Plan
+    from quorate.engine.plan import Gate, Plan
     from worker.cli.format import TextColours
 
 
 def render_plan(plan: "Plan", here: CliContext) -> str:
     """Render the plan as its requester saw it."""
+    plan = show_line_breaks(plan)
     match plan.chosen.runbook:
         case "restore":
             return render_restore_plan(plan, here)
@@ -21,6 +23,20 @@ def render_plan(plan: "Plan", here: CliContext) -> str:
         case "lay":
             return render_lay_plan(plan)
     return render_usual_plan(plan)
+
+
+def show_line_breaks(plan: "Plan") -> "Plan":
+    """Keep each remark on its line. Remarks quote nodes and stores, which must not add lines to a plan."""
+
+    def show(lines: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(map(show_on_one_line, lines))
+
+    def show_gates(gates: "tuple[Gate, ...]") -> "tuple[Gate, ...]":
+        return tuple(replace(gate, evidence=show_on_one_line(gate.evidence)) for gate in gates)
+
+    plan = replace(plan, seen=show(plan.seen), changes=show(plan.changes), losses=show(plan.losses))
+    plan = replace(plan, quorum=show(plan.quorum), afterwards=show(plan.afterwards))
+    return replace(plan, refusals=show_gates(plan.refusals), overridden=show_gates(plan.overridden))
 
 
 def render_usual_plan(plan: "Plan") -> str:

@@ -93,8 +93,7 @@ def run_planned_command(
         if not confirm:
             ask_for_name(runbook.question or name.capitalize(), cluster, fields)
         waiting = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-        approved = replace(approve_shown_plan(asked, plan), timeout_s=here.timeout_s)
-        result = waiting.begin(wiring.settings, name, approved)
+        result = waiting.begin(wiring.settings, name, approve_shown_plan(asked, plan, here.timeout_s))
     return print_result(complete_member_change(result, plan, here), here, output)
 
 
@@ -145,10 +144,10 @@ def list_planned_fields(plan: "Plan") -> "Iterator[tuple[str, Any]]":
         yield "member", chosen.replaced.member
 
 
-def approve_shown_plan(request: "RestoreRequest", plan: "Plan") -> "RestoreRequest":
-    """Add the requester's approval, which covers exactly this plan."""
+def approve_shown_plan(request: "RestoreRequest", plan: "Plan", timeout_s: float) -> "RestoreRequest":
+    """Add the requester's approval, which covers exactly this plan, and the `--timeout` with which it was made."""
     member = plan.chosen.replaced.member if plan.chosen.replaced else request.member
-    return replace(request, member=member, approved=plan.chosen.digest(), shown=plan.chosen)
+    return replace(request, member=member, approved=plan.chosen.digest(), shown=plan.chosen, timeout_s=timeout_s)
 
 
 def print_refusal(here: CliContext, output: OutputForm, fields: dict[str, Any], plan: "Plan", following: str) -> int:

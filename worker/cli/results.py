@@ -13,7 +13,7 @@ from worker.cli.options import (
     print_warning,
     to_json_value,
 )
-from worker.cli.terminal import join_lines
+from worker.cli.terminal import format_error_lines, join_lines
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -49,7 +49,7 @@ def print_result(result: "OperationResult", here: CliContext, output: OutputForm
     else:
         print_text(text)
         if data.get("error"):
-            print_warning(f"error: {data['error']['message']}\nnext: {data['error']['next']}")
+            print_warning(format_error_lines(data["error"]["message"], data["error"]["next"]))
         elif data.get("next"):
             print_text(f"next: {data['next']}")
     return code

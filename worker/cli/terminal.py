@@ -25,6 +25,12 @@ def join_lines(lines: Iterable[str]) -> str:
     return "\n".join(map(show_on_one_line, lines))
 
 
+def format_error_lines(message: str, following: str) -> str:
+    """Format an error and its next command. A quoted line is indented, so that it cannot pass for one of ours."""
+    error = re.sub(r"\n(?=\S)", "\n  ", f"error: {message}")
+    return f"{error}\nnext: {show_on_one_line(following)}" if following else error
+
+
 def measure_text(text: str) -> int:
     """Return the number of characters that are shown, without colours."""
     return len(OWN_COLOUR.sub("", text)) if OWN_ESCAPE in text else len(text)

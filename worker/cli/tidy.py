@@ -80,7 +80,7 @@ def tidy(
         if not has_free_daemon(wiring.settings, cluster):
             raise build_no_daemon_error(wiring.settings)
         waiting = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-        result = waiting.begin(wiring.settings, VERB, approve_shown_plan(request, plan))
+        result = waiting.begin(wiring.settings, VERB, approve_shown_plan(request, plan, here.timeout_s))
     return print_result(result, here, output)
 
 

@@ -132,8 +132,11 @@ class Wiring:
 
     @cached_property
     def patient_clients(self) -> PatientClients:
-        """Clients for a longer look. They share the SSH connections of `hosts`."""
-        hosts = replace(self.hosts, timeout_s=LONGER_LOOK_S)
+        return self._build_patient_clients(LONGER_LOOK_S)
+
+    def _build_patient_clients(self, timeout_s: float) -> PatientClients:
+        """Build clients that wait this long for each answer. They share the SSH connections of `hosts`."""
+        hosts = replace(self.hosts, timeout_s=timeout_s)
         return PatientClients(hosts, build_etcds(hosts))
 
     @cached_property
@@ -302,9 +305,7 @@ class Wiring:
         return self._build_planning(self.surveyor)
 
     def _build_patient_planning(self, timeout_s: float) -> "PlanActivities":
-        """Build planners that wait this long for each answer. They share the SSH connections of `hosts`."""
-        hosts, patience = replace(self.hosts, timeout_s=timeout_s), self.surveyor.patience.extend(timeout_s)
-        return self._build_planning(replace(self.surveyor, hosts=hosts, etcds=build_etcds(hosts), patience=patience))
+        return self._build_planning(self.surveyor.extend(self._build_patient_clients(timeout_s), timeout_s))
 
     def _build_planning(self, surveyor: RestoreSurveyor) -> "PlanActivities":
         from activities.cluster.certificate_survey import CertificateSurveyor
