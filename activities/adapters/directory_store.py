@@ -45,7 +45,7 @@ def map_disk_errors(what: str) -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True)
 class DirectoryStore:
-    """With a state directory, a store that this machine has used is unreachable while its disk is not mounted."""
+    """A store in a directory. With a state directory, a known store is unreachable while it is not mounted."""
 
     directory: str
     state: Path | None = None

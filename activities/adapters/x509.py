@@ -96,7 +96,7 @@ def read_alternative_names(found: x509.Certificate) -> tuple[str, ...]:
 
 
 def is_authority(found: x509.Certificate) -> bool:
-    """Whether Go takes it for an authority. Version 1 has no extensions: such a one only has to sign itself."""
+    """Return whether Go takes it for an authority. One of version 1 only has to sign itself."""
     if found.version is x509.Version.v1:
         return has_signed(found, found)
     with suppress(*EXTENSION_ERRORS):

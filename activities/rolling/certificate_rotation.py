@@ -227,7 +227,7 @@ def list_served_pairs(share: NodePlan) -> tuple[ServedPair, ...]:
 
 
 def is_kubeadm(task: ClusterStepInput) -> bool:
-    """Whether kubeadm has made the certificates: then etcd is a static pod."""
+    """Return whether kubeadm has made the certificates: then etcd is a static pod."""
     return any(isinstance(share.etcd, StaticPod) for share in task.shares)
 
 

@@ -27,15 +27,15 @@ say = partial(print, file=sys.stderr, flush=True)
 def main() -> int:
     """Exit 0 if every limit was kept, and every run was verified while nothing was away."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    asked = build_parser().parse_args()
+    options = build_parser().parse_args()
     spec = LabSpec(f"soak{os.getpid()}", members=1, control_plane="none")
     try:
         with own_lab(spec, say) as (lab, quorate, _):
             prepare_inventory(lab, records={"keep_routine": "1h"})
             quorate.read("up", "--detach")
-            kept = print_rows(*measure_runs(lab, asked.runs, asked.idle))
-            if asked.old_records:
-                kept &= print_rows(*measure_year_of_records(lab, quorate, asked.idle, say))
+            kept = print_rows(*measure_runs(lab, options.runs, options.idle))
+            if options.old_records:
+                kept &= print_rows(*measure_year_of_records(lab, quorate, options.idle, say))
     except (LabError, StoryError) as error:
         say(f"soak: FAILED: {error}")
         return 1

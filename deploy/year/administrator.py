@@ -1,4 +1,4 @@
-"""What the runbooks leave to a person: to prepare new nodes, to retire old ones, and to follow a result's advice.
+"""Do what the runbooks leave to a person: prepare new nodes, retire old ones, and follow a result's advice.
 
 Every function takes a lab whose `nodes` are the present members.
 """

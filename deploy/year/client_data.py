@@ -1,4 +1,4 @@
-"""What clients write before each step, so that the backup of every step differs from all others."""
+"""Write as a client before each step, so that the backup of every step differs from all others."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from deploy.robustness.readings import Reading
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """What clients have written: keys with the sha256 of their values, and Secrets with their values."""
+    """The clients' data: keys with the sha256 of their values, and Secrets with their values."""
 
     keys: Mapping[str, str] = field(default_factory=dict)
     secrets: Mapping[str, str] = field(default_factory=dict)
@@ -20,14 +20,14 @@ class Data:
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """What follows from the steps so far. Nothing in it comes from Quorate."""
+    """The state that follows from the steps so far. Nothing in it comes from Quorate."""
 
     members: tuple[Node, ...]
     version: str
     quota_bytes: int
     data: Data = field(default_factory=Data)
     services: frozenset[str] = frozenset()  # as on the first member at the beginning
-    # What the last step has to have replaced:
+    # The last step must have replaced these:
     new_cluster: bool = False
     new_certificates: bool = False
     new_authority: bool = False
@@ -44,7 +44,7 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What runs and lies on one machine."""
+    """The processes and files of one machine."""
 
     services: frozenset[str]  # such as "running unit etcd.service"
     certificates: Mapping[str, Certificate]  # by path
@@ -52,7 +52,7 @@ class Machine:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """What one member shows of itself on a new connection."""
+    """The answers of one member on a new connection."""
 
     version: str
     quota_bytes: int
@@ -61,7 +61,7 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class KubeadmState:
-    """What kubeadm relies on when it joins or upgrades a node."""
+    """The facts that kubeadm relies on when it joins or upgrades a node."""
 
     image_tag: str  # of etcd, in the ConfigMap kubeadm-config
     labelled: frozenset[str]  # nodes with the label of a control plane

@@ -46,7 +46,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """What decides which steps are possible next."""
+    """The state that decides which steps are possible next."""
 
     lab: str
     steps_done: int = 0

@@ -39,7 +39,7 @@ class Backup:
 
 @dataclass(slots=True)
 class Site:
-    """What the steps work on. Each of them brings `expected` up to date when its command has succeeded."""
+    """The lab and Quorate, as the steps use them. Each step updates `expected` when its command has succeeded."""
 
     product: Product
     expected: Expected
@@ -80,7 +80,7 @@ class Site:
             raise CommandError(f"`quorate {' '.join(words)}` ended with exit {code}: {describe_answer(answer)}")
         return answer
 
-    def operate(self, runbook: str, *words: str, outcome: str, gates: Sequence[str] = ()) -> str:
+    def run_operation(self, runbook: str, *words: str, outcome: str, gates: Sequence[str] = ()) -> str:
         """Run an operation that changes nodes. Return all that its result says, except the list of steps."""
         overrides = [word for gate in gates for word in ("--override-gate", gate)]
         reason = ("--reason", REASON) if gates else ()

@@ -34,7 +34,7 @@ def take_backup(site: Site, _: str) -> None:
 
 
 def maintain_cluster(site: Site, _: str) -> None:
-    site.operate("maintain", outcome="maintained", gates=("not-worth-it", *list_restart_gates(site)))
+    site.run_operation("maintain", outcome="maintained", gates=("not-worth-it", *list_restart_gates(site)))
 
 
 def list_restart_gates(site: Site) -> tuple[str, ...]:
@@ -42,12 +42,12 @@ def list_restart_gates(site: Site) -> tuple[str, ...]:
 
 
 def rotate_certificates(site: Site, _: str) -> None:
-    site.operate("rotate-certificates", outcome="rotated")
+    site.run_operation("rotate-certificates", outcome="rotated")
     site.expected = replace(site.expected, new_certificates=True)
 
 
 def rotate_authority(site: Site, _: str) -> None:
-    advice = site.operate("rotate-authority", outcome="rotated", gates=list_restart_gates(site))
+    advice = site.run_operation("rotate-authority", outcome="rotated", gates=list_restart_gates(site))
     site.expected = replace(site.expected, new_certificates=True, new_authority=True)
     administrator.renew_named_pairs(site.lab, advice)
 
@@ -55,7 +55,7 @@ def rotate_authority(site: Site, _: str) -> None:
 def upgrade_etcd(site: Site, _: str) -> None:
     release = ETCD[NEXT_ETCD]
     source = () if site.lab.spec.control_plane == "static-pods" else ("--release", str(release.folder))
-    site.operate("upgrade", release.version, *source, outcome="upgraded", gates=list_restart_gates(site))
+    site.run_operation("upgrade", release.version, *source, outcome="upgraded", gates=list_restart_gates(site))
     site.release, site.expected = release, replace(site.expected, version=release.version)
 
 
@@ -85,7 +85,7 @@ def change_members(
         administrator.prepare_node(site.lab, node, site.release)
     add_members(site.lab, added)
     removals = [word for node in removed for word in ("--remove", node.name)]
-    site.operate(runbook, *removals, outcome=outcome, gates=SHARED_MACHINE if added else ())
+    site.run_operation(runbook, *removals, outcome=outcome, gates=SHARED_MACHINE if added else ())
     members = (*(each for each in site.expected.members if each not in removed), *added)
     site.expected, site.free = replace(site.expected, members=members), (*site.free[len(added) :], *removed)
     administrator.follow_members(site.lab, removed)
@@ -94,7 +94,7 @@ def change_members(
 def lose_member(site: Site, position: str) -> None:
     node = get_member(site, position)
     wipe_members(site, [node])
-    site.operate("replace-member", node.name, outcome="replaced")
+    site.run_operation("replace-member", node.name, outcome="replaced")
 
 
 def wipe_members(site: Site, nodes: Sequence[Node]) -> None:
@@ -124,7 +124,7 @@ def restore_backup(site: Site, number: str) -> None:
 
 def run_restore(site: Site, *words: str, gates: tuple[str, ...] = ()) -> None:
     events = ("second-etcd",) if site.lab.spec.shape == "kubespray" else ()
-    advice = site.operate("restore", *words, outcome="restored", gates=(*gates, *events))
+    advice = site.run_operation("restore", *words, outcome="restored", gates=(*gates, *events))
     site.expected = replace(site.expected, new_cluster=True)
     administrator.follow_restore(site.lab, advice)
 

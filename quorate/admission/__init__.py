@@ -1,1 +1,1 @@
-"""What the daemon accepts: requests for operations, and edits of its inventory."""
+"""The daemon's rules for accepting requests for operations, and edits of its inventory."""

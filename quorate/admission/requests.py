@@ -137,8 +137,8 @@ def use_own_references(plan: ApprovedPlan, asked: Cluster, own: Cluster) -> Appr
             replace(each, name=address.name, url=address.url, dial=address.dial, through=address.through)
             for each in (asked_login, own_login)
         )
-        node = replace(share.node, ssh=exchange(share.node.ssh, asked.ssh, own.ssh))
-        return replace(share, node=node, target=exchange(share.target, asked_target, own_target))
+        node = replace(share.node, ssh=replace_if_equal(share.node.ssh, asked.ssh, own.ssh))
+        return replace(share, node=node, target=replace_if_equal(share.target, asked_target, own_target))
 
     identities = plan.snapshot.identities and own.backup.identities
     asked_config, own_config = (each.kubernetes.kubeconfig if each.kubernetes else "" for each in (asked, own))
@@ -146,11 +146,11 @@ def use_own_references(plan: ApprovedPlan, asked: Cluster, own: Cluster) -> Appr
         plan,
         shares=tuple(map(convert_share, plan.shares)),
         snapshot=replace(plan.snapshot, identities=identities),
-        kubeconfig=exchange(plan.kubeconfig, asked_config, own_config),
+        kubeconfig=replace_if_equal(plan.kubeconfig, asked_config, own_config),
     )
 
 
-def exchange(value: T, old: T, new: T) -> T:
+def replace_if_equal(value: T, old: T, new: T) -> T:
     return new if value == old else value
 
 

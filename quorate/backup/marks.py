@@ -44,7 +44,7 @@ MARK_KEY = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class MarkName:
-    """What the key of a mark says; `directory` is the snapshot's."""
+    """The parts of a mark's key; `directory` is the snapshot's."""
 
     directory: str
     kind: MarkKind

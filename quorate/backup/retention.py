@@ -66,7 +66,8 @@ def decide_retention(
         )
 
     rows = tuple(RetentionDecision(each, stays(each), ahead.get(each.id, "")) for each in reversed(shelf.manifests))
-    return hold_back_removals(rows, f"backup.retention.{policy.doubt}") if policy and policy.doubt else rows
+    reason = policy.why_nothing_is_removed if policy else ""
+    return hold_back_removals(rows, f"backup.retention.{reason}") if reason else rows
 
 
 def hold_back_removals(rows: tuple[RetentionDecision, ...], reason: str) -> tuple[RetentionDecision, ...]:

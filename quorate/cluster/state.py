@@ -116,7 +116,7 @@ class ClusterState:
 
     @property
     def hides_majority(self) -> bool:
-        """Whether the nodes that cannot be inspected are a majority, of the inventory or of etcd's own list."""
+        """Return whether uninspected nodes are a majority, of the inventory or of etcd's own list."""
         listed = sum(row.name in self.unreachable for row in self.listed_voters)
         return len(self.unreachable) >= compute_quorum(len(self.etcd)) or listed >= self.quorum
 

@@ -1,4 +1,4 @@
-"""Whether Quorate can stop and start the etcd of a member: it has to be a process of its unit, or a static pod."""
+"""Check that Quorate can stop and start a member's etcd: it has to be a process of its unit, or a static pod."""
 
 from quorate.errors import Refusal
 from quorate.inventory.models import Cluster

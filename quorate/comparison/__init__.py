@@ -1,1 +1,1 @@
-"""What works before and after an operation that changes nodes, and what is worse afterwards."""
+"""Compare what works before and after an operation that changes nodes."""

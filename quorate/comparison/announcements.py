@@ -1,4 +1,4 @@
-"""What a plan announces: changes that the comparison at the end of the operation accepts."""
+"""The announcements of a plan: changes that the comparison at the end of the operation accepts."""
 
 from dataclasses import dataclass
 

@@ -85,7 +85,7 @@ def observe_services(
         Observation(Kind.FILE_USER, node, uses[pid, path], used.fingerprint, f"{pid}:{used.started}", path)
         for (pid, path), used in running.used_files.items()
     )
-    # Of several processes of one unit, the oldest one stands for all.
+    # The oldest process of a unit stands for all of its processes.
     oldest = {each.key: each for each in sorted(users, key=lambda each: -int(each.detail.partition(":")[2]))}
     return Look((*units, *pods, *oldest.values()), tuple(list_service_gaps(node, running, expects_pods=expects_pods)))
 

@@ -12,7 +12,7 @@ API_STATES = (NOT_READY, STARTING, NO_SECRETS, SERVING)  # from the worst to the
 
 
 class Kind(StrEnum):
-    """What an observation is about. The comments say what its name and its value are."""
+    """The subject of an observation. The comments say what its name and its value are."""
 
     UNIT = "unit"  # the service; RUNNING or STARTING
     STATIC_POD = "static-pod"  # NAMESPACE/NAME; RUNNING or STARTING
@@ -48,7 +48,7 @@ class Observation:
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """What a look could not see, and why. Without a `node` or a `name` it covers all of them."""
+    """A part that a look could not see, with the reason. Without a `node` or a `name` it covers all of them."""
 
     kinds: tuple[Kind, ...]
     node: str

@@ -31,7 +31,7 @@ def format_etcd_renewal(case: DiagnosisContext, name: str, path: str, found: Cer
 
 
 def needs_new_authority(seen: ClusterState, name: str, found: Certificate) -> bool:
-    """Whether a certificate is an authority, or has one that ends too soon for a renewal to help."""
+    """Return whether a certificate is an authority, or has one that ends too soon for a renewal to help."""
     known = (each for file in seen.certificates.get(name, {}).values() for each in file)
     now = seen.reachable[name].now
     return found.authority or any(each.days_left(now) < EXPIRY_NOTICE_DAYS for each in list_issuers(found, known))

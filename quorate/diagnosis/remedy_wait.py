@@ -1,4 +1,4 @@
-"""What the daemon waits for before it starts a remedy, and the findings that show it."""
+"""The conditions that the daemon waits for before it starts a remedy, and the findings that show it."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

@@ -44,7 +44,7 @@ class Retention(StrictModel):
         return self
 
     @property
-    def doubt(self) -> str:
+    def why_nothing_is_removed(self) -> str:
         """Why these rules remove nothing, or "". `keep_within: 90` means days to its author, and `6m` months."""
         if not self.keep_within or self.keep_within >= RETENTION_S_MIN:
             return ""

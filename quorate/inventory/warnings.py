@@ -72,8 +72,8 @@ def judge_number(field: str, value: object, spelling: str) -> str:
 def list_backup_warnings(backup: Backup, path: FieldPath, document: YamlDocument) -> Iterator[Mistake]:
     if document.find_spelling((*path, "bundle")) == "":
         yield (*path, "bundle"), "is empty, which switches the bundle off: write on or off"
-    if (retention := backup.retention) and retention.doubt:
-        yield (*path, "retention", "keep_within"), retention.doubt
+    if (retention := backup.retention) and retention.why_nothing_is_removed:
+        yield (*path, "retention", "keep_within"), retention.why_nothing_is_removed
     elif retention and 0 < retention.keep_within < backup.expected_s:
         warning = (
             f"is shorter than the {format_setting_duration(backup.expected_s)} between two backups, so this rule "

@@ -1,4 +1,4 @@
-"""What kubeadm's ClusterConfiguration says about a node that joins, and about the members that API servers list."""
+"""Read from kubeadm's ClusterConfiguration how a node joins, and which members the API servers list."""
 
 from typing import Any
 

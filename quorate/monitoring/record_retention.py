@@ -11,7 +11,7 @@ ULID_LENGTH = 26
 
 
 def is_routine_before(operation: str, cutoff: float) -> bool:
-    """Whether the id is that of a routine run that began before `cutoff`."""
+    """Return whether the id is that of a routine run that began before `cutoff`."""
     kind, _, ulid = operation.rpartition("-")
     is_id = len(ulid) == ULID_LENGTH and set(ulid) <= set(ULID_LETTERS)
     return kind in ROUTINE_KINDS and is_id and parse_operation_time(operation) < cutoff

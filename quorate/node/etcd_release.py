@@ -83,7 +83,7 @@ def list_rehearsal_flags(flags: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def skips_v2_check(flags: Mapping[str, str]) -> bool:
-    """Whether etcd 3.6 was told to start despite keys of the v2 API."""
+    """Return whether etcd 3.6 was told to start despite keys of the v2 API."""
     return flags.get("v2-deprecation") == "write-only-skip-check"
 
 

@@ -41,6 +41,6 @@ def list_changed_flags(unit: UnitState, then: Mapping[str, str]) -> Iterator[str
 
 
 def may_be_unrecorded(unit: UnitState, name: str) -> bool:
-    """Whether a manifest may lack a flag that was set: before 0.3, variables with a digit were not recorded."""
+    """Return whether a manifest may lack this flag: before 0.3, variables with a digit were not recorded."""
     is_variable = name not in parse_arguments(unit.argv) and CONFIG_FILE_FLAG not in unit.flags
     return is_variable and any(map(str.isdigit, name))

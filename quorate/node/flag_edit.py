@@ -72,7 +72,7 @@ def set_flag(texts: Mapping[str, str], flag: str, value: str) -> dict[str, str] 
 
 
 def is_packaged_unit(path: str, text: str) -> bool:
-    """Whether the next update of a package replaces the unit. Such a unit leaves settings to a file of variables."""
+    """Return whether a package update replaces the unit. Such a unit leaves settings to a file of variables."""
     return bool(_PACKAGED_UNIT.match(path) and re.search(r"^EnvironmentFile=", text, re.MULTILINE))
 
 

@@ -40,7 +40,7 @@ done"""
 
 @dataclass(frozen=True, slots=True)
 class JoinForecast:
-    """What a join with these settings would write: the manifests by their paths, or why that is unknown."""
+    """The manifests that a join with these settings would write, by their paths, or why they are unknown."""
 
     settings: JoinSettings
     manifests: Mapping[str, str] = field(default_factory=dict)

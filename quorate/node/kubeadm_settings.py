@@ -30,7 +30,7 @@ true"""
 
 @dataclass(frozen=True, slots=True)
 class KubeadmNode:
-    """What a node has for kubeadm. A version is "" if the program does not run."""
+    """The programs and files that a node has for kubeadm. A version is "" if the program does not run."""
 
     kubeadm_version: str = ""
     kubelet_version: str = ""

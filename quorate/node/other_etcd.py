@@ -59,7 +59,7 @@ def list_other_users(settings: Cluster, node: NodeState, users: Iterable[FileUse
 
 
 def is_process_of(user: FileUser, unit: UnitState) -> bool:
-    """Whether a process belongs to a unit or static pod. If the name of a pod is unknown, its program decides."""
+    """Return whether a process belongs to a unit or static pod. For an unnamed pod its program decides."""
     if not unit.unit.startswith("/"):
         return user.unit == unit.unit
     pod = user.pod.partition("/")[2]

@@ -39,7 +39,7 @@ class EndForecast:
     kubeadm: bool
     new_authority: bool = False
 
-    def foresee(self, node: str, path: str, old: Certificate, authority: Certificate) -> CertificateEnd:
+    def compute_end(self, node: str, path: str, old: Certificate, authority: Certificate) -> CertificateEnd:
         former = authority.validity
         successor = choose_successor_validity(former, self.now) if self.new_authority else None
         new = choose_validity(old.validity, former, self.now, successor=successor, kubeadm=self.kubeadm)

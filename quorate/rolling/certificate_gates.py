@@ -75,7 +75,7 @@ class RotationContext:
             for name, leaf in self.leaves
             if self.find_signer(name, leaf)
         )
-        ends = (forecast.foresee(name, path, old, by) for name, path, old, by in (*on_nodes, *own) if old and by)
+        ends = (forecast.compute_end(name, path, old, by) for name, path, old, by in (*on_nodes, *own) if old and by)
         return tuple(dict.fromkeys(ends))
 
 

@@ -1,4 +1,4 @@
-"""What `etcd.local.imageTag` in kubeadm's configuration means for later runs of kubeadm.
+"""The effect of `etcd.local.imageTag` in kubeadm's configuration on later runs of kubeadm.
 
 kubeadm keeps a pinned version, but writes the manifest anew with its own flags (kubeadm's phases/etcd/local.go).
 """

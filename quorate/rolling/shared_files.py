@@ -48,7 +48,7 @@ class SharedFiles:
                     yield f"{title} on {name} uses {', '.join(paths)}, and {reason}"
 
     def is_restarted(self, url: str) -> bool:
-        """Whether a client URL is one of an etcd that is restarted."""
+        """Return whether a client URL is one of an etcd that is restarted."""
         known = [
             urlsplit(each)
             for other in self.restarted

@@ -201,7 +201,9 @@ class TestNotificationOutbox:
     def test_notification_outbox_is_bounded(self, tmp_path: Path) -> None:
         outbox = NotificationOutbox(tmp_path / "notices.json")
         for day in range(100):
-            outbox.tell("x", Notification(f"o/{day}", day * 86400.0, "demo", "o", "backup", "failed"), day * 86400.0)
+            outbox.note_done(
+                "x", Notification(f"o/{day}", day * 86400.0, "demo", "o", "backup", "failed"), day * 86400.0
+            )
         assert outbox.path.read_text().count("o/") <= 8
 
 

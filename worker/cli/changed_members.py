@@ -1,4 +1,4 @@
-"""What follows on this machine when an operation has changed the members: the edit of the inventory."""
+"""Edit the inventory on this machine after an operation has changed the members."""
 
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast

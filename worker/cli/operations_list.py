@@ -22,7 +22,7 @@ async def read_recent_operations(
     client: "OperationsClient", limit: int
 ) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...]]":
     """Return the operations that the server still knows, and the status of those that run. 0 means no limit."""
-    newest, running = await asyncio.gather(client.recent(limit), client.listed())
+    newest, running = await asyncio.gather(client.list_recent(limit), client.listed())
     found = tuple({each.run: each for each in (*running, *newest)}.values())
     return found, tuple(await asyncio.gather(*(client.glimpse_of(each) for each in found if each.open)))
 

@@ -1,4 +1,4 @@
-"""What may reach a terminal: Quorate's own colours and lines, but no control character of anybody else.
+"""Prepare text for a terminal: Quorate's own colours and lines pass, but no control character of anybody else.
 
 Names of keys, reasons and the output of nodes end up in the same strings as our colours. So our own escape sequences
 begin with `OWN_ESCAPE`, which others cannot know, and become real ones only after all else was made visible.

@@ -154,7 +154,7 @@ class InventoryWatch:
             (self._state / STATUS_FILE).unlink(missing_ok=True)
 
     @asynccontextmanager
-    async def applying(self, apply: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+    async def keep_applied(self, apply: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
         """Call `apply` now, and after every reload until the block ends."""
         async with self._applying:
             await apply()

@@ -115,7 +115,7 @@ async def work_while_active(
         if lease is None:
             async with exchange.running(), AsyncExitStack() as stack:
                 http = stack.enter_context(HttpEndpoint(operations, MetricBoard(), readiness))
-                await stack.enter_async_context(watch.applying(http.follow_inventory))
+                await stack.enter_async_context(watch.keep_applied(http.follow_inventory))
                 lease = await wait_as_standby(settings, leadership, stop)
             continue
         await refuse_incompatible_operations(operations)
@@ -170,7 +170,7 @@ async def run_active_daemon(
         for worker in build_workers(operations.client, wiring, watch.inventory, ours, stack):
             await stack.enter_async_context(worker)
         background = stack.enter_context(BackgroundWork(wiring, operations, readiness))
-        await stack.enter_async_context(watch.applying(background.follow_inventory))
+        await stack.enter_async_context(watch.keep_applied(background.follow_inventory))
         settings = wiring.settings
         daemon_status.write_ready(settings)
         notify_systemd("READY=1")
@@ -185,7 +185,7 @@ def announce_stop(settings: Settings) -> None:
 
 
 class BackgroundWork(ExitStack):
-    """What the active daemon does by its inventory: schedules, the monitor with remedies and webhooks, HTTP."""
+    """The parts of the active daemon that follow its inventory: schedules, monitor, remedies, webhooks and HTTP."""
 
     def __init__(self, wiring: Wiring, operations: OperationsClient, readiness: DaemonReadiness) -> None:
         super().__init__()

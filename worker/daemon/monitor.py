@@ -89,7 +89,7 @@ class WatchedCluster:
 
 @dataclass(frozen=True, slots=True)
 class RecordSummary:
-    """What the records say. It is computed again only when one of them has changed."""
+    """The summary of the records. It is computed again only when one of them has changed."""
 
     past: Mapping[str, FinishedOperation] | None = None  # None before the first read
     runs: tuple[RunOutcome, ...] = ()
@@ -312,7 +312,7 @@ class DaemonMonitor:
             yield from watch.notices
 
     def is_resolved(self, notice: Notification) -> bool:
-        """Whether the incident of a notification is seen to be over. Right after a start nothing has been seen."""
+        """Return whether a notification's incident is seen to be over. After a start nothing has been seen."""
         if notice.outcome == NOT_IN_FORCE_OUTCOME and not notice.operation:
             return self.inventory_notice.since is None
         if notice.incident in self.obstacles.began or self.readiness.find_own_obstacle():

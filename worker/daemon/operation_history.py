@@ -42,7 +42,7 @@ class FinishedOperation:
 
     @property
     def may_change(self) -> bool:
-        """Whether it runs, can be adopted, or may get a missing chain from another daemon."""
+        """Return whether it runs, can be adopted, or may get a missing chain from another daemon."""
         return not self.sealed_at or bool(self.broken) or any(run.result == Outcome.HELD for run in self.runs)
 
 

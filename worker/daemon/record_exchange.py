@@ -85,7 +85,7 @@ class RecordExchange:
 
     async def exchange_all(self) -> None:
         try:
-            known = await self.operations.recent()
+            known = await self.operations.list_recent()
         except RPCError:
             return  # the next exchange is in a minute
         self.complete &= {each.operation for each in known}

@@ -85,7 +85,7 @@ def remove_stored_records(store: ObjectStore, cluster: str, cutoff: float, neede
 
 
 def has_restored(store: ObjectStore, keys: Collection[str]) -> bool:
-    """Whether a proof has restored a backup. One whose outcome cannot be read is assumed to have."""
+    """Return whether a proof has restored a backup. One whose outcome cannot be read is assumed to have."""
     try:
         outcomes = [read_record(store, key) for key in keys if OUTCOME_KEY.search(key)]
     except ValueError:

@@ -60,7 +60,7 @@ class NotificationOutbox:
             name: Notification(**fields) for name, fields in self._get_entry(receiver, now).get("open", {}).items()
         }
 
-    def tell(self, receiver: str, notice: Notification, now: float, *, sent: bool = True) -> None:
+    def note_done(self, receiver: str, notice: Notification, now: float, *, sent: bool = True) -> None:
         """Note a notification as done. One that was not sent repeats an open incident."""
         kept = self._get_entry(receiver, now)
         told = {id_: at for id_, at in kept["told"].items() if now - at < FORGOTTEN_S}
@@ -142,7 +142,7 @@ class WebhookReceiver:
         for notice in self.waiting:
             last = self.outbox.get_open_incidents(self.name, time.time()).get(notice.incident)
             if last and notice.at - last.at < REMIND_S:
-                self.outbox.tell(self.name, notice, time.time(), sent=False)
+                self.outbox.note_done(self.name, notice, time.time(), sent=False)
             else:
                 yield notice
         for last in self.outbox.get_open_incidents(self.name, time.time()).values():
@@ -155,7 +155,7 @@ class WebhookReceiver:
         key = self.secrets.resolve(settings.key).decode().strip() if settings.key else ""
         text = json.dumps(build_webhook_body(settings.form, notice, key)).encode()
         self.webhooks.call(f"webhook {self.name}", url.strip(), text)
-        self.outbox.tell(self.name, notice, time.time())
+        self.outbox.note_done(self.name, notice, time.time())
 
 
 @dataclass(frozen=True, slots=True)

@@ -313,7 +313,7 @@ class OperationsClient:
         query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND ExecutionStatus = 'Running'"
         return [await read_operation_run(each) async for each in self.client.list_workflows(query)]
 
-    async def recent(self, limit: int = 0) -> tuple[OperationRun, ...]:
+    async def list_recent(self, limit: int = 0) -> tuple[OperationRun, ...]:
         """Return the newest operations that the server still has: at most `limit`, and never more than LISTED.
 
         A scheduled run is represented by the operation that it started.
@@ -340,7 +340,7 @@ class OperationsClient:
         for each in await ask_few_at_once(self.current, self.locks()):
             if each and each.operation == operation:
                 return each
-        for older in await self.recent():
+        for older in await self.list_recent():
             if older.operation == operation:
                 return older
         raise BadInput(f"there is no operation {operation}", next="quorate operations ls")

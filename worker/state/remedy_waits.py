@@ -1,4 +1,4 @@
-"""What the daemon's remedies wait for. The daemon writes it after each survey, and `quorate` shows it."""
+"""The file with the waits of the remedies. The daemon writes it after each survey, and `quorate` shows it."""
 
 from collections.abc import Iterable
 from contextlib import suppress
