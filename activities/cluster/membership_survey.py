@@ -23,6 +23,7 @@ ReadOutput = Callable[[str, Command], str]  # of a command on the node with that
 
 
 def survey_changing_nodes(case: MembershipContext, read: ReadOutput) -> MembershipContext:
+    case = case.with_reset_nodes_blank()
     if case.kubeadm_joining:
         case = add_forecasts(add_kubeadm_nodes(case, read), read)
     new = [each for each in case.joining if each.name in case.seen.reachable]

@@ -77,7 +77,7 @@ def invite_node(cluster: RollingCluster, join: KubeadmJoin) -> str:
     present, share = cluster.task.members[-1], cluster.task.get_share()
     config, path = cluster.read_output(present, CONFIG_QUERY), f"{cluster.get_home(present)}/kubeadm.yaml"
     cluster.run_commands(present, *build_write_commands(path, config))
-    cluster.run_commands(share.member, *join.begin())
+    cluster.run_commands(share.member, *join.begin([each.unit for each in (share.etcd, *share.control)]))
     invitation, settings = cluster.read_output(present, join.invite(path)), cluster.task.detail.join or JoinSettings()
     return format_join_config(config, invitation, settings, name=share.member, host=get_host(share.peer_urls[0]))
 

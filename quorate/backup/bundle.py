@@ -36,7 +36,7 @@ EXCLUDED_DIRECTORIES = (
     "/usr/bin/",
 )
 QUORATE_FILES = re.compile(
-    r"/\d\d-quorate-[a-z-]+\.conf$|\.quorate-fenced$|\.quorate-(?:lay|drill)-\w+$"
+    r"/\d\d-quorate-[a-z-]+\.conf$|\.quorate-fenced(?:\.old)?$|\.quorate-(?:lay|drill)-\w+$"
     r"|\.(?:quorate|before)-rotate-authority-"  # a key whose authority no file has would not be recognised as one
 )
 CA_KEY_FILE = re.compile(r"(^|[/.-])ca(-key\.pem|\.key)$")

@@ -3,7 +3,7 @@
 import base64
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import yaml
 
@@ -14,6 +14,8 @@ from quorate.etcd.membership import find_member_row
 from quorate.kubernetes.kubeadm_config import parse_config
 from quorate.node.kubeadm_settings import JoinSettings
 from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.processes import KUBELET_KUBECONFIG
+from quorate.node.static_pod_state import get_parked_path
 from quorate.remote.command import Command, build_write_commands
 
 POLL_S = 2.0
@@ -40,6 +42,7 @@ _PACK_FILES = (
     'tar -cPf "$2.part" --ignore-failed-read --no-recursion --null -T "$1"; '
     '[ $? -le 1 ] && sync "$2.part" && mv "$2.part" "$2"; }'
 )
+_PUT_ASIDE = 'for f; do [ ! -e "$f" ] || mv -f "$f" "$f.old" || exit; done'
 _UNPACK_FILES = '[ ! -e "$1" ] || tar -xpPf "$1"'
 _INVITATION = re.compile(
     r"join (\S+) --token (\S+) --discovery-token-ca-cert-hash (\S+).*\s([0-9a-f]{64})\s*$", re.DOTALL
@@ -103,9 +106,16 @@ class KubeadmJoin:
         unit = seen.units.get(self.unit, UnitState(self.unit))
         return self.joined in seen.paths or unit.queued or not unit.gone
 
-    def begin(self) -> tuple[Command, ...]:
-        """Note the node's files. From here on an undo resets the node and revokes the invitation."""
-        return Command(("sh", "-c", _LIST_FILES, "list", self.former_files)), Command(("touch", self.begun))
+    def begin(self, manifests: Sequence[str]) -> tuple[Command, ...]:
+        """Note the node's files. From here on an undo resets the node and revokes the invitation.
+
+        The parked manifests of an earlier membership are put aside: with them no pod of the node could be fenced.
+        """
+        return (
+            Command(("sh", "-c", _PUT_ASIDE, "aside", *map(get_parked_path, manifests))),
+            Command(("sh", "-c", _LIST_FILES, "list", self.former_files)),
+            Command(("touch", self.begun)),
+        )
 
     def invite(self, config_path: str) -> Command:
         """On a present node: create a token, and upload the keys of the authorities."""
@@ -146,6 +156,15 @@ class KubeadmJoin:
 
     def end(self) -> Command:
         return Command(("rm", "-f", self.begun, self.former_files))
+
+
+def forget_pods_after_reset(node: NodeState) -> NodeState:
+    """Return a former member as a blank node if `kubeadm reset` has run there. That leaves the parked manifests."""
+    if KUBELET_KUBECONFIG in node.paths or KUBELET_PORT in node.listening:
+        return node
+    parked = (unit for name, unit in node.units.items() if name.startswith("/") and unit.assert_failed)
+    blank = {each.unit: UnitState(each.unit, load="not-found", state=each.state, sub=each.sub) for each in parked}
+    return replace(node, units={**node.units, **blank})
 
 
 def find_joined_member(

@@ -12,6 +12,7 @@ ETCD_PROGRAM = "etcd"
 API_SERVER_PROGRAM = "kube-apiserver"
 CLUSTER_PROGRAMS = (ETCD_PROGRAM, API_SERVER_PROGRAM, "kube-controller-manager", "kube-scheduler")
 KUBELET_UNIT = "kubelet.service"
+KUBELET_KUBECONFIG = "/etc/kubernetes/kubelet.conf"  # `kubeadm join` writes it, and `kubeadm reset` deletes it
 ETCD_TOOLS = ("etcdutl", "etcdctl")
 FENCED_SUFFIX = ".quorate-fenced"
 

@@ -10,6 +10,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.etcd_servers_flag import get_etcd_servers
 from quorate.node.kubeadm_forecast import JoinForecast, list_join_files
+from quorate.node.kubeadm_join import forget_pods_after_reset
 from quorate.node.kubeadm_settings import (
     API_PORT,
     PATCHES_DIR,
@@ -132,6 +133,14 @@ class MembershipContext(RollingContext):
             taints=copy_taints([node.taints for each in self.present if (node := self.find_kube_node(each))]),
             patches_dir=PATCHES_DIR if mine.patches_sha256 else "",
         )
+
+    def with_reset_nodes_blank(self) -> "MembershipContext":
+        """Let kubeadm join a former member again whose node was reset."""
+        if not self.settings.control_plane:
+            return self
+        new = (each.name for each in self.joining if each.name in self.seen.reachable)
+        nodes = {name: forget_pods_after_reset(self.get_node(name)) for name in new}
+        return replace(self, seen=replace(self.seen, nodes={**self.seen.nodes, **nodes}))
 
     def with_forecasts(self, forecasts: Mapping[str, JoinForecast]) -> "MembershipContext":
         """Add the pods that kubeadm would create, and their manifests, to what was seen of the new nodes."""

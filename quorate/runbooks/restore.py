@@ -39,6 +39,7 @@ from quorate.node.block_removed import (
 from quorate.node.client_firewall import NFT_PATH
 from quorate.node.diagnostics import DiagnosticsRequest
 from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.processes import KUBELET_KUBECONFIG
 from quorate.node.systemd import FENCE_DIRECTORY
 from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.disk_sync import get_parent
@@ -176,6 +177,7 @@ def build_survey_probe(cluster: Cluster) -> Probe:
             f"{etcd.data_dir}/member/snap/db",
             get_parent(etcd.data_dir),
             NFT_PATH,
+            KUBELET_KUBECONFIG,
             *list_fence_files(cluster),
         ),
         texts=(BLOCK_RULES_FILE,),

@@ -17,8 +17,9 @@ from quorate.node.kubeadm_forecast import build_forecast_command, parse_forecast
 from quorate.node.kubeadm_join import KubeadmJoin, find_joined_member, format_join_config
 from quorate.node.kubeadm_settings import JoinSettings, KubeadmNode, parse_kubeadm_node
 from quorate.node.kubelet_pods import parse_dependent_pods
-from quorate.node.probe import UnitState
+from quorate.node.probe import NodeState, UnitState
 from quorate.node.process_setup import build_process_setup, build_setup_query, parse_setup_answers
+from quorate.node.processes import KUBELET_KUBECONFIG
 from quorate.ports import KubeNode
 from quorate.remote.command import Command
 from quorate.rolling.membership_context import MembershipContext
@@ -323,6 +324,28 @@ def test_undo_finds_the_member_that_kubeadm_has_registered_at_another_url(added:
     known, others = ("https://b.test:2380",), [(url("a", 2380),)]
     assert find_joined_member((row("a"), added), "b", known, others) == added
     assert find_joined_member((row("a"),), "b", known, others) is None
+
+
+@pytest.mark.parametrize(
+    ("facts", "is_blank"),
+    [({}, True), ({"listening": frozenset({10250})}, False), ({"paths": {KUBELET_KUBECONFIG: None}}, False)],
+    ids=["reset", "kubelet runs", "kubelet is stopped"],
+)
+def test_former_member_is_joined_by_kubeadm_only_after_a_reset(facts: dict, is_blank: bool) -> None:
+    case = build_kubeadm_case()
+    units = case.get_node("b").units
+    parked = {path: replace(unit, load="loaded", assert_failed=True) for path, unit in units.items()}
+    nodes = {**case.seen.nodes, "b": NodeState(units=parked, **facts)}
+    case = replace(case, seen=replace(case.seen, nodes=nodes)).with_reset_nodes_blank()
+    assert case.joins_by_kubeadm(case.joining[0]) == is_blank
+
+
+def test_join_puts_parked_manifests_of_an_earlier_membership_aside(tmp_path: Path) -> None:
+    (tmp_path / "etcd.yaml.quorate-fenced").write_text("old")
+    manifests = [f"{tmp_path}/manifests/{name}.yaml" for name in ("etcd", "kube-apiserver")]
+    put_aside, *_ = KubeadmJoin("scale-1", str(tmp_path)).begin(manifests)
+    run(put_aside)
+    assert {each.name: each.read_text() for each in tmp_path.iterdir()} == {"etcd.yaml.quorate-fenced.old": "old"}
 
 
 def test_files_of_before_a_join_survive_a_reset_that_is_repeated(tmp_path: Path) -> None:
