@@ -58,10 +58,15 @@ class PreflightActivities:
         info, now = activity.info(), await self._look(cluster, beside_held=True)
         run = activity.client().get_workflow_handle(info.workflow_id or "", run_id=info.workflow_run_id)
         await run.signal(BEGIN_SIGNAL, now, rpc_timeout=ANSWER_TIMEOUT)
-        while not activity.is_worker_shutdown():
-            activity.heartbeat()
-            with suppress(TimeoutError):
-                await asyncio.wait_for(activity.wait_for_worker_shutdown(), BEAT_S)
+        try:
+            while not activity.is_worker_shutdown():
+                activity.heartbeat()
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(activity.wait_for_worker_shutdown(), BEAT_S)
+        except asyncio.CancelledError:
+            if (details := activity.cancellation_details()) and details.not_found:
+                return  # the run has ended first; the SDK would log a stack trace
+            raise
         raise Unreachable("the daemon is stopping")
 
     async def wait_for_steps(self) -> None:

@@ -168,8 +168,8 @@ def check_v2_content(cluster: RollingCluster) -> dict[str, str]:
         if "custom" not in (message := str(error).rpartition(" exited ")[2]):
             raise
         raise Refusal(
-            f"v2-content: etcd 3.6 does not start with keys of the v2 API: {share.member}: {message[-300:]}",
-            next="quorate page upgrade",
+            f"v2-content: etcd 3.6 does not start with keys of the v2 API: {message.split('Error: ')[-1][-300:]}",
+            next="quorate page upgrade  # says what to do about v2-content",
         ) from error
     finally:
         cluster.run_commands(share.member, Command(("rm", "-rf", copy.home)))

@@ -60,9 +60,11 @@ class SystemdUnit:
     def proof(self, seen: NodeState) -> Command:
         """Build a command that proves that the unit cannot start.
 
-        systemd keeps no result for a unit that nothing refers to. For such a unit the error message is the proof.
+        systemd keeps no result for an inactive unit that nothing refers to, as can happen to an enabled one too. For
+        such a unit the error message is the proof.
         """
-        if self.seen(seen).file_state == "enabled":
+        unit = self.seen(seen)
+        if unit.file_state == "enabled" and unit.state != "inactive":
             return Command(("sh", "-c", f"! systemctl start {self.unit}"))
         script = (
             f'said=$(LC_ALL=C systemctl start {self.unit} 2>&1) && exit 1; echo "$said" >&2; '

@@ -340,11 +340,14 @@ def list_restore_announcements(aim: RestoreContext) -> Iterator[Announcement]:
 def describe_v2_loss(aim: RestoreContext) -> Iterator[str]:
     """Name the keys of the v2 API if a member serves it, or did so at the backup."""
     now = (node.units.get(aim.settings.etcd.process, UnitState("")).flags for node in aim.seen.reachable.values())
-    if any(serves_v2_api(flags, aim.origin.version) for flags in (*now, *aim.origin.flags.values())):
+    versions = [each.version for each in aim.seen.answering.values()] or [aim.origin.version]
+    if any(serves_v2_api(flags, version) for flags in now for version in versions):
         yield (
             f"every key of the v2 API (etcd runs with --{V2_FLAG}): no snapshot has them, so their clients have to "
             "write them again; the kept data directory has them until `quorate tidy`"
         )
+    elif any(serves_v2_api(flags, aim.origin.version) for flags in aim.origin.flags.values()):
+        yield f"every key of the v2 API of that time (etcd ran with --{V2_FLAG} at the backup): no snapshot has them"
 
 
 def compute_restore_bump(aim: RestoreContext) -> int:
@@ -418,9 +421,9 @@ def find_restore_source(
     if request.from_member:
         source, holdings = find_member_source(request.from_member, request.cluster, request.settings, seen)
         return source, holdings, build_member_snapshot_ref(request, holdings)
-    manifest = find_backup(
-        seen.manifests, request.snapshot, request.cluster, seen.related(), seen.discounted, seen.store
-    )
+    copies = " or ".join(f"--store {each}" for each in request.settings.backup.copies)
+    unread = f"{seen.store}; to restore from a copy, add {copies}" if seen.store and copies else seen.store
+    manifest = find_backup(seen.manifests, request.snapshot, request.cluster, seen.related(), seen.discounted, unread)
     return None, manifest, build_snapshot_ref(manifest, request.settings.backup.identities)
 
 

@@ -12,6 +12,7 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_advice
 from quorate.engine.plan import Plan
+from quorate.errors import Unreachable
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import Component, Kubernetes
 from quorate.inventory.stores import Store
@@ -152,3 +153,16 @@ def test_keys_of_the_v2_api_are_named_by_plan_inspect_and_backup(version: str, v
     )
     assert ["v2 API" in " ".join(each) for each in (plan.losses, plan.afterwards)] == [named, named]
     assert ("v2-keys" in [each.id for each in advice], V2_NOTE in list_backup_notes(task)) == (named, named)
+
+
+def test_v2_keys_of_only_the_backup_are_not_said_to_be_kept() -> None:
+    backup = backup_of("3.5.33", flags={"a": {"enable-v2": "true"}})
+    (loss,) = (each for each in plan_of(backup, cluster_with("3.6.14")).losses if "v2 API" in each)
+    assert "at the backup" in loss and "kept data" not in loss
+
+
+def test_unreadable_store_names_its_copies() -> None:
+    settings = REQUEST.settings
+    copied = settings.model_copy(update={"backup": settings.backup.model_copy(update={"copies": ("offsite",)})})
+    with pytest.raises(Unreachable, match="not mounted; to restore from a copy, add --store offsite"):
+        plan_restore(replace(REQUEST, settings=copied), replace(CLUSTER_DOWN, manifests=(), store="not mounted"))

@@ -63,6 +63,11 @@ class TestForgottenUnit:
         assert f"ln -fT {ETCD.flag} {ETCD.refused}" in proof
         assert acts(ALONE.fence(self.forgotten(self.FLAG), 0)) == []
 
+    def test_enabled_unit_that_systemd_has_forgotten_is_proved_by_the_message(self) -> None:
+        seen = replace(self.forgotten(None), units={"etcd.service": replace(self.GONE, file_state="enabled")})
+        (proof,) = acts(ALONE.fence(seen, 0))
+        assert f"ln -fT {ETCD.flag} {ETCD.refused}" in proof
+
     def test_refusal_recorded_for_earlier_bar_does_not_count(self) -> None:
         assert len(acts(ALONE.fence(self.forgotten(replace(THERE, inode="4")), 0))) == 1
 
@@ -134,7 +139,7 @@ def test_units_barred_together_need_one_reload() -> None:
 
 def test_fence_proof_waits_until_all_units_stopped() -> None:
     api = SystemdUnit("kube-apiserver", "kube-apiserver.service", (6443,))
-    gone = replace(BARRED, state="inactive", pid=0)
+    gone = replace(BARRED, state="failed", pid=0)
     stopping = replace(BARRED, unit=api.unit, state="deactivating", drop_ins=(api.drop_in,))
     paths = dict.fromkeys((ETCD.drop_in, ETCD.flag, api.drop_in, api.flag), THERE)
     seen = NodeState(paths=paths, units={ETCD.unit: gone, api.unit: stopping})

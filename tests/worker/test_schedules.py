@@ -241,7 +241,7 @@ class TestFindings:
         want = one(tmp_path)
         (found,) = find_schedule_findings(SCHEDULE_ID, want, replace(NOW, digest="other", timing=want.timing))
         assert "was changed after the daemon had read it" in found.message
-        assert found.next == "quorate reload"
+        assert found.next == "quorate reload  # if you intend the edit"
 
     def test_schedule_removed_from_inventory_has_no_findings(self) -> None:
         assert find_schedule_findings(SCHEDULE_ID, None, replace(NOW, paused=True, note=ORPHANED_NOTE)) == ()

@@ -166,7 +166,7 @@ def find_schedule_differences(id_: str, want: WantedSchedule | None, now: Schedu
     if want and now and want.timing == now.timing:
         message = f"the inventory of {parse_schedule_cluster(id_)} was changed after the daemon had read it"
         evidence = "the daemon has not put the edit in force; its log says why"
-    yield Finding("schedule-differs", "WARN", message, evidence, "quorate reload")
+    yield Finding("schedule-differs", "WARN", message, evidence, "quorate reload  # if you intend the edit")
 
 
 def find_stopped_schedules(id_: str, want: WantedSchedule | None, now: ScheduleStatus | None) -> Iterator[Finding]:
