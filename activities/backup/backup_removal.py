@@ -11,7 +11,7 @@ from temporalio import activity
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
-from quorate.backup.catalogue import MANIFEST_FILE, Manifest, find_snapshot_directory, get_snapshot_id, strip_revision
+from quorate.backup.catalogue import MANIFEST_FILE, Manifest, get_snapshot_id, strip_revision
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_manifest_problem, find_untrusted_backups
 from quorate.backup.mark_signatures import find_mark_problem
@@ -33,8 +33,8 @@ from quorate.runbooks.prune import (
     build_prune_decision,
     build_prune_result,
     find_stray_directories,
+    list_stray_times,
     order_removal,
-    parse_directory_time,
 )
 
 DAY_S = 86400.0  # a snapshot is named after the time of its upload, which is later than the start of its backup
@@ -76,8 +76,7 @@ class PruneActivities:
             used=self._used(store, request.cluster),
             now=now,
         )
-        dates = (parse_directory_time(find_snapshot_directory(key)) for key in stock.strays)
-        times = [each.timestamp() for each in dates if each]
+        times = list_stray_times(stock, now, attended=request.shown is not None)
         signers = self.services.find_signers(request.cluster)
 
         def is_signed(each: Manifest) -> bool:

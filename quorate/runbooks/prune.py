@@ -152,6 +152,15 @@ class StrayDirectory:
     alarming: bool = False
 
 
+def list_stray_times(shelf: BackupIndex, now: datetime, *, attended: bool) -> list[float]:
+    """List the times of the stray directories for which the records of backups have to be read.
+
+    A schedule leaves out young ones, which stay anyway. It would read a day of records in every run after an outage.
+    """
+    dates = (parse_directory_time(find_snapshot_directory(key)) for key in shelf.strays)
+    return [each.timestamp() for each in dates if each and (attended or now - each >= ATTEMPT_TIME)]
+
+
 def find_stray_directories(
     shelf: BackupIndex, published: Mapping[str, str], hidden: Iterable[str], now: datetime, *, attended: bool = False
 ) -> tuple[StrayDirectory, ...]:

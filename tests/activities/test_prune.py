@@ -209,6 +209,12 @@ class TestStrayObjects:
         assert prune_run.run().strays == ()
         assert left.key in prune_run.store.objects
 
+    def test_scheduled_prune_reads_no_record_for_a_young_leftover(self, prune_run: PruneRun) -> None:
+        self.stray(prune_run, 0)
+        began = ulid((BACKUP_TIME + timedelta(days=30)).timestamp() - 5)
+        prune_run.store.objects[f"{get_record_directory('prod', f'backup-{began}')}/outcome.json"] = b"unreadable"
+        assert prune_run.run().outcome == "pruned"
+
     def test_prune_keeps_snapshot_whose_published_manifest_disappeared(self, prune_run: PruneRun) -> None:
         left = self.stray(prune_run, 2)
         began = ulid((BACKUP_TIME + timedelta(days=28)).timestamp() - 5)
