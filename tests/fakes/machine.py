@@ -473,6 +473,11 @@ def shell(machine: Machine, argv: tuple[str, ...], stdin: str) -> int:
 def supervise(machine: Machine, script: str) -> int:
     if script.startswith("!"):
         return 0 if start(machine, script.rsplit(maxsplit=1)[-1]) else 1
+    if proof := re.match(r"said=.* systemctl start (\S+) .* ln -fT \S+ (\S+);;", script):
+        if not start(machine, proof[1]):
+            return 1
+        machine.files[proof[2]] = ""
+        return 0
     return patient(machine, script.split())
 
 
