@@ -24,17 +24,18 @@ CLUSTER = settings()
 NODE = build_node("demo", CLUSTER, CLUSTER.members[0])
 FLAGS = ("--trusted-ca-file=./ca.crt", "--cert-file=server.crt", "--key-file=server.key")
 TOOLS = """
-ask() { openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout $1.key -subj /CN=$1; }
-sign() { echo "$3" >ext; ask $1 | openssl x509 -req -CA $2.crt -CAkey $2.key -days 90 -extfile ext -out $1.crt; }
+ask() { openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout $1.key -subj /CN=$1 -out csr; }
+sign() { echo "$3" >ext; ask $1
+  openssl x509 -req -in csr -CA $2.crt -CAkey $2.key -days 90 -extfile ext -out $1.crt; }
 root() { echo basicConstraints=CA:TRUE >ext
-  ask $1 | openssl x509 -req -signkey $1.key -days 99 -extfile ext -out $1.crt; }
+  ask $1; openssl x509 -req -in csr -signkey $1.key -days 99 -extfile ext -out $1.crt; }
 middle() { sign $1 $2 basicConstraints=CA:TRUE; }
 pair() { sign $1 $2 subjectAltName=IP:127.0.0.1; }
 """
 PAIRS = "pair server $by; pair client $by"
 # Each form leaves what etcd trusts in ca.crt, and names the authority that has signed the pairs in `by`.
 FORMS = {
-    "version 1": f"by=ca; ask ca | openssl x509 -req -signkey ca.key -days 99 -out ca.crt; {PAIRS}",
+    "version 1": f"by=ca; ask ca; openssl x509 -req -in csr -signkey ca.key -days 99 -out ca.crt; {PAIRS}",
     "second of a bundle": f"by=ca; root ca; root other; {PAIRS}; cat ca.crt >>other.crt; mv other.crt ca.crt",
     "intermediate in the pair": (
         f"by=sub; root ca; middle sub ca; {PAIRS}; cat sub.crt >>server.crt; cat sub.crt >>client.crt; rm ca.key"
