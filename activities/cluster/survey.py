@@ -142,9 +142,9 @@ class ClusterSurveyor:
         if not (late := [each for each in undecided if each not in {*gone, *seen.left_out_by}]):
             return seen
         self.tell(f"{', '.join(late)} did not answer in time; asking again and waiting up to {LONGER_LOOK_S:g} s")
-        return self.extend(self.patient, LONGER_LOOK_S).survey(name, cluster, store)
+        return self.extend_timeouts(self.patient, LONGER_LOOK_S).survey(name, cluster, store)
 
-    def extend(self, clients: PatientClients, timeout_s: float) -> Self:
+    def extend_timeouts(self, clients: PatientClients, timeout_s: float) -> Self:
         """Return a surveyor that waits this long for each answer, as the clients do."""
         return replace(self, hosts=clients.hosts, etcds=clients.etcds, patience=self.patience.extend(timeout_s))
 

@@ -28,14 +28,14 @@ def render_plan(plan: "Plan", here: CliContext) -> str:
 def show_line_breaks(plan: "Plan") -> "Plan":
     """Keep each remark on its line. Remarks quote nodes and stores, which must not add lines to a plan."""
 
-    def show(lines: tuple[str, ...]) -> tuple[str, ...]:
+    def show_lines(lines: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(map(show_on_one_line, lines))
 
     def show_gates(gates: "tuple[Gate, ...]") -> "tuple[Gate, ...]":
         return tuple(replace(gate, evidence=show_on_one_line(gate.evidence)) for gate in gates)
 
-    plan = replace(plan, seen=show(plan.seen), changes=show(plan.changes), losses=show(plan.losses))
-    plan = replace(plan, quorum=show(plan.quorum), afterwards=show(plan.afterwards))
+    plan = replace(plan, seen=show_lines(plan.seen), changes=show_lines(plan.changes), losses=show_lines(plan.losses))
+    plan = replace(plan, quorum=show_lines(plan.quorum), afterwards=show_lines(plan.afterwards))
     return replace(plan, refusals=show_gates(plan.refusals), overridden=show_gates(plan.overridden))
 
 

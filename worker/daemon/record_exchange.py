@@ -85,11 +85,11 @@ class RecordExchange:
 
     async def exchange_all(self) -> None:
         try:
-            known = await self.operations.list_recent()
+            recent_runs = await self.operations.list_recent()
         except RPCError:
             return  # the next exchange is in a minute
-        self.complete &= {each.operation for each in known}
-        for each in sorted(known, key=lambda each: each.began):  # a later operation may add a member again
+        self.complete &= {each.operation for each in recent_runs}
+        for each in sorted(recent_runs, key=lambda each: each.began):  # a later one may add a member again
             if not each.open and each.operation not in self.complete:
                 await self.exchange(each)
 

@@ -305,7 +305,7 @@ class Wiring:
         return self._build_planning(self.surveyor)
 
     def _build_patient_planning(self, timeout_s: float) -> "PlanActivities":
-        return self._build_planning(self.surveyor.extend(self._build_patient_clients(timeout_s), timeout_s))
+        return self._build_planning(self.surveyor.extend_timeouts(self._build_patient_clients(timeout_s), timeout_s))
 
     def _build_planning(self, surveyor: RestoreSurveyor) -> "PlanActivities":
         from activities.cluster.certificate_survey import CertificateSurveyor
