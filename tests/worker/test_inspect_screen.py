@@ -222,6 +222,13 @@ def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
     assert "  newest backup  " in text
 
 
+def test_findings_of_several_clusters_are_numbered_in_one_sequence(tmp_path: Path) -> None:
+    cluster = looked(tmp_path, replace(seen(), manifests=()))
+    text = render_overview((cluster, cluster), {}, HERE, TextColours())
+    numbers = [int(line.partition(".")[0]) for line in text.splitlines() if line[:1].isdigit()]
+    assert numbers == list(range(1, 2 * len(cluster.findings) + 1)) != []
+
+
 @pytest.mark.parametrize("screen", ["quorate", "quorate inspect"])
 def test_status_screen_ends_with_command_of_most_urgent_finding(tmp_path: Path, screen: str) -> None:
     silent = looked(tmp_path, replace(seen(), manifests=()))

@@ -59,7 +59,7 @@ def show_status(ctx: typer.Context, output: OutputForm) -> int:
         print_json({"daemon": daemon, "clusters": clusters, "findings": own})
     else:
         print_text(render_overview(looked, known.runs, here, get_colours(), get_columns(), trouble=known.trouble))
-        for number, each in enumerate(troubles, 1):
+        for number, each in enumerate(troubles, 1 + sum(len(each.findings) for each in looked)):
             print_text(f"\n{render_finding(number, each, here, get_colours(), 'this machine', get_columns())}")
         for cluster, glimpse in known.glimpses.items():
             for line in format_waiting(glimpse, here):
@@ -120,10 +120,10 @@ def render_overview(
                 unknown if runs is None else runs.get(each.case.name, "nothing"),
             ]
         )
+    by_cluster = [(each.case.name, finding) for each in looked for finding in each.findings]
     findings = [
-        render_finding(number, finding, here, colour, each.case.name, columns)
-        for each in looked
-        for number, finding in enumerate(each.findings, 1)
+        render_finding(number, finding, here, colour, cluster, columns)
+        for number, (cluster, finding) in enumerate(by_cluster, 1)
     ]
     text = format_terminal_table(rows, columns=columns) + ("\n\n" + "\n".join(findings) if findings else "")
     for each in looked:
