@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 ROOM_MIB = 768
 LOCKS_MIB = 2
+MINUTES_PER_RUN = 3
 
 
 def main() -> int:
@@ -45,7 +46,7 @@ def main() -> int:
     ]
     done: list[Ran] = []
     try:
-        for ran in run_cases(asked.lab, drawn, asked.minutes, keep=asked.keep):
+        for ran in run_cases(asked.lab, drawn, asked.minutes or MINUTES_PER_RUN * len(drawn), keep=asked.keep):
             done.append(ran)
             say("\n".join([format_run(ran), *list_errors(ran)]))
     except (LabError, NoAnswerError, DockerException) as error:
@@ -56,6 +57,8 @@ def main() -> int:
         return 130
     finally:
         print_summary(done, asked.record)
+        if len(done) < len(drawn):
+            say(f"robustness: only {len(done)} of {len(drawn)} runs were carried out")
     return 1 if any(ran.wrong for ran in done) else 0
 
 
@@ -80,7 +83,7 @@ def build_parser() -> argparse.ArgumentParser:
         "--control-plane", choices=OF_SHAPE, default="none", help="with one its API servers are written to"
     )
     top.add_argument("--lost", action="store_true", help="a majority is killed and wiped before each restore")
-    top.add_argument("--minutes", type=float, default=60.0, help="no run begins later")
+    top.add_argument("--minutes", type=float, help="no run begins later; default: 3 for each run")
     top.add_argument("--record", type=Path, help="append to this file, and sum up everything in it")
     top.add_argument("--lab", default="robustness", help="its name")
     top.add_argument("--keep", action="store_true", help="leave the lab as it is where a run fails, and stop there")
