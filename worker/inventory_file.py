@@ -1,6 +1,7 @@
 """Find and load the inventory file."""
 
 import os
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from quorate.inventory.stores import Store
 from quorate.text.encoding import decode_file_text
 
 CONFIG_PLACES = ("quorate.yaml", "/etc/quorate/quorate.yaml")
+STATE_DIR_LINE = re.compile(r"""^state_dir:[ \t]*(["']?)(/.*?)\1[ \t]*(?:[ \t]#.*)?$""", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,3 +67,15 @@ def load_settings(option: Path | None) -> Settings:
     return Settings(
         path.resolve(), *parse_with_warnings(decode_file_text(data, str(path)), str(path)), source=path.absolute()
     )
+
+
+def salvage_settings(path: Path) -> Settings | None:
+    """Read only `state_dir` from an invalid inventory, to find its daemon. None unless a daemon has run there."""
+    try:
+        found = STATE_DIR_LINE.search(read_user_file(path).decode(errors="replace"))
+    except OSError:
+        return None
+    if not found or not os.path.lexists(f"{found[2]}/daemon.lock"):
+        return None
+    inventory = Inventory.model_construct(apiVersion="quorate/v1", state_dir=found[2], stores={}, clusters={})
+    return Settings(path.resolve(), inventory)

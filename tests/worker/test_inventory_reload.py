@@ -7,8 +7,10 @@ from typing import Any
 
 import pytest
 
+from quorate.errors import BadInput
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, RECIPIENT, format_inventory
 from tests.support.rolling_states import entry
+from worker.cli.options import CliContext
 from worker.daemon.inventory_reload import QUIET_POLLS, InventoryInForce, InventoryWatch
 from worker.daemon.registry import WORKFLOWS
 from worker.inventory_file import load_settings
@@ -156,6 +158,22 @@ async def test_broken_or_missing_file_leaves_the_old_inventory_with_a_finding(
     file.write()
     await file.settle()
     assert (file.find_problems(), file.read_history()) == ([], [("edit", "broken"), ("edit", "unchanged")])
+
+
+async def test_error_about_broken_file_says_whether_its_daemon_goes_on(file: WatchedFile) -> None:
+    def read_error(path: Path) -> str:
+        with pytest.raises(BadInput) as raised:
+            CliContext(config=path).read()
+        return str(raised.value)
+
+    broken, copy = f"state_dir: {file.state}\nclusters: [", file.path.with_name("copy.yaml")
+    file.path.write_text(broken)
+    copy.write_text(broken)
+    await file.settle()
+    with lock_state_directory(file.inventory.settings):
+        assert "keeps its previous inventory" in read_error(file.path)
+        assert "daemon" not in read_error(copy).replace(str(copy), "")
+    assert "daemon" not in read_error(file.path).replace(str(file.path), "")
 
 
 async def test_file_is_not_read_while_it_still_changes(file: WatchedFile) -> None:

@@ -91,10 +91,18 @@ class CliContext:
 
     def read(self) -> "Settings":
         """The inventory alone, without the state directory."""
-        from worker.inventory_file import load_settings
+        from worker.inventory_file import find_inventory_path, load_settings
 
-        with gc_disabled():
-            return load_settings(self.config)
+        path = find_inventory_path(self.config)
+        try:
+            with gc_disabled():
+                return load_settings(path)
+        except BadInput as error:
+            from worker.runtime.inventory_status import describe_inventory_in_force
+
+            if in_force := describe_inventory_in_force(path):
+                raise BadInput(f"{error}\n{in_force}", next=error.next) from error
+            raise
 
     def wiring(self, *, begins_operation: bool = False) -> "Wiring":
         from worker.runtime.wiring import Wiring

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -33,7 +32,6 @@ STOP_UNHEARD_S = 20.0  # if no server can receive the result of a step
 SILENT_S = 3.0  # after that the user is told what the command waits for
 KILL_S = 10.0
 TAIL_LINES = 12
-STATE_DIR_LINE = re.compile(r"""^state_dir:[ \t]*(["']?)(/.*?)\1[ \t]*(?:[ \t]#.*)?$""", re.MULTILINE)
 
 DetachOption = Annotated[
     bool, typer.Option("--detach", "-d", help="Run in the background; the log is STATE_DIR/daemon.log.")
@@ -91,32 +89,21 @@ def down(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
 def find_settings_for_stop(here: CliContext) -> "Settings":
     """Return the settings. Of a broken inventory the line with `state_dir` is enough to find the daemon."""
-    from quorate.inventory.models import Inventory
-    from worker.inventory_file import Settings, find_inventory_path
+    from worker.inventory_file import find_inventory_path, salvage_settings
     from worker.state.state_directory import enter_state_directory
 
     try:
         return here.settings()
     except BadInput as error:
         path = find_inventory_path(here.config)
-        if not (state := search_state_directory(path)):
+        if not (settings := salvage_settings(path)):
             raise BadInput(
                 f"{error}\nThe daemon cannot be found without the line `state_dir`",
                 next="pgrep -af -- '(quorate|-m worker).* up'  # then: kill PID; or: systemctl stop quorate",
             ) from error
-        print_warning(f"{path} is not valid, so only its state_dir is used: {state}")
-    enter_state_directory(Path(state), path)
-    inventory = Inventory.model_construct(apiVersion="quorate/v1", state_dir=state, stores={}, clusters={})
-    return Settings(path.resolve(), inventory)
-
-
-def search_state_directory(config: Path) -> str:
-    """Return the state directory that the text of an inventory names; "" unless a daemon has used it."""
-    try:
-        found = STATE_DIR_LINE.search(config.read_text(errors="replace"))
-    except OSError:
-        return ""
-    return found[2] if found and os.path.lexists(f"{found[2]}/daemon.lock") else ""
+        print_warning(f"{path} is not valid, so only its state_dir is used: {settings.state}")
+    enter_state_directory(settings.state, path)
+    return settings
 
 
 def wait_for_other_daemon(settings: "Settings") -> None:

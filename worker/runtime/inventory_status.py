@@ -7,7 +7,7 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from quorate.diagnosis.finding import Finding
-from worker.inventory_file import Settings
+from worker.inventory_file import Settings, salvage_settings
 from worker.runtime.daemon_status import is_daemon_running, read_status_file
 from worker.runtime.temporal_server import replace_file
 
@@ -71,6 +71,15 @@ def read_reload_request(state: Path) -> ReloadRequest:
     """Read the last request; its id is empty if there has been none."""
     record = read_status_file(state / REQUEST_FILE)
     return ReloadRequest(str(record.get("id", "")), str(record.get("actor", "")))
+
+
+def describe_inventory_in_force(broken_file: Path) -> str:
+    """Say what the daemon of an invalid inventory does; "" if no daemon runs with this file."""
+    settings = salvage_settings(broken_file)
+    status = read_inventory_status(settings.state) if settings and is_daemon_running(settings) else None
+    if status is None or Path(status.config).resolve() != broken_file.resolve():
+        return ""
+    return "The daemon keeps its previous inventory and its schedules. It reads this file again when you save it."
 
 
 def find_inventory_findings(settings: Settings) -> tuple[Finding, ...]:
