@@ -6,6 +6,7 @@ from typing import Any, Protocol, TypeVar
 from temporalio import workflow
 from temporalio.common import SearchAttributeKey, SearchAttributePair, TypedSearchAttributes
 from temporalio.exceptions import ApplicationError
+from temporalio.exceptions import TimeoutError as TimedOut
 from temporalio.workflow import ChildWorkflowCancellationType, ChildWorkflowHandle, ParentClosePolicy
 
 with workflow.unsafe.imports_passed_through():
@@ -79,7 +80,7 @@ def build_search_attributes(attributes: tuple[str, ...], kind: str, request: Chi
 
 
 def format_error(error: BaseException) -> str:
-    """Return the message of the innermost error."""
-    while error.__cause__ is not None and not isinstance(error, ApplicationError):
+    """Return the message of the error or time-out that has ended an activity or a child."""
+    while error.__cause__ is not None and not isinstance(error, ApplicationError | TimedOut):
         error = error.__cause__
-    return error.message if isinstance(error, ApplicationError) else str(error)
+    return timeouts.describe_failure(error)

@@ -28,6 +28,7 @@ with workflow.unsafe.imports_passed_through():
         describe_sandbox_leftover,
     )
     from workflows import timeouts
+    from workflows.child_operations import format_error
     from workflows.linear import STEP_ATTEMPTS, LinearOperation
     from workflows.uncancellable import finish_despite_cancel
 
@@ -123,7 +124,7 @@ class Prove(LinearOperation):
         except ActivityError as error:
             if get_cause_kind(error) != Corrupt.kind:
                 raise
-            return format_cause(error)
+            return format_error(error)
         return ""
 
     async def served(self) -> None:
@@ -132,7 +133,7 @@ class Prove(LinearOperation):
             try:
                 told = await self.forward(key, ApiServerResult)
             except ActivityError as error:
-                told = ApiServerResult(wrong=format_cause(error))
+                told = ApiServerResult(wrong=format_error(error))
                 self.go_on()
             notes, facts = (*self.task.notes, *told.notes), {**self.task.facts, **told.facts}
             self.task = replace(self.task, notes=notes, facts=facts, unserved=told.wrong)
@@ -144,7 +145,7 @@ class Prove(LinearOperation):
         try:
             await self.step("remove", type(None), attempts=NO_LIMIT if self.held else STEP_ATTEMPTS)
         except ActivityError as error:
-            return describe_sandbox_leftover(self.task.request, format_cause(error)) if self.held else ""
+            return describe_sandbox_leftover(self.task.request, format_error(error)) if self.held else ""
         return ""
 
     async def forward(self, key: str, result: type[T], verb: str = "") -> T:
@@ -201,7 +202,3 @@ class Prove(LinearOperation):
 
 def get_cause_kind(error: ActivityError) -> str:
     return (error.cause.type or "") if isinstance(error.cause, ApplicationError) else ""
-
-
-def format_cause(error: ActivityError) -> str:
-    return error.cause.message if isinstance(error.cause, ApplicationError) else str(error.cause or error)

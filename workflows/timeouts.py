@@ -10,8 +10,8 @@ from typing import Any
 
 from temporalio import workflow
 from temporalio.common import RetryPolicy
+from temporalio.exceptions import ApplicationError, TimeoutType
 from temporalio.exceptions import TimeoutError as TimedOut
-from temporalio.exceptions import TimeoutType
 from temporalio.workflow import ActivityCancellationType
 
 from quorate.engine.step_budget import UNATTENDED_TIME
@@ -37,7 +37,7 @@ def describe_timeout(kind: TimeoutType | None, last_error: str = "") -> str:
 def describe_failure(error: BaseException | None) -> str:
     """Return the message of a step's failure, in Quorate's words if it is a time-out of the server."""
     if isinstance(error, TimedOut):
-        return describe_timeout(error.type)
+        return describe_timeout(error.type, error.cause.message if isinstance(error.cause, ApplicationError) else "")
     return getattr(error, "message", str(error))
 
 

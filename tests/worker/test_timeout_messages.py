@@ -5,22 +5,32 @@ from pathlib import Path
 
 import pytest
 from temporalio.api.enums.v1 import TimeoutType
-from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure, ServerFailureInfo, TimeoutFailureInfo
+from temporalio.api.failure.v1 import (
+    ActivityFailureInfo,
+    ApplicationFailureInfo,
+    Failure,
+    ServerFailureInfo,
+    TimeoutFailureInfo,
+)
 from temporalio.api.workflow.v1 import PendingActivityInfo
+from temporalio.converter import DataConverter
 
+from activities.adapters.ssh import describe_command
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedy_wait import RemedyWait, add_remedy_wait
 from quorate.diagnosis.rules import collect_findings
 from quorate.errors import NoAnswer
 from quorate.inventory.remedy_policy import FaultKind
-from quorate.remote.command import build_node
+from quorate.remote.command import Command, build_node
 from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import etcd_node, observe, settings
 from worker.cli.doctor_node import format_reach_command
 from worker.cli.options import CliContext
+from worker.cli.schedule import format_schedule_notes
 from worker.cli.status import render_remedy
 from worker.runtime.activity_status import read_activity
 from worker.state.remedy_waits import FRESH_S, read_remedy_waits, write_remedy_waits
+from workflows.child_operations import format_error
 
 OWN_FAILURE = Failure(message="a is slow", application_failure_info=ApplicationFailureInfo(type="unreachable"))
 
@@ -54,6 +64,27 @@ async def test_missed_heartbeat_is_explained_with_the_error_before_it() -> None:
     status = await read_activity("a", PendingActivityInfo(last_failure=failure))
     assert status.failure.startswith("the step reported no progress in time")
     assert status.failure.endswith("before that: a is slow")
+
+
+@pytest.mark.parametrize(("cause", "ending"), [(None, "has stopped"), (OWN_FAILURE, "before that: a is slow")])
+async def test_timeout_that_ends_a_step_is_explained_in_records(cause: Failure | None, ending: str) -> None:
+    missed = TimeoutFailureInfo(timeout_type=TimeoutType.TIMEOUT_TYPE_HEARTBEAT)
+    timeout = Failure(message="activity Heartbeat timeout", timeout_failure_info=missed, cause=cause)
+    failure = Failure(message="Activity task timed out", activity_failure_info=ActivityFailureInfo(), cause=timeout)
+    message = format_error(await DataConverter.default.decode_failure(failure))
+    assert message.startswith("the step reported no progress in time")
+    assert message.endswith(ending)
+
+
+def test_error_quotes_a_command_but_no_long_script() -> None:
+    assert describe_command(Command(("cat", "/etc/etcd.env"))) == "`cat /etc/etcd.env`"
+    assert describe_command(Command(("sh", "-c", "true; " * 100))) == "a script"
+
+
+def test_schedule_says_why_its_last_run_was_skipped() -> None:
+    last = {"outcome": "skipped", "reason": "restore-1 runs"}
+    notes = format_schedule_notes({"cluster": "demo", "findings": [], "paused": False, "last": last}, CliContext())
+    assert notes == ["demo: the last run was skipped: restore-1 runs"]
 
 
 @pytest.mark.parametrize(
