@@ -23,10 +23,13 @@ from quorate.engine.operation import RestoreRequest
 from quorate.engine.plan import Plan
 from quorate.errors import Archived, BadInput, QuorateError, Refusal
 from quorate.inventory.models import Cluster
+from quorate.node.etcd_release import parse_program_version
 from quorate.node.etcd_servers_flag import list_url_searches
 from quorate.node.probe import NodeState, Probe
+from quorate.node.temporary_etcd import find_etcd_program
 from quorate.ports import ObjectStore
-from quorate.remote.command import Node, build_node
+from quorate.remote.command import Command, Node, build_node
+from quorate.restore.gates import list_doubtful_versions
 from quorate.restore.kept_data import find_kept_data
 from quorate.restore.removed_members import (
     RemovedMember,
@@ -88,7 +91,7 @@ class RestoreSurveyor(ClusterSurveyor):
             seen = self._listed(request, seen)
         if not (request.from_member or request.from_kept):
             seen = self._sealed(request, self._afresh(request, seen))
-        seen = self.with_forwarding(request.cluster, request.settings, seen)
+        seen = self.with_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
         if kubernetes := request.settings.kubernetes:
             why = self.why_no_kubeconfig(kubernetes.kubeconfig)
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
@@ -96,6 +99,21 @@ class RestoreSurveyor(ClusterSurveyor):
             seen = replace(seen, kubeconfig=why)
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         return replace(plan_restore(request, seen), ways=find_recovery_options(exclude_left_out_nodes(case)))
+
+    def _add_installed_versions(self, request: RestoreRequest, seen: ClusterState) -> ClusterState:
+        """Ask etcd's program for its version, where neither a member nor a backup tells it."""
+        settings = request.settings
+
+        def read_version(name: str) -> str:
+            program = find_etcd_program(settings, seen.reachable[name])
+            if not program.startswith("/"):
+                return ""
+            node = build_node(request.cluster, settings, settings.member(name, request.cluster))
+            printed = b"".join(self.hosts.read(node, Command((program, "--version"))))
+            return parse_program_version(printed.decode(errors="replace"))
+
+        answers = ask_all(list_doubtful_versions(settings, seen), read_version)
+        return replace(seen, installed={name: each for name, each in answers.items() if isinstance(each, str)})
 
     def bundled(self, request: RestoreRequest) -> tuple[ClusterState, Manifest]:
         """Return the survey, and the present manifest of the backup with the node's bundle.

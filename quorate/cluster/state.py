@@ -62,6 +62,7 @@ class ClusterState:
     left_out: tuple[str, ...] = ()  # members that the plan leaves out, because they are gone for good
     left_out_by: dict[str, str] = field(default_factory=dict)  # by name, the restore that left a member out
     late_reads: frozenset[str] = frozenset()  # members whose linearizable read timed out
+    installed: dict[str, str] = field(default_factory=dict)  # etcd's version by node, if no member answers for it
     timeout_s: float = 0.0  # how long the survey waited for each answer; 0 for the usual short limits
 
     @property

@@ -338,9 +338,10 @@ def find_upgraded_version(cluster: Cluster, seen: ClusterState, origin: RestoreO
     if not origin.version:
         return ""
     major, minor, _ = parse_vendor_version(origin.version)
-    tools = (find_restore_tool(cluster.etcd, node) for node in seen.reachable.values())
+    tools = {name: find_restore_tool(cluster.etcd, node) for name, node in seen.reachable.items()}
     running = [each.version for each in seen.answering.values()] or [
-        tool.version if tool.image else get_newest_version(seen) for tool in tools
+        tool.version if tool.image else seen.installed.get(name) or get_newest_version(seen)
+        for name, tool in tools.items()
     ]
     versions = {each and get_minor_version(each) for each in (*running, *list_tool_versions(cluster, seen).values())}
     following = f"{major}.{minor + 1}"
@@ -350,6 +351,17 @@ def find_upgraded_version(cluster: Cluster, seen: ClusterState, origin: RestoreO
 def get_newest_version(seen: ClusterState) -> str:
     """Return etcd's version at the newest backup. Every upgrade ends with one."""
     return seen.manifests[-1].source.version if seen.manifests else ""
+
+
+def list_doubtful_versions(cluster: Cluster, seen: ClusterState) -> tuple[str, ...]:
+    """List the nodes of a stopped cluster whose tool suggests an upgrade that no backup shows."""
+    newest = get_newest_version(seen)
+    if seen.answering or not newest:
+        return ()
+    tools = list_tool_versions(cluster, seen)
+    return tuple(
+        name for name, tool in tools.items() if tool and get_minor_version(tool) != get_minor_version(newest)
+    )
 
 
 def describe_newer_etcd(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> Iterator[str]:

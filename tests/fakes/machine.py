@@ -84,6 +84,8 @@ class FakeHosts:
         ]
         if command.argv[0] == "sha256sum":
             yield from summed(there, command.argv[2:])
+        elif command.argv[1:] == ("--version",) and command.argv[0] in there.tools:
+            yield f"etcd Version: {there.tools[command.argv[0]]}\n".encode()
         elif answer := bundled(there, command):
             yield from answer
         elif "/released" in str(command):
