@@ -21,7 +21,8 @@ from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import Denied, QuorateError, Unreachable
-from quorate.kubernetes.kubeadm_fields import correct_server_list, correct_versions, list_record_fields
+from quorate.kubernetes.kubeadm_config import has_local_etcd
+from quorate.kubernetes.kubeadm_fields import correct_server_list, correct_versions, list_record_edits
 from quorate.node.probe import NodeState, Probe
 from quorate.ports import ApiServerClient
 from quorate.remote.command import Ticket
@@ -66,17 +67,22 @@ class CorrectionActivities:
         nodes = {share.member: share.node for share in task.shares}
         states = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], Probe(running=True)), SURVEY_S)
         images = find_running_images(each for each in states.values() if isinstance(each, NodeState))
+        unknown = ""
 
         def correct(api: ApiServerClient, audit: AuditWriter) -> None:
+            nonlocal unknown
             old = api.read_kubeadm_config()
             new = correct_versions(old, images, task.snapshot.etcd_version)
             if task.added_members or task.former_hosts:
                 new = correct_server_list(new, tuple(share.target.url for share in task.shares), task.former_hosts)
-            if changed := list_record_fields(new).items() - list_record_fields(old).items():
-                argv = ("configmap", "kube-system/kubeadm-config", *sorted(map("=".join, changed)))
-                audit.called(argv, lambda: api.write_kubeadm_config(new))
+            if edits := list_record_edits(old, new):
+                audit.called(
+                    ("configmap", "kube-system/kubeadm-config", *edits), lambda: api.write_kubeadm_config(new)
+                )
+            if has_local_etcd(old) and not images.etcd:
+                unknown = "the nodes did not answer in time, or do not all have the same image of etcd"
 
-        if error := self._insist(attempt, correct):
+        if error := self._insist(attempt, correct) or unknown:
             finding = (
                 f"kubeadm's record may name the versions and members of the backup, and was not corrected: {error}; "
                 f"compare it with what runs: `{EDIT_RECORD}`"

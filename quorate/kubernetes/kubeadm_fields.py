@@ -9,7 +9,13 @@ from urllib.parse import urlsplit
 import yaml
 
 from quorate.kubernetes.kubeadm_config import has_local_etcd, parse_config, set_etcd_image
-from quorate.kubernetes.kubeadm_record import read_etcd_servers, set_etcd_servers
+from quorate.kubernetes.kubeadm_record import (
+    drop_etcd_arguments,
+    read_etcd_arguments,
+    read_etcd_servers,
+    set_etcd_servers,
+)
+from quorate.node.unknown_flags import explain_unknown_flag
 
 VERSION_FIELD = "kubernetesVersion"
 TAG_FIELD, REPOSITORY_FIELD = "etcd.local.imageTag", "etcd.local.imageRepository"
@@ -45,6 +51,12 @@ def list_record_fields(text: str) -> dict[str, str]:
     return {TAG_FIELD: "", **fields} if has_local_etcd(text) else fields
 
 
+def list_record_edits(old: str, new: str) -> list[str]:
+    """List the differences as `FIELD=VALUE`, and a field that is gone as `FIELD-`."""
+    before, after = list_record_fields(old), list_record_fields(new)
+    return sorted((*map("=".join, after.items() - before.items()), *(f"{each}-" for each in before.keys() - after)))
+
+
 def _flatten(path: str, value: Any) -> Iterator[tuple[str, str]]:
     """Name the entries of a list of arguments or volumes, so that both of kubeadm's forms give the same fields."""
     if isinstance(value, list) and all(isinstance(each, dict) and "name" in each for each in value):
@@ -73,8 +85,20 @@ def correct_versions(text: str, running: RunningImages, snapshot_version: str) -
         return text
     tagged = re.match(r"v?(\d+\.\d+\.\d+)", tag)
     other_etcd = tagged is not None and snapshot_version not in {"", tagged[1]}
+    if tagged and other_etcd:
+        text = drop_removed_arguments(text, recorded_for=snapshot_version, running=tagged[1])
     outdated = fields[TAG_FIELD] != tag if fields[TAG_FIELD] else other_etcd and not upgraded
     return set_etcd_image(text, running.etcd) if outdated else text
+
+
+def drop_removed_arguments(text: str, *, recorded_for: str, running: str) -> str:
+    """Drop the arguments that only the etcd of the backup knew: the next node that kubeadm sets up would exit."""
+    removed = [
+        flag
+        for flag in read_etcd_arguments(text)
+        if explain_unknown_flag(flag, running) and not explain_unknown_flag(flag, recorded_for)
+    ]
+    return drop_etcd_arguments(text, removed) if removed else text
 
 
 def correct_server_list(text: str, member_urls: tuple[str, ...], former_hosts: Collection[str]) -> str:

@@ -1,5 +1,6 @@
 """Read from kubeadm's ClusterConfiguration how a node joins, and which members the API servers list."""
 
+from collections.abc import Collection
 from typing import Any
 
 import yaml
@@ -42,6 +43,16 @@ def set_etcd_servers(text: str, urls: tuple[str, ...]) -> str:
     else:
         for each in arguments:
             each.update({"value": ",".join(urls)} if each.get("name") == SERVERS_FLAG else {})
+    return yaml.safe_dump(config)
+
+
+def drop_etcd_arguments(text: str, names: Collection[str]) -> str:
+    config = parse_config(text)
+    local = config["etcd"]["local"]
+    if isinstance(arguments := local["extraArgs"], dict):
+        local["extraArgs"] = {name: value for name, value in arguments.items() if name not in names}
+    else:
+        local["extraArgs"] = [each for each in arguments if each.get("name") not in names]
     return yaml.safe_dump(config)
 
 

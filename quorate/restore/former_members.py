@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.data_source import RestoreOrigin
 from quorate.inventory.machines import Member
+from quorate.node.kubeadm_settings import copy_taints
 from quorate.ports import KubeNode
 
 ROLE_PREFIX = "node-role.kubernetes.io/"
@@ -73,5 +74,4 @@ def find_control_plane_role(nodes: Iterable[KubeNode]) -> NodeRole | None:
         for key, value in marked[0].labels.items()
         if (key.startswith(ROLE_PREFIX) or key == LOAD_BALANCER_LABEL) and all(key in each.labels for each in marked)
     }
-    taints = (each for each in marked[0].taints if each.startswith(ROLE_PREFIX))
-    return NodeRole(labels, tuple(taint for taint in taints if all(taint in each.taints for each in marked)))
+    return NodeRole(labels, copy_taints([each.taints for each in marked]) or ())

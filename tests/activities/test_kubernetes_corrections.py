@@ -20,8 +20,9 @@ from tests.support.restore_on_fakes import healthy_machine
 from tests.support.services import memory_services
 
 ROLE = "node-role.kubernetes.io/control-plane"
+UNREACHABLE = "node.kubernetes.io/unreachable:NoSchedule"
 RETIRED = KubeNode(
-    "old", ("10.0.0.9",), labels={ROLE: "", "zone": "east"}, taints=(f"{ROLE}:NoSchedule", "x:NoSchedule")
+    "old", ("10.0.0.9",), labels={ROLE: "", "zone": "east"}, taints=(f"{ROLE}:NoSchedule", UNREACHABLE)
 )
 NEW = KubeNode("node-c", ("10.0.0.3",))
 WORKER = KubeNode("w1", ("10.0.9.1",))
@@ -62,6 +63,20 @@ def test_new_member_gets_only_the_role_of_the_restored_control_plane(tmp_path: P
     api = RestoredApiServer({}, 1, registered=(RETIRED, NEW, WORKER))
     assert run_step(api, "restore_roles", tmp_path) == ()
     assert api.marked == {"node-c": ({ROLE: ""}, (f"{ROLE}:NoSchedule",))}
+
+
+def test_new_member_gets_every_taint_that_all_restored_nodes_have(tmp_path: Path) -> None:
+    reserved = replace(RETIRED, taints=("CriticalAddonsOnly=true:NoExecute",))
+    repaired = replace(reserved, name="other", taints=(*reserved.taints, "repair:NoSchedule"))
+    api = RestoredApiServer({}, 1, registered=(repaired, reserved, NEW))
+    run_step(api, "restore_roles", tmp_path)
+    assert api.marked == {"node-c": ({ROLE: ""}, reserved.taints)}
+
+
+def test_unknown_image_of_etcd_is_a_finding(tmp_path: Path) -> None:
+    api = RestoredApiServer({}, 1, record="etcd: {local: {imageTag: 3.5.33-0}}")
+    (finding,) = run_step(api, "correct_record", tmp_path)
+    assert "was not corrected: the nodes did not answer in time, or do not all have the same image" in finding
 
 
 def test_control_plane_without_a_taint_gives_none(tmp_path: Path) -> None:

@@ -16,7 +16,13 @@ from quorate.errors import Unreachable
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import Component, Kubernetes
 from quorate.inventory.stores import Store
-from quorate.kubernetes.kubeadm_fields import RunningImages, correct_server_list, correct_versions, list_record_fields
+from quorate.kubernetes.kubeadm_fields import (
+    RunningImages,
+    correct_server_list,
+    correct_versions,
+    list_record_edits,
+    list_record_fields,
+)
 from quorate.node.v2_keys import V2_NOTE
 from quorate.runbooks.backup import (
     BackupSource,
@@ -124,6 +130,18 @@ def test_kubeadms_record_gets_the_versions_that_run(
     running = RunningImages("example.com:5000/etcd:3.6.14-0", "example.com:5000/kube-apiserver:v1.34.2")
     fields = list_record_fields(correct_versions(text, running, snapshot_version))
     assert (fields["kubernetesVersion"], fields["etcd.local.imageTag"]) == expected
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    ["{enable-v2: 'true', metrics: basic}", "[{name: enable-v2, value: 'true'}, {name: metrics, value: basic}]"],
+)
+def test_kubeadms_record_loses_the_arguments_at_which_the_running_etcd_exits(arguments: str) -> None:
+    text = f"etcd: {{local: {{imageTag: 3.5.33-0, imageRepository: r, extraArgs: {arguments}}}}}"
+    assert list_record_edits(text, correct_versions(text, RunningImages("r/etcd:3.6.14-0"), "3.5.33")) == [
+        "etcd.local.extraArgs.enable-v2-",
+        "etcd.local.imageTag=3.6.14-0",
+    ]
 
 
 @pytest.mark.parametrize(("recorded", "expected"), [("old", "new"), ("proxy", "proxy")])
