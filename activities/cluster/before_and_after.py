@@ -9,7 +9,7 @@ from activities.cluster.cluster_observer import ClusterObserver
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.comparison.descriptions import Comparison, describe_differences
 from quorate.comparison.observations import Kind, Look
-from quorate.comparison.regressions import Verdict, compare_looks, list_unknown_reasons
+from quorate.comparison.regressions import Verdict, add_unset_fields, compare_looks, list_unknown_reasons
 from quorate.converge import Clock, Heartbeat
 from quorate.engine.before_and_after import LOOK_S, LookInput
 
@@ -39,7 +39,7 @@ class ComparisonActivities:
         compared = [each for each in before.observations if not any(one.covers(each) for one in accepted)]
         while True:
             after = self.observer.look_again(task.cluster, task.settings, tuple(compared), within_s=LOOK_S)
-            differences = compare_looks(before, after, task.announced)
+            differences = compare_looks(add_unset_fields(before, after), after, task.announced)
             worse = describe_differences(task.cluster, task.settings, differences, Verdict.WORSE)
             if self.clock.monotonic() >= deadline or not any(each.kind in PASSING_KINDS for each in worse):
                 starting = describe_differences(task.cluster, task.settings, differences, Verdict.STARTING)

@@ -48,7 +48,8 @@ class ClusterObserver:
 
     def look(self, cluster: str, settings: Cluster, *, within_s: float) -> Look:
         """Observe everything. What fails, or does not answer in time, becomes a gap."""
-        return self._look(cluster, settings, None, within_s)
+        unasked = Look(gaps=tuple(kubernetes.list_unasked_api_servers(settings)))
+        return merge_looks((self._look(cluster, settings, None, within_s), unasked))
 
     def look_again(
         self, cluster: str, settings: Cluster, earlier: tuple[Observation, ...], *, within_s: float

@@ -113,9 +113,10 @@ def describe_taints(old: Observation, new: Observation | None) -> Description:
 
 def describe_kubeadm_field(old: Observation, new: Observation | None) -> Description:
     recorded, running = (new.value, new.detail) if new else ("", "")
-    instead = f"{running} runs" if running else f"it was {old.value}"
+    instead = f"{running} runs" if running else f"it was {old.value or 'not set'}"
     message = f"in kubeadm's record {old.name} is {recorded or 'not set'}, but {instead}"
-    return message, f"{EDIT_RECORD}  # set {old.name} to {running or old.value}"
+    edit = f"set {old.name} to {running or old.value}" if running or old.value else f"remove {old.name}"
+    return message, f"{EDIT_RECORD}  # {edit}"
 
 
 DESCRIBERS: dict[Kind, Callable[[Observation, Observation | None], Description]] = {

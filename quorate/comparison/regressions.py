@@ -55,6 +55,13 @@ def compare_looks(before: Look, after: Look, announced: Iterable[Announcement] =
     return tuple(found)
 
 
+def add_unset_fields(before: Look, after: Look) -> Look:
+    """Add the fields that kubeadm's record has only afterwards, as empty ones, so that they are compared too."""
+    known = {each.key for each in before.observations if each.kind is Kind.KUBEADM}
+    added = (each for each in after.observations if known and each.kind is Kind.KUBEADM and each.key not in known)
+    return replace(before, observations=(*before.observations, *(replace(each, value="") for each in added)))
+
+
 def list_unknown_reasons(before: Look, after: Look, differences: Iterable[Difference]) -> Iterator[str]:
     """Say why things were not compared: they could not be seen before, or they cannot be seen now."""
     yield from dict.fromkeys(f"before: {gap.reason}" for gap in before.gaps)

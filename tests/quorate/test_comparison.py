@@ -8,7 +8,11 @@ import pytest
 
 from quorate.comparison.announcements import Announcement, announce_certificate_end, announce_loss
 from quorate.comparison.descriptions import describe_difference
-from quorate.comparison.kubernetes_observations import observe_kubeadm_record, observe_node_marks
+from quorate.comparison.kubernetes_observations import (
+    list_unasked_api_servers,
+    observe_kubeadm_record,
+    observe_node_marks,
+)
 from quorate.comparison.node_observations import observe_services, select_file_uses
 from quorate.comparison.observations import (
     MISSING,
@@ -24,9 +28,10 @@ from quorate.comparison.observations import (
     Observation,
     format_time,
 )
-from quorate.comparison.regressions import Verdict, compare_looks, list_unknown_reasons
+from quorate.comparison.regressions import Verdict, add_unset_fields, compare_looks, list_unknown_reasons
 from quorate.engine.approved_plan import Step
 from quorate.engine.before_and_after import list_announcements
+from quorate.inventory.machines import Component, Kubernetes
 from quorate.kubernetes.kubeadm_fields import RunningImages
 from quorate.node.certificates import DAY_S, YEAR_S, Certificate
 from quorate.node.file_users import FileUse, FileUser
@@ -224,6 +229,31 @@ def test_both_forms_of_kubeadms_arguments_are_the_same_fields() -> None:
     before, after = (Look(tuple(observe_kubeadm_record(text, RunningImages()))) for text in (old, new))
     assert [each.name for each in before.observations] == ["apiServer.extraArgs.audit-log-path"]
     assert compare_looks(before, after) == ()
+
+
+def test_field_that_comes_back_into_kubeadms_record_is_worse_until_it_is_removed() -> None:
+    before, after = Look((FIELD,)), Look((FIELD, replace(FIELD, name="apiServer.extraArgs.v", value="9")))
+    (difference,) = compare_looks(add_unset_fields(before, after), after)
+    assert difference.verdict is Verdict.WORSE
+    regression = describe_difference("demo", SETTINGS, difference)
+    assert regression.message == "in kubeadm's record apiServer.extraArgs.v is 9, but it was not set"
+    assert regression.next.endswith("# remove apiServer.extraArgs.v")
+    assert compare_looks(Look((regression.observation,)), before) == ()
+
+
+def test_record_that_was_not_seen_before_has_no_new_fields() -> None:
+    assert add_unset_fields(Look((UNIT,)), Look((UNIT, FIELD))) == Look((UNIT,))
+
+
+@pytest.mark.parametrize(
+    ("hosts", "unasked"),
+    [(("balancer",), ["a, b, c"]), (("127.0.0.1",), ["b, c"]), (("127.0.0.1", "127.0.0.2", "127.0.0.3"), [])],
+)
+def test_api_servers_without_a_url_of_their_own_are_unknown(hosts: tuple[str, ...], unasked: list[str]) -> None:
+    kubernetes = Kubernetes(kubeconfig="file:/admin", api_urls=tuple(f"https://{host}:6443" for host in hosts))
+    control_plane = (Component(role="kube-apiserver", unit="kube-apiserver.service"),)
+    settings = SETTINGS.model_copy(update={"kubernetes": kubernetes, "control_plane": control_plane})
+    assert [gap.reason.rpartition(" on ")[2] for gap in list_unasked_api_servers(settings)] == unasked
 
 
 def test_listing_shows_a_replaced_file_until_its_user_ends(tmp_path: Path) -> None:
