@@ -35,11 +35,12 @@ from quorate.node.certificates import Certificate, normalize_address
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import find_restore_tool
 from quorate.node.stored_tool import StoredTool
-from quorate.ports import Certificates, Cipher, EtcdClients, ObjectStores, RemoteNodes, SignatureVerifier
+from quorate.ports import Certificates, Cipher, EtcdClients, ObjectStore, ObjectStores, RemoteNodes, SignatureVerifier
 from quorate.remote.command import Node, build_node
 from quorate.restore.node_plans import list_url_ports
 from quorate.runbooks.prove import get_last_proof_time
 from quorate.runbooks.restore import build_survey_probe, get_wal_directory
+from quorate.text.control_characters import show_on_one_line
 
 T = TypeVar("T")
 ELECTION_S = 5.0  # an election timeout of one to two seconds, and a second vote after a split one
@@ -123,7 +124,7 @@ class ClusterSurveyor:
     )
     within_s: float = 0.0  # highest age of cached store contents; 0 always reads the store
     patience: SurveyTimeouts = SurveyTimeouts()
-    tell: Callable[[str], None] = ignore_message  # receives messages about slow parts
+    tell: Callable[[str], None] = ignore_message  # receives messages about slow parts and damaged records
     read_own_key: Callable[[], str] = str  # the public key with which this machine signs; "" if it has none
     patient: PatientClients | None = None  # to take a longer look by itself after a time-out
     is_logged_in: Callable[[Node], bool] = assume_no_login
@@ -333,11 +334,17 @@ class ClusterSurveyor:
         if known:
             doubts = self._doubted(catalogued, known.shelf, cluster)
             if any(each.counts for each in known.shelf.sound(doubts)):
-                links = load_lineages(self.stores.at(settings), name) if known.restores else ()
+                links = self._read_lineages(self.stores.at(settings), name) if known.restores else ()
                 return StoreContents(known.shelf, links, doubts, known.compared, known.older)
         store = self.stores.at(settings)
         shelf = catalogued.look(store)
-        return StoreContents(shelf, load_lineages(store, name), self._doubted(catalogued, shelf, cluster))
+        return StoreContents(shelf, self._read_lineages(store, name), self._doubted(catalogued, shelf, cluster))
+
+    def _read_lineages(self, store: ObjectStore, name: str) -> tuple[Lineage, ...]:
+        def name_record(key: str) -> None:
+            self.tell(f"the record {show_on_one_line(key)} in the store is damaged and is ignored")
+
+        return load_lineages(store, name, name_record)
 
     def _doubted(self, catalogued: CachedBackupIndex, shelf: BackupIndex, cluster: Cluster) -> Mapping[str, str]:
         trust = cluster.trust

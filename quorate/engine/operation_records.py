@@ -2,14 +2,15 @@
 
 import json
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 from typing import Any, TypeVar
 
-from pydantic import TypeAdapter
+from pydantic import TypeAdapter, ValidationError
 
 from quorate.audit import canonical_json
-from quorate.backup.catalogue import is_restore_outcome
+from quorate.backup.catalogue import is_restore_outcome, load_manifests
 from quorate.cluster.state import Lineage
 from quorate.engine.operation import RestoreResult
 from quorate.engine.plan import Plan
@@ -21,6 +22,7 @@ from quorate.ports import ObjectStore
 
 OUTCOME_KEY = re.compile(r"/outcome(-\d+)?\.json$")  # an operation that was taken over has one more outcome
 CLUSTER_FILE = "cluster"  # file in the state directory that names the operation's cluster
+PLANNING_S = 86400.0  # a restore chooses its snapshot after it has got its id, and clocks differ
 T = TypeVar("T")
 
 
@@ -54,50 +56,90 @@ def encode_result(result: RestoreResult) -> str:
     return canonical_json(get_type_adapter(RestoreResult).dump_python(result, mode="json"))
 
 
-def load_lineages(store: ObjectStore, cluster: str) -> tuple[Lineage, ...]:
-    """Read every restore on record in the store as a link from an old cluster id to a new one."""
-    listed = store.ls(f"{cluster}/operations/restore-")
-    records = (read_record(store, each.key) for each in listed if is_restore_outcome(each.key))
-    return tuple(link for record in records if record and (link := _parse_lineage(record)))
+def load_lineages(
+    store: ObjectStore, cluster: str, on_damaged: Callable[[str], None] = lambda _key: None
+) -> tuple[Lineage, ...]:
+    """Read every restore on record in the store as a link from an old cluster id to a new one.
+
+    A damaged record is skipped, so that it prevents no restore. `on_damaged` receives its key.
+    """
+    links = []
+    for key in filter(is_restore_outcome, (each.key for each in store.ls(f"{cluster}/operations/restore-"))):
+        if (record := read_record(store, key)) == {}:
+            continue
+        try:
+            links.append(_build_lineage(get_type_adapter(RestoreResult).validate_python(record)))
+        except ValidationError:
+            on_damaged(key)
+    return tuple(filter(None, links))
 
 
-def read_record(store: ObjectStore, key: str) -> dict[str, Any]:
-    """Read a record; empty if the store has archived it."""
+def read_record(store: ObjectStore, key: str) -> dict[str, Any] | None:
+    """Read a record; empty if the store has archived it, None if it is no JSON object with fields."""
     try:
-        found: dict[str, Any] = json.loads(b"".join(store.get(key)))
+        found = json.loads(b"".join(store.get(key)))
     except Archived:
         return {}
-    return found
+    except (ValueError, RecursionError):
+        return None
+    return found if found and isinstance(found, dict) else None
 
 
 def find_used_snapshots(store: ObjectStore, cluster: str) -> dict[str, str]:
-    """Map each snapshot to the unfinished restore whose plan names it: still open, or aborted and not yet adopted."""
+    """Map each snapshot to the unfinished restore whose plan names it: still open, or aborted and not yet adopted.
+
+    A damaged record releases no snapshot. Such an outcome does not end the restore, and such a plan may name any
+    snapshot that existed at its time.
+    """
     files: dict[str, list[str]] = {}
     for each in store.ls(f"{cluster}/operations/restore-"):
         files.setdefault(each.key.split("/")[2], []).append(each.key)
     found = {}
     for operation, keys in files.items():
         plan = f"{get_record_directory(cluster, operation)}/plan.json"
-        outcomes = [read_record(store, key) for key in keys if OUTCOME_KEY.search(key)]
-        held = plan in keys and all(each.get("outcome") == Outcome.HELD for each in outcomes)
-        if held and (planned := read_record(store, plan)):
-            found[str(planned["chosen"]["snapshot"]["id"])] = operation
+        if plan not in keys or any(_has_ended(read_record(store, key)) for key in keys if OUTCOME_KEY.search(key)):
+            continue
+        match planned := read_record(store, plan):
+            case {"chosen": {"snapshot": {"id": str(snapshot)}}}:
+                found[snapshot] = operation
+            case _ if planned != {} and (began := _find_start_time(operation)) is not None:
+                for manifest in load_manifests(store, cluster):
+                    if manifest.created_at.timestamp() <= began + PLANNING_S:
+                        found.setdefault(manifest.id, f"{operation} has a damaged plan.json and possibly")
     return found
 
 
 def find_published_snapshots(store: ObjectStore, cluster: str, since: float, until: float) -> dict[str, str]:
-    """Map each snapshot to the backup that published it, for backups that began between `since` and `until`."""
+    """Map each snapshot to the backup that published it, for backups that began between `since` and `until`.
+
+    A damaged record is skipped, like one that has expired. It could only keep a directory that has lost its manifest,
+    which no restore can choose.
+    """
     found = {}
     for each in store.ls(f"{cluster}/operations/backup-"):
-        if OUTCOME_KEY.search(each.key) and since <= parse_operation_time(each.key.split("/")[2]) <= until:
-            outcome = read_record(store, each.key)
+        began = _find_start_time(each.key.split("/")[2])
+        if OUTCOME_KEY.search(each.key) and began is not None and since <= began <= until:
+            outcome = read_record(store, each.key) or {}
             found[str(outcome.get("snapshot", ""))] = str(outcome.get("operation", ""))
     return found
 
 
-def _parse_lineage(record: dict[str, Any]) -> Lineage | None:
-    """Read the cluster ids of a restore. One aborted after etcd was verified counts too: its cluster runs on."""
-    result = get_type_adapter(RestoreResult).validate_python(record)
+def _find_start_time(operation: str) -> float | None:
+    """Return the time in the id; None for a folder that Quorate has not named."""
+    try:
+        return parse_operation_time(operation)
+    except ValueError:
+        return None
+
+
+def _has_ended(record: dict[str, Any] | None) -> bool:
+    """Tell whether an outcome ends its restore. An archived one is old, and counts as an end."""
+    outcome = (record or {}).get("outcome")
+    return record == {} or (isinstance(outcome, str) and outcome != Outcome.HELD)
+
+
+def _build_lineage(result: RestoreResult) -> Lineage | None:
+    """Take the cluster ids of a restore. One aborted after etcd was verified counts too: its cluster runs on."""
     if result.outcome not in {Outcome.RESTORED, Outcome.HELD} or not result.cluster_id:
         return None
     served = result.served_revision or (result.revision if result.outcome == Outcome.RESTORED else 0)

@@ -19,6 +19,7 @@ from quorate.engine.runbook import Outcome
 from quorate.errors import Denied, Failed, QuorateError
 from quorate.inventory.backup_policy import Retention
 from quorate.inventory.stores import Store
+from quorate.operation_ids import format_operation_id
 from quorate.runbooks.prune import PruneRequest, PruneResult, PruneStepInput
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.journal import MemoryJournal
@@ -308,3 +309,46 @@ def test_prune_removes_limited_number_of_backups_per_run(tmp_path: Path, monkeyp
     assert result.removed == (backups[0].id, backups[1].id)
     assert result.notes == ("2 more can be removed by the next run",)
     assert isinstance(prune_run.store, MemoryStore)
+
+
+DAMAGE = [b'{"oper', b'{"a":1}', b"{}", b"[1]", b"\xff", b"[" * 100_000, b'{"chosen":7,"outcome":[]}']
+
+
+def put_record(prune_run: PruneRun, operation: str, name: str, text: bytes) -> None:
+    prune_run.store.put(f"{get_record_directory('prod', operation)}/{name}", iter([text]), lambda *_: None)
+
+
+@pytest.mark.parametrize("text", DAMAGE, ids=range(len(DAMAGE)))
+def test_restore_with_damaged_outcome_keeps_its_backup(
+    prune_run: PruneRun, backups: list[Manifest], text: bytes
+) -> None:
+    put_record(
+        prune_run, "restore-1", "plan.json", json.dumps({"chosen": {"snapshot": {"id": backups[0].id}}}).encode()
+    )
+    put_record(prune_run, "restore-1", "outcome.json", text)
+    prune_run.run()
+    assert prune_run.ids == [backups[0].id, backups[3].id]
+
+
+@pytest.mark.parametrize("text", DAMAGE, ids=range(len(DAMAGE)))
+def test_unfinished_restore_with_damaged_plan_keeps_the_backups_that_it_could_use(
+    tmp_path: Path, text: bytes
+) -> None:
+    backups = [prod_manifest(minutes=2 * DAY * number, revision=100 + number) for number in range(4)]
+    prune_run = PruneRun(tmp_path, *backups)
+    operation = format_operation_id("restore", int(backups[1].created_at.timestamp() * 1000), 0)
+    put_record(prune_run, operation, "plan.json", text)
+    assert prune_run.run().removed == (backups[2].id,)
+    put_record(prune_run, operation, "outcome.json", b'{"outcome":"restored"}')
+    assert prune_run.run().removed == (backups[0].id, backups[1].id)
+
+
+def test_damaged_and_foreign_records_of_backups_do_not_stop_a_prune(prune_run: PruneRun) -> None:
+    stray = prod_manifest(minutes=10 * HOUR, revision=200)
+    prune_run.store.put(stray.key, iter([b"half"]), lambda *_: None)
+    operation = format_operation_id("backup", int(stray.created_at.timestamp() * 1000), 0)
+    put_record(prune_run, operation, "outcome.json", b'{"oper')
+    put_record(prune_run, "backup-old_copy", "outcome.json", b"{}")
+    put_record(prune_run, "restore-old_copy", "plan.json", b"")
+    result = prune_run.run()
+    assert (len(result.removed), result.strays) == (3, (stray.directory,))

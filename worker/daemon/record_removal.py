@@ -86,8 +86,5 @@ def remove_stored_records(store: ObjectStore, cluster: str, cutoff: float, neede
 
 def has_restored(store: ObjectStore, keys: Collection[str]) -> bool:
     """Return whether a proof has restored a backup. One whose outcome cannot be read is assumed to have."""
-    try:
-        outcomes = [read_record(store, key) for key in keys if OUTCOME_KEY.search(key)]
-    except ValueError:
-        return True
+    outcomes = [read_record(store, key) for key in keys if OUTCOME_KEY.search(key)]
     return any(not each or each.get("snapshot") for each in outcomes)
