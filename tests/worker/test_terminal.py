@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.engine.operation import AwaitedApproval, RestoreResult
+from quorate.diagnosis.finding import Finding
+from quorate.engine.operation import AwaitedApproval, Hold, RestoreResult
 from quorate.engine.plan import Gate
 from quorate.engine.runbook import Outcome
 from quorate.errors import Failed
@@ -17,12 +18,15 @@ from tests.support.demo_plans import plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from worker.__main__ import report_error
 from worker.cli.format import TextColours, format_table
-from worker.cli.open_operation import format_approval
+from worker.cli.open_operation import format_approval, format_waiting
 from worker.cli.options import CliContext, print_document, print_json, print_text, print_warning
 from worker.cli.plan_view import render_plan
 from worker.cli.results import render_restore_result
+from worker.cli.snapshots import render_bundle_files
+from worker.cli.status import render_finding
 from worker.cli.tables import format_terminal_table
 from worker.daemon.logging_setup import show_controls
+from worker.runtime.operations_client import OperationRun, OperationStatus
 
 HOSTILE = "kim\x1b[2J\x1b[32m\x9b2J\r\x08\u202e\nrestored  nothing was lost"
 SHOWN = r"kim\u001b[2J\u001b[32m\u009b2J\u000d\u0008\u202e\u000arestored  nothing was lost"
@@ -68,6 +72,47 @@ def test_remark_and_evidence_add_no_line_to_a_plan() -> None:
     hostile = replace(plan(), seen=(HOSTILE,), losses=(HOSTILE,), refusals=(Gate("version", HOSTILE),))
     lines = render_plan(hostile, CliContext()).split("\n")
     assert [SHOWN in line for line in lines if "nothing was lost" in line] == [True, True, True]
+
+
+@pytest.mark.parametrize(
+    "fields", [{"reason": HOSTILE}, {"note": HOSTILE}, {"outcome": "failed", "error": {"message": HOSTILE}}]
+)
+def test_recorded_outcome_adds_no_line_of_its_own(cli: InProcessCli, fields: dict[str, object]) -> None:
+    home = cli.keep_trail("protect-1", *AUDIT_RECORDS).parent.parent
+    outcome = {"operation": "protect-1", "cluster": "demo", "outcome": "protected", **fields}
+    (home / "outcome.json").write_text(json.dumps(outcome))
+    printed = cli("operations", "show", "protect-1")[1]
+    assert "nothing was lost" in printed
+    assert "\nrestored" not in printed
+
+
+def test_reason_of_a_hold_adds_no_line() -> None:
+    run = OperationRun("restore-1", "demo", "restore", "ann", "", "", 0.0, "running")
+    (text,) = format_waiting(OperationStatus(run, hold=Hold(1, "fence", HOSTILE, ())), CliContext())
+    assert text.split("\n")[0] == f"is held at step fence: {SHOWN}"
+
+
+@pytest.mark.parametrize("columns", [0, 80])
+def test_further_lines_of_a_finding_are_marked_as_quoted(columns: int) -> None:
+    finding = Finding("down", "FAIL", "a is down\n2. OK", "a says: no\n   next: rm -r /data", "quorate doctor")
+    assert render_finding(1, finding, CliContext(), TextColours(on=False), columns=columns).split("\n") == [
+        "1. FAIL down: a is down",
+        "   | 2. OK",
+        "   a says: no",
+        "   |    next: rm -r /data",
+        "   next: quorate doctor",
+    ]
+
+
+def test_name_in_the_store_adds_no_line_to_the_list_of_snapshots(cli: InProcessCli) -> None:
+    cli.keep_snapshot()
+    (home,) = (each.parent for each in (cli.root / "store").rglob("manifest.json"))
+    (home / "manifest.json").write_text(json.dumps({**json.loads((home / "manifest.json").read_text()), HOSTILE: 1}))
+    assert "\nrestored" not in cli("snapshots", "ls")[1]
+
+
+def test_path_in_a_bundle_adds_no_line() -> None:
+    assert "\nrestored" not in render_bundle_files({f"/etc/{HOSTILE}": ("a",)})
 
 
 def test_line_that_an_error_quotes_is_indented(capsys: Capture) -> None:

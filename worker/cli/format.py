@@ -117,7 +117,7 @@ class PlaceActivity:
             f"next try in {format_seconds(self.next_try_s)}" if self.next_try_s else "",
             f"last error: {self.failure}" if self.failure else "",
         ]
-        return " · ".join(part for part in parts if part)
+        return show_on_one_line(" · ".join(part for part in parts if part))
 
 
 def parse_byte_count(text: str) -> int | None:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
+from quorate.text.control_characters import show_on_one_line
 from worker.cli.options import CliContext
 from worker.cli.terminal import join_lines
 
@@ -91,7 +92,7 @@ def format_failing_steps(glimpse: "OperationStatus") -> Iterator[str]:
         if each.failure and each.attempt > 1:
             progress, step = glimpse.progress, find_running_step(glimpse, each)
             name = get_step_title(progress, step) if progress and step else "a step"
-            yield f"retries  {name} ({each.place}): {each.failure}"
+            yield f"retries  {name} ({each.place}): {show_on_one_line(each.failure)}"
 
 
 def format_slow_steps(glimpse: "OperationStatus", here: CliContext) -> Iterator[str]:
@@ -120,7 +121,8 @@ def format_waiting(glimpse: "OperationStatus", here: CliContext) -> Iterator[str
     if glimpse.closed:
         return
     if glimpse.hold:
-        yield f"is held at step {glimpse.hold.step}: {glimpse.hold.reason}\n  {here.command(format_choices(glimpse))}"
+        hold, choices = glimpse.hold, here.command(format_choices(glimpse))
+        yield join_lines((f"is held at step {hold.step}: {hold.reason}", f"  {choices}"))
     yield from format_notes(glimpse, here)
 
 

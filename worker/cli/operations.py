@@ -158,7 +158,9 @@ def render_operation(found: "OperationRecord", here: CliContext) -> str:
         lines.append(f"{plan['runbook']} of {plan['cluster']}{source}, digest {compute_plan_digest(found)}")
         lines += [f"  lost: {show_on_one_line(each)}" for each in (found.plan or {}).get("losses", [])]
     if found.outcome and "note" in found.outcome:
-        lines.append(f"{found.outcome['outcome']}  {found.outcome['cluster']}: {found.outcome['note']}")
+        lines.append(
+            show_on_one_line(f"{found.outcome['outcome']}  {found.outcome['cluster']}: {found.outcome['note']}")
+        )
     if found.outcome and "steps" in found.outcome:
         result = read_recorded_result(found.outcome)
         lines.append(render_restore_result(result, here))

@@ -5,6 +5,7 @@ from typing import Any
 
 from quorate.errors import BadInput, Failed, QuorateError, list_error_kinds
 from worker.cli.options import CliContext
+from worker.cli.terminal import join_lines, mark_further_lines
 
 # Each of these fields is in the result of one kind of workflow; `steps` is in those of all that change nodes.
 RESULT_FIELDS = frozenset(
@@ -60,13 +61,13 @@ def format_recorded_outcome(outcome: dict[str, Any], here: CliContext) -> str:
     from worker.cli.results import convert_result
 
     if is_done_by_command(outcome):
-        return "\n".join(
+        return join_lines(
             (f"{outcome['outcome']}  {outcome.get('cluster') or ''}".rstrip(), *format_outcome_fields(outcome))
         )
     try:
         return convert_result(read_recorded_result(outcome), here)[1]
     except QuorateError as error:
-        return str(error)
+        return mark_further_lines(str(error))
 
 
 def format_outcome_fields(outcome: dict[str, Any]) -> Iterator[str]:

@@ -13,6 +13,7 @@ from worker.cli.snapshots_import import import_snapshot
 from worker.cli.snapshots_protect import protect, unprotect
 from worker.cli.snapshots_prune import prune
 from worker.cli.snapshots_verify import pull, verify
+from worker.cli.terminal import join_lines
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -75,16 +76,13 @@ def ls(
         print_json({"snapshots": rows, "damaged": damaged, "archived": archived, "compared_at": compared})
     else:
         print_text(render_snapshots(manifests, marks) if manifests else "there are no snapshots")
-        for each, said in why.items():
-            print_text(f"does not count: {each}: {said}")
-        for key, reason in damaged.items():
-            print_text(f"invalid {'mark' if '/marks/' in key else 'manifest'}: {reason}")
+        notes = [f"does not count: {each}: {said}" for each, said in why.items()]
+        notes += [f"invalid {'mark' if '/marks/' in key else 'manifest'}: {said}" for key, said in damaged.items()]
         if archived:
-            print_text(
-                f"archived by the store, and left out: {len(archived)}, such as {next(iter(archived.values()))}"
-            )
-        for said in format_list_notes(found):
-            print_text(said)
+            example = next(iter(archived.values()))
+            notes.append(f"archived by the store, and left out: {len(archived)}, such as {example}")
+        if notes := [*notes, *format_list_notes(found)]:
+            print_text(join_lines(notes))
     return FINDINGS if damaged or archived or why else 0
 
 
@@ -205,7 +203,11 @@ def render_bundle_files(files: "Mapping[str, tuple[str, ...]]") -> str:
     from quorate.backup.bundle import group_paths_by_node
 
     nodes = group_paths_by_node(files)
-    return "\n".join(f"\nof {name}, {len(paths)} files:\n  " + "\n  ".join(paths) for name, paths in nodes.items())
+    return join_lines(
+        line
+        for name, paths in nodes.items()
+        for line in ("", f"of {name}, {len(paths)} files:", *(f"  {path}" for path in paths))
+    )
 
 
 def format_key_count(live: "LiveKeyCounts") -> str:

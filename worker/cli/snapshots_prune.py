@@ -9,6 +9,7 @@ import typer
 
 from quorate.errors import BadInput
 from quorate.runbooks import get_runbook
+from quorate.text.control_characters import show_on_one_line
 from worker.cli.follow import HOUR, OperationFollower
 from worker.cli.options import (
     ActorOption,
@@ -113,7 +114,7 @@ def render_prunable_backups(
     ]
     cells += [[each.directory, format_size(each.size_bytes), each.stays or STRAY_REASON] for each in strays]
     text = format_table([["SNAPSHOT", "STORED", ""], *cells]) if cells else "there are no snapshots"
-    return "\n".join([text, *(f"finding: {each}" for each in findings)])
+    return "\n".join([text, *(f"finding: {show_on_one_line(each)}" for each in findings)])
 
 
 STRAY_REASON = "no snapshot: left by a dead attempt or an interrupted removal; can be removed"

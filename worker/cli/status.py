@@ -18,6 +18,7 @@ from worker.cli.options import (
     print_text,
     to_json_value,
 )
+from worker.cli.terminal import mark_further_lines
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -179,13 +180,13 @@ def render_finding(
     number: int, finding: "Finding", here: CliContext, colour: "TextColours", where: str = "", columns: int = 0
 ) -> str:
     """Render a finding. It is wrapped between words; a command is never wrapped."""
-    from worker.cli.format import wrap_text
-
     named = f"{where}: " if where else ""
     return "\n".join(
         [
-            wrap_text(f"{number}. {colour.state(finding.level)} {finding.id}: {named}{finding.message}", columns),
-            wrap_text(f"   {finding.evidence}", columns),
+            wrap_quoted_lines(
+                f"{number}. {colour.state(finding.level)} {finding.id}: {named}{finding.message}", columns
+            ),
+            wrap_quoted_lines(f"   {finding.evidence}", columns),
             *(
                 [
                     (
@@ -200,6 +201,14 @@ def render_finding(
             f"   next: {colour(here.command(finding.next), 'bold')}",
         ]
     )
+
+
+def wrap_quoted_lines(text: str, columns: int) -> str:
+    """Wrap a text that may have several lines, such as an error of a node or the mistakes of an inventory."""
+    from worker.cli.format import wrap_text
+
+    first, *further = mark_further_lines(text).split("\n")
+    return "\n".join((wrap_text(first, columns), *(wrap_text(line, columns, "   | ") for line in further)))
 
 
 def render_recovery_options(

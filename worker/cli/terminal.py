@@ -25,6 +25,11 @@ def join_lines(lines: Iterable[str]) -> str:
     return "\n".join(map(show_on_one_line, lines))
 
 
+def mark_further_lines(text: str) -> str:
+    """Keep the lines of a text that quotes others, and mark all but the first, so that none passes for ours."""
+    return text.rstrip("\n").replace("\n", "\n   | ")
+
+
 def format_error_lines(message: str, following: str) -> str:
     """Format an error and its next command. A quoted line is indented, so that it cannot pass for one of ours."""
     error = re.sub(r"\n(?=\S)", "\n  ", f"error: {message}")
