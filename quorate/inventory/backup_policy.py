@@ -62,6 +62,7 @@ class Lock(StrictModel):
 
 
 INTERVAL_S_MIN = 10.0  # Temporal does not catch up on shorter intervals
+INTERVAL_S_MAX = 100 * 365 * 86400.0  # well below the longest duration that Temporal can hold
 
 
 def expand_switch(value: object) -> object:
@@ -101,6 +102,10 @@ class Schedule(StrictModel):
     def longest_s(self) -> float:
         """The longest time between two runs; 0 with neither `cron` nor `every`."""
         return parse_cron(self.cron).longest_s if self.cron else self.every or 0.0
+
+    def is_usable(self, interval_s: float) -> bool:
+        """Tell whether it can run at this interval. `.nan`, `.inf` and centuries are valid in a file, but cannot."""
+        return interval_s <= INTERVAL_S_MAX and self.jitter <= INTERVAL_S_MAX
 
 
 ScheduleSwitch = Schedule | Literal["on", "off"] | bool | None

@@ -30,6 +30,16 @@ SHAPE_BY_ERROR = {
     "tuple_type": "must be a list: write [VALUE] even for a single value, and [] for none",
     "string_type": "must be text: put it in quotes",
 }
+KEY_WITHOUT_VALUE = "unknown field without a value (not shown, since a comma may have cut it from a secret)"
+
+
+class HiddenKey(str):
+    """A key by which its line is found, but which is not printed: YAML reads `{password: a,b}` as two keys."""
+
+    __slots__ = ()
+
+    def __str__(self) -> str:
+        return hide_key(self)
 
 
 def read_mapping(text: str, name: str, fields: str) -> YamlDocument:
@@ -77,15 +87,22 @@ def list_field_mistakes(error: ValidationError) -> list[Mistake]:
     details = error.errors(include_url=False)
     parents = {detail["loc"][:length] for detail in details for length in range(len(detail["loc"]))}
     return [
-        (detail["loc"], describe_mistake(detail))
+        build_mistake(detail)
         for detail in details
         if not (detail["type"] == "too_short" and detail["loc"] in parents)
     ]
 
 
+def build_mistake(detail: ErrorDetails) -> Mistake:
+    path = detail["loc"]
+    if detail["type"] == "extra_forbidden" and detail["input"] is None:
+        return (*path[:-1], HiddenKey(path[-1])), KEY_WITHOUT_VALUE
+    return path, describe_mistake(detail)
+
+
 def describe_mistake(detail: ErrorDetails) -> str:
     kind, value = detail["type"], detail["input"]
-    if value is None and kind not in {"extra_forbidden", "missing"}:
+    if value is None and kind != "missing":
         return "is empty: give it a value, or remove the line"
     if kind in SHAPE_BY_ERROR:
         return SHAPE_BY_ERROR[kind]

@@ -10,7 +10,7 @@ from pydantic import BaseModel
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.mistakes import Mistake
-from quorate.inventory.models import Inventory
+from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
 from quorate.ssh_signatures import parse_public_key
 from quorate.text.yaml_reader import FieldPath, YamlDocument
@@ -18,6 +18,7 @@ from quorate.text.yaml_reader import FieldPath, YamlDocument
 # A fraction, as in `900.0`, is how Quorate itself writes seconds into the inventory of a bundle.
 BARE_NUMBER = re.compile(r"[-+]?(0x[0-9a-fA-F_]+|[0-9_]+(:[0-9]+)*)")
 POSITIVE_DURATIONS = frozenset({"every", "expires", "connect_timeout_s"})
+LEFT_OUT = "the daemon leaves this schedule out: write every and jitter as durations below 100 years"
 BECH32_ALPHABET = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 BECH32_GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
 
@@ -32,6 +33,7 @@ def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mist
             yield ("stores", name, "s3"), "has only one of access_key and secret_key: name both, or neither"
     for name, cluster in inventory.clusters.items():
         yield from list_backup_warnings(cluster.backup, ("clusters", name, "backup"), document)
+        yield from ((("clusters", name, *each, "schedule"), LEFT_OUT) for each in list_unusable_schedules(cluster))
         for index, approver in enumerate(cluster.approval.approvers):
             if re.search("[,;]", approver.name):
                 warning = f"{approver.name!r} is one person: list several as [kim, lee], without quotes around both"
@@ -43,6 +45,17 @@ def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mist
                 "and remedies count for both, which may turn off `maintenance`; `quorate config show` prints them"
             )
             yield ("clusters", name, "members"), warning
+
+
+def list_unusable_schedules(cluster: Cluster) -> Iterator[FieldPath]:
+    """List the sections of a cluster whose schedule cannot run."""
+    if (schedule := cluster.backup.schedule) and not schedule.is_usable(cluster.backup.expected_s):
+        yield ("backup",)
+    if cluster.maintenance and not (schedule := cluster.maintenance.schedule).is_usable(schedule.longest_s):
+        yield ("maintenance",)
+    for scenario, policy in (cluster.drills.scenarios if cluster.drills else {}).items():
+        if (schedule := policy.schedule) and not schedule.is_usable(schedule.longest_s):
+            yield "drills", "scenarios", scenario
 
 
 def list_written_values(value: object, path: FieldPath) -> Iterator[tuple[FieldPath, object]]:
@@ -58,7 +71,7 @@ def list_written_values(value: object, path: FieldPath) -> Iterator[tuple[FieldP
 
 def judge_number(field: str, value: object, spelling: str) -> str:
     """Return the warning about a count or a duration, or "". Every number with a fraction is a duration."""
-    if type(value) is int and spelling.isalpha():
+    if type(value) is int and (spelling.isalpha() or ":" in spelling):
         return f"{spelling} is read as {value}: write a number"
     if not isinstance(value, float):
         return ""

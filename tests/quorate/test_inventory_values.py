@@ -119,6 +119,7 @@ def test_member_name_that_could_change_a_command_or_path_is_refused(name: str) -
         (GOOD.replace("/state\n", "{{ state }}\n"), "q.yaml:2: a list or a mapping stands in place of a key"),
         (GOOD.replace("stores:", "stores:\x1a"), "q.yaml:3: not YAML: remove the control character U+001A"),
         (f"{GOOD}---\n{GOOD}", "q.yaml:15: a second document begins here"),
+        (GOOD + "    colour:\n", "q.yaml:14: clusters.demo.…: unknown field without a value"),
         (GOOD + "    sandbox: {host: [a]}\n", "sandbox.host: must be text"),
     ],
     ids=lambda value: value[-30:],
@@ -142,6 +143,7 @@ def test_refusal_says_what_to_write(text: str, advice: str) -> None:
         with_etcd(f"auth: 'root:{SECRET}'"),
         with_etcd(f"auth: {{root:{SECRET}}}"),
         with_etcd("auth: {user: root, password: 48151623}"),
+        with_etcd(f"auth: {{user: root, password: Tr0ub,{SECRET}}}"),
         with_etcd(f"auth: {{user: root, password: !{SECRET} }}"),
         with_etcd(f"auth: {{user: root, password: *{SECRET} }}"),
         with_etcd(f"auth: {{user: root, password: @{SECRET} }}"),
@@ -150,7 +152,7 @@ def test_refusal_says_what_to_write(text: str, advice: str) -> None:
         GOOD.replace("http://127.0.0.1:11", f"http://root:{SECRET}/x@127.0.0.1:11"),
         GOOD.replace("127.0.0.2:11", "127.0.0.1:11").replace("http://", f"http://root:{SECRET}@"),
     ],
-    ids=range(19),
+    ids=range(20),
 )
 def test_no_message_quotes_a_secret(text: str) -> None:
     message = read_refusal(text)
@@ -166,6 +168,7 @@ def test_no_message_quotes_a_secret(text: str) -> None:
         (with_backup("retention: {keep_within: 3650}"), "3650 has no unit and is read as 3650 seconds"),
         (with_backup("every: 1d, retention: {keep_within: 2h}"), "shorter than the 1d between two backups"),
         (with_backup("retention: {daily: yes}"), "retention.daily: yes is read as 1: write a number"),
+        (with_backup("retention: {daily: 1:30}"), "retention.daily: 1:30 is read as 90: write a number"),
         (with_backup("every: 1:30"), "backup.every: 1:30 has no unit and is read as 90 seconds"),
         (with_backup("every: .nan"), "backup.every: .nan is no usable duration"),
         (with_backup("bundle: "), "backup.bundle: is empty, which switches the bundle off"),

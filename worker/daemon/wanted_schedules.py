@@ -180,7 +180,7 @@ def build_calendar_spec(moment: int) -> ScheduleCalendarSpec:
 
 
 def list_wanted_schedules(settings: Settings, ours: NamespaceOwnership | None = None) -> dict[str, WantedSchedule]:
-    """List the wanted schedules of every cluster, by id."""
+    """List the wanted schedules of every cluster, by id. The inventory's warnings name those that cannot run."""
     ours = ours or read_ownership(settings)
     found = [
         WantedSchedule(
@@ -206,7 +206,8 @@ def list_wanted_schedules(settings: Settings, ours: NamespaceOwnership | None = 
         for name, cluster in settings.inventory.clusters.items()
         if cluster.maintenance
     ]
-    return {each.id: each for each in (*found, *list_drill_schedules(settings, ours))}
+    found += list_drill_schedules(settings, ours)
+    return {each.id: each for each in found if each.schedule.is_usable(each.expected_s)}
 
 
 def list_drill_schedules(settings: Settings, ours: NamespaceOwnership) -> Iterator[WantedSchedule]:
