@@ -77,5 +77,10 @@ def is_retention_shorter(old: Retention | None, new: Retention | None) -> bool:
 
 
 def is_approval_lower(old: Approval, new: Approval) -> bool:
-    """Tell whether fewer people have to approve, anybody may approve, or approvers no longer have to sign."""
-    return new.people < old.people or bool(old.names and not new.names) or bool(old.signers and not new.signers)
+    """Tell whether fewer people have to approve, anybody may, nobody has to sign, or approvals last longer."""
+    return (
+        new.people < old.people
+        or bool(old.names and not new.names)
+        or bool(old.signers and not new.signers)
+        or new.expires > old.expires
+    )

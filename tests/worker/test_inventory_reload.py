@@ -8,14 +8,17 @@ from typing import Any
 import pytest
 
 from quorate.errors import BadInput
+from quorate.restore.removed_members import RemovedMember
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, RECIPIENT, format_inventory
-from tests.support.rolling_states import entry
+from tests.support.rolling_states import entry, url
 from worker.cli.options import CliContext
+from worker.daemon import inventory_reload
 from worker.daemon.inventory_reload import QUIET_POLLS, InventoryInForce, InventoryWatch
 from worker.daemon.registry import WORKFLOWS
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import lock_state_directory
 from worker.runtime.inventory_status import HISTORY_FILE, ReloadRequest, find_inventory_findings, write_reload_request
+from worker.state.removed_members import NOTE_FILE, NOTES_ADAPTER, RemovedMemberNotes
 from workflows.admission import HoldsRequest
 
 
@@ -67,6 +70,7 @@ def file(tmp_path: Path) -> WatchedFile:
         {"backup": {"retention": None}},
         {"backup": {"recipients": [OTHER_RECIPIENT, RECIPIENT]}},
         {"approval": {"approvers": [{**KIM, "name": "lee"}]}},
+        {"approval": {"expires": "10m"}},
         {"name": "other"},
     ],
 )
@@ -83,6 +87,7 @@ async def test_edit_that_weakens_nothing_is_applied_and_recorded(file: WatchedFi
         ({"backup": {"retention": {"min_verified": 1}}}, "demo.backup.retention"),
         ({"backup": {"recipients": [OTHER_RECIPIENT]}}, "demo.backup.recipients"),
         ({"approval": {"people": 1}}, "demo.approval"),
+        ({"approval": {"expires": "30d"}}, "demo.approval"),
         ({"approval": {"approvers": []}}, "demo.approval"),
         ({"approval": {"approvers": ["kim"]}}, "demo.approval"),
         ({"top": {"records": {"keep_routine": "90d"}}}, "records.keep_routine"),
@@ -174,6 +179,61 @@ async def test_error_about_broken_file_says_whether_its_daemon_goes_on(file: Wat
         assert "keeps its previous inventory" in read_error(file.path)
         assert "daemon" not in read_error(copy).replace(str(copy), "")
     assert "daemon" not in read_error(file.path).replace(str(file.path), "")
+
+
+async def test_edit_that_the_daemon_fails_to_follow_is_a_finding_until_it_succeeds(file: WatchedFile) -> None:
+    errors: list[Exception] = []
+
+    async def apply() -> None:
+        if errors:
+            raise errors[0]
+
+    async with file.watch.keep_applied(apply):
+        errors.append(OverflowError("too large"))
+        file.write(lock_dir="/elsewhere")
+        with pytest.raises(OverflowError):
+            await file.settle()
+        (problem,) = file.find_problems()
+        assert "too large" in problem
+        errors.clear()
+        await file.watch.poll()
+        assert file.find_problems() == []
+
+
+async def leave_out_removed_member(file: WatchedFile) -> RemovedMemberNotes:
+    """Note `c` as removed, and put a file without it in force."""
+    notes = {"demo": (RemovedMember("c", (url("c", 2380),), "scale-1", 0.0),)}
+    (file.state / NOTE_FILE).write_bytes(NOTES_ADAPTER.dump_json(notes))
+    await file.settle()
+    file.write(members=[*map(entry, "ab")])
+    await file.settle()
+    assert file.is_in_force
+    return RemovedMemberNotes(file.state)
+
+
+async def test_half_saved_file_does_not_erase_the_note_of_a_removed_member(file: WatchedFile) -> None:
+    notes = await leave_out_removed_member(file)
+    file.path.write_text("clusters: [")
+    file.watch.note_signal()
+    await file.settle()
+    file.write()
+    await file.settle()
+    assert [each.name for each in notes.read("demo")] == ["c"]
+
+
+@pytest.mark.parametrize("cause", ["signal", "start", "time"])
+async def test_removed_member_is_forgotten_when_its_absence_is_confirmed_or_has_lasted(
+    file: WatchedFile, cause: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if cause == "time":
+        monkeypatch.setattr(inventory_reload, "WHOLE_FILE_S", 0.0)
+    notes = await leave_out_removed_member(file)
+    if cause == "signal":
+        file.watch.note_signal()
+    elif cause == "start":
+        file.start()
+    await file.settle()
+    assert notes.read("demo") == ()
 
 
 async def test_file_is_not_read_while_it_still_changes(file: WatchedFile) -> None:

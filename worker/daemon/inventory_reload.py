@@ -2,9 +2,11 @@
 
 import asyncio
 import hashlib
+import math
 import threading
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -31,9 +33,11 @@ from worker.runtime.inventory_status import (
     read_reload_request,
     write_inventory_status,
 )
+from worker.state.removed_members import RemovedMemberNotes
 
 POLL_S = 0.5
 QUIET_POLLS = 2  # without a further change, so that an editor has finished writing
+WHOLE_FILE_S = 600.0  # an inventory that has been in force this long is not a half-saved file
 FileVersion = tuple[int, ...]
 log = structlog.get_logger("quorate.daemon")
 
@@ -132,7 +136,8 @@ class InventoryWatch:
         self._state = inventory.settings.state
         self._apply: Callable[[], Awaitable[None]] = apply_nothing
         self._applying = asyncio.Lock()
-        self._applied = inventory.settings
+        self._applied: Settings | None = inventory.settings  # None while applying has not succeeded
+        self._forget_at = 0.0  # when notes of removed members are compared with the inventory; a start confirms it
         self._published: InventoryStatus | None = None
         self._answered = read_reload_request(self._state).id  # an old request confirms nothing
         self._signalled = False
@@ -178,13 +183,28 @@ class InventoryWatch:
             await asyncio.sleep(POLL_S)
 
     async def poll(self) -> None:
-        """Reload if there is a reason. Publish the status only when the daemon works by the new settings."""
+        """Reload if there is a reason. Publish success only when the daemon works by the new settings."""
         confirmed = await asyncio.to_thread(self._reload_if_due)
         status, settings = replace(self.inventory.status, request=self._answered), self.inventory.settings
         if confirmed or settings is not self._applied:
-            async with self._applying:
-                await self._apply()
+            self._applied = None
+            try:
+                async with self._applying:
+                    await self._apply()
+            except Exception as error:
+                failure = f"this concerns only schedules and monitoring, which fail with {error!r}"
+                self._publish(status if status.error else replace(status, outcome=BROKEN, error=failure))
+                raise
             self._applied = settings
+            is_confirmed = confirmed and status.outcome != BROKEN
+            self._forget_at = time.monotonic() + (0.0 if is_confirmed else WHOLE_FILE_S)
+        if status.outcome in {APPLIED, UNCHANGED} and time.monotonic() >= self._forget_at:
+            self._forget_at = math.inf
+            with suppress(OSError):  # a full disk; the note of a member that is not listed has no effect
+                RemovedMemberNotes(self._state).forget_unlisted(settings.inventory)
+        self._publish(status)
+
+    def _publish(self, status: InventoryStatus) -> None:
         if status != self._published:
             write_inventory_status(self._state, status)
             self._published = status

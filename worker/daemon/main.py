@@ -6,7 +6,7 @@ import secrets
 import signal
 import time
 from collections.abc import AsyncIterator, Coroutine
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from typing import Any, TypeVar
 
@@ -189,7 +189,6 @@ class BackgroundWork(ExitStack):
 
     def __init__(self, wiring: Wiring, operations: OperationsClient, readiness: DaemonReadiness) -> None:
         super().__init__()
-        self.wiring = wiring
         self.schedules = self.enter_context(ScheduleKeeper(operations))
         self.monitor = self.enter_context(monitor.start_monitor(wiring, operations, readiness))
         self.http = self.enter_context(HttpEndpoint(operations, self.monitor.board, readiness))
@@ -199,8 +198,6 @@ class BackgroundWork(ExitStack):
         await self.schedules.follow_inventory()
         self.monitor.reload()
         await self.http.follow_inventory()
-        with suppress(OSError):  # a full disk; the note of a member that is not listed has no effect
-            self.wiring.removed_members.forget_unlisted(self.wiring.settings.inventory)
 
 
 class HttpEndpoint(ExitStack):
