@@ -3,6 +3,7 @@
 import hashlib
 import json
 import shlex
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -55,6 +56,11 @@ class DirectoryMarker:
             with suppress(OSError):  # the write that follows reports what is wrong, or needs no right at the root
                 self.marker.write_text(MARKER_TEXT)
             self._write_note(marked=self.marker.exists())
+
+    def note_earlier_use(self, has_cached_backups: Callable[[], bool]) -> None:
+        """Remember a store that only an older version has used, which wrote no note."""
+        if self._read_note() is None and has_cached_backups():
+            self._write_note(marked=False)
 
     def _is_empty(self) -> bool:
         return not self.root.is_dir() or all(each.name == "lost+found" for each in self.root.iterdir())
