@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from activities.user_files import read_user_file
 from quorate.errors import Denied
 
 
@@ -13,7 +14,7 @@ class LocalCredentialFiles:
 
     def read(self, path: str) -> bytes:
         try:
-            return Path(path).read_bytes()
+            return read_user_file(Path(path))
         except OSError as error:
             raise Denied(f"{path}: {error.strerror}") from error
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from activities.streams.compression import decompress_zstd
+from activities.user_files import read_user_file
 from quorate.backup.recovery_kit import (
     KIT_CONTENTS_FILE,
     KIT_FILES_FOLDER,
@@ -83,12 +84,12 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
 def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
     """Collect the files that are available on this machine."""
     contents = {
-        KIT_INVENTORY_FILE: check_no_private_key(str(wiring.settings.path), wiring.settings.path.read_bytes())
+        KIT_INVENTORY_FILE: check_no_private_key(str(wiring.settings.path), read_user_file(wiring.settings.path))
     }
     findings = []
     for path in list_kit_files(wiring.settings.inventory):
         try:
-            contents[f"{KIT_FILES_FOLDER}{path}"] = check_no_private_key(path, Path(path).read_bytes())
+            contents[f"{KIT_FILES_FOLDER}{path}"] = check_no_private_key(path, read_user_file(Path(path)))
         except OSError as error:
             findings.append(f"{path} is not in the kit: {error.strerror}")
     contents |= {f"{KIT_WHEELS_FOLDER}/{name}": data for name, data in build_wheels().items()}
