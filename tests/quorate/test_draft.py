@@ -80,6 +80,11 @@ def test_draft_marks_external_api_server_from_kubeconfig() -> None:
     assert "kubernetes.api_urls" in marks(found)
 
 
+def test_draft_keeps_records_of_routine_runs_for_90_days() -> None:
+    records = parse_inventory(format_inventory(drafted(*three()).entries), "quorate.yaml").records
+    assert records and records.keep_routine == 90 * 86400
+
+
 def test_draft_of_healthy_cluster_leaves_only_decisions() -> None:
     found = drafted(*three(*CONTROL))
     cluster = read(found)

@@ -1,21 +1,28 @@
 """The daemon feeds systemd's watchdog only while it works, and tells commands what prevents backups."""
 
 import asyncio
+import os
 import resource
 import socket
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
+from quorate.cluster.state import ClusterState
+from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.obstacles import BackupObstacle
 from tests.support.demo_cluster import INVENTORY
+from worker.cli.cluster_health import ClusterHealth
+from worker.cli.daemon_obstacles import add_daemon_obstacles
 from worker.daemon.health import DaemonReadiness, watch_health
+from worker.daemon.log_rotation import LOG_MAX_BYTES
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.daemon_status import lock_state_directory
-from worker.runtime.health_file import read_daemon_obstacles
+from worker.runtime.health_file import open_health_file, read_daemon_obstacles
 
 
 @pytest.fixture
@@ -85,3 +92,27 @@ def test_silent_temporal_restarts_daemon_only_where_that_helps(
     readiness = DaemonReadiness(answered=time.monotonic() - 301, embedded=embedded, machine=machine)
     assert bool(readiness.why_not_working()) is restarts
     assert readiness.why_not_ready()
+
+
+async def test_daemon_rotates_its_large_log(settings: Settings, systemd: socket.socket) -> None:
+    log = settings.state / "daemon.log"
+    log.touch()
+    os.truncate(log, LOG_MAX_BYTES + 1)
+    await check_once(settings, systemd)
+    assert (log.stat().st_size, log.with_name("daemon.log.1").exists()) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("cluster", "store_error", "is_shown"),
+    [("", "", True), ("", "no answer", True), ("demo", "", True), ("demo", "no answer", False), ("other", "", False)],
+)
+def test_obstacle_of_the_daemon_is_a_finding_of_the_clusters_concerned(
+    settings: Settings, cluster: str, store_error: str, is_shown: bool
+) -> None:
+    seen = ClusterState({}, {}, store=store_error)
+    case = DiagnosisContext(name="demo", settings=settings.cluster("demo"), seen=seen, now=datetime.now(UTC))
+    with lock_state_directory(settings), open_health_file(settings) as write_obstacles:
+        write_obstacles([BackupObstacle("store", "the key is wrong", "quorate doctor", cluster)])
+        (health,) = add_daemon_obstacles(settings, [ClusterHealth(case, ())])
+    expected = [("daemon-blocked", "the key is wrong", "quorate doctor")] if is_shown else []
+    assert [(each.id, each.evidence, each.next) for each in health.findings] == expected
