@@ -24,6 +24,8 @@ from quorate.errors import Denied, QuorateError, Unreachable
 from quorate.kubernetes.kubeadm_config import has_local_etcd
 from quorate.kubernetes.kubeadm_fields import correct_server_list, correct_versions, list_record_edits
 from quorate.node.probe import NodeState, Probe
+from quorate.node.restore_tool import parse_image_version
+from quorate.node.unknown_flags import drop_removed_arguments
 from quorate.ports import ApiServerClient
 from quorate.remote.command import Ticket
 from quorate.restore.former_members import find_control_plane_role, has_control_plane_role, list_url_hosts
@@ -67,12 +69,13 @@ class CorrectionActivities:
         nodes = {share.member: share.node for share in task.shares}
         states = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], Probe(running=True)), SURVEY_S)
         images = find_running_images(each for each in states.values() if isinstance(each, NodeState))
-        unknown = ""
+        version, unknown = task.snapshot.etcd_version, ""
 
         def correct(api: ApiServerClient, audit: AuditWriter) -> None:
             nonlocal unknown
             old = api.read_kubeadm_config()
-            new = correct_versions(old, images, task.snapshot.etcd_version)
+            new = correct_versions(old, images, version)
+            new = drop_removed_arguments(new, recorded_for=version, running=parse_image_version(images.etcd))
             if task.added_members or task.former_hosts:
                 new = correct_server_list(new, tuple(share.target.url for share in task.shares), task.former_hosts)
             if edits := list_record_edits(old, new):

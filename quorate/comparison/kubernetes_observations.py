@@ -28,7 +28,7 @@ def find_url_machine(settings: Cluster, url: str) -> str:
 def list_unasked_api_servers(settings: Cluster) -> Iterator[Gap]:
     """Name the API servers that no URL leads to for certain: a load balancer shows only one of them."""
     on_members = any(each.role == API_SERVER_PROGRAM for each in settings.control_plane)
-    machines = [each.name for each in (*(settings.members if on_members else ()), *settings.api_servers)]
+    machines = [each.name for each in settings.members if on_members] + [each.name for each in settings.api_servers]
     urls = settings.kubernetes.api_urls if settings.kubernetes else ()
     named = {find_url_machine(settings, url) for url in urls}
     if len(urls) < len(machines) and (unasked := [each for each in machines if each not in named]):

@@ -9,13 +9,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from quorate.kubernetes.kubeadm_config import has_local_etcd, parse_config, set_etcd_image
-from quorate.kubernetes.kubeadm_record import (
-    drop_etcd_arguments,
-    read_etcd_arguments,
-    read_etcd_servers,
-    set_etcd_servers,
-)
-from quorate.node.unknown_flags import explain_unknown_flag
+from quorate.kubernetes.kubeadm_record import read_etcd_servers, set_etcd_servers
 
 VERSION_FIELD = "kubernetesVersion"
 TAG_FIELD, REPOSITORY_FIELD = "etcd.local.imageTag", "etcd.local.imageRepository"
@@ -85,20 +79,8 @@ def correct_versions(text: str, running: RunningImages, snapshot_version: str) -
         return text
     tagged = re.match(r"v?(\d+\.\d+\.\d+)", tag)
     other_etcd = tagged is not None and snapshot_version not in {"", tagged[1]}
-    if tagged and other_etcd:
-        text = drop_removed_arguments(text, recorded_for=snapshot_version, running=tagged[1])
     outdated = fields[TAG_FIELD] != tag if fields[TAG_FIELD] else other_etcd and not upgraded
     return set_etcd_image(text, running.etcd) if outdated else text
-
-
-def drop_removed_arguments(text: str, *, recorded_for: str, running: str) -> str:
-    """Drop the arguments that only the etcd of the backup knew: the next node that kubeadm sets up would exit."""
-    removed = [
-        flag
-        for flag in read_etcd_arguments(text)
-        if explain_unknown_flag(flag, running) and not explain_unknown_flag(flag, recorded_for)
-    ]
-    return drop_etcd_arguments(text, removed) if removed else text
 
 
 def correct_server_list(text: str, member_urls: tuple[str, ...], former_hosts: Collection[str]) -> str:

@@ -7,6 +7,7 @@ it ignores them.
 from collections.abc import Iterator
 
 from quorate.etcd.members import parse_vendor_version
+from quorate.kubernetes.kubeadm_record import drop_etcd_arguments, read_etcd_arguments
 from quorate.node.effective_flags import parse_arguments
 from quorate.node.probe import UnitState
 
@@ -102,6 +103,16 @@ def list_dropped_flags(unit: UnitState, version: str) -> tuple[str, ...]:
         if FLAG_DROPPED_IN.get(flag) == following
         or (following == EXPERIMENTAL_GONE_IN and is_renamed_flag(flag) and flag not in NONEXISTENT_FLAGS)
     )
+
+
+def drop_removed_arguments(record: str, *, recorded_for: str, running: str) -> str:
+    """Drop from kubeadm's record what only the earlier etcd knew: on the next node that joins, etcd would exit."""
+    removed = [
+        flag
+        for flag in read_etcd_arguments(record)
+        if explain_unknown_flag(flag, running) and not explain_unknown_flag(flag, recorded_for)
+    ]
+    return drop_etcd_arguments(record, removed) if removed else record
 
 
 def is_renamed_flag(flag: str) -> bool:

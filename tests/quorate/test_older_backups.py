@@ -23,6 +23,7 @@ from quorate.kubernetes.kubeadm_fields import (
     list_record_edits,
     list_record_fields,
 )
+from quorate.node.unknown_flags import drop_removed_arguments
 from quorate.node.v2_keys import V2_NOTE
 from quorate.runbooks.backup import (
     BackupSource,
@@ -137,11 +138,10 @@ def test_kubeadms_record_gets_the_versions_that_run(
     ["{enable-v2: 'true', metrics: basic}", "[{name: enable-v2, value: 'true'}, {name: metrics, value: basic}]"],
 )
 def test_kubeadms_record_loses_the_arguments_at_which_the_running_etcd_exits(arguments: str) -> None:
-    text = f"etcd: {{local: {{imageTag: 3.5.33-0, imageRepository: r, extraArgs: {arguments}}}}}"
-    assert list_record_edits(text, correct_versions(text, RunningImages("r/etcd:3.6.14-0"), "3.5.33")) == [
-        "etcd.local.extraArgs.enable-v2-",
-        "etcd.local.imageTag=3.6.14-0",
-    ]
+    text = f"etcd: {{local: {{extraArgs: {arguments}}}}}"
+    corrected = drop_removed_arguments(text, recorded_for="3.5.33", running="3.6.14")
+    assert list_record_edits(text, corrected) == ["etcd.local.extraArgs.enable-v2-"]
+    assert drop_removed_arguments(text, recorded_for="3.5.33", running="") == text
 
 
 @pytest.mark.parametrize(("recorded", "expected"), [("old", "new"), ("proxy", "proxy")])
