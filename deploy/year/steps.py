@@ -41,6 +41,10 @@ def list_restart_gates(site: Site) -> tuple[str, ...]:
     return ("single-member",) if len(site.expected.members) == 1 else ()
 
 
+def list_events_gates(site: Site) -> tuple[str, ...]:
+    return ("second-etcd",) if site.lab.spec.shape == "kubespray" else ()
+
+
 def rotate_certificates(site: Site, _: str) -> None:
     site.run_operation("rotate-certificates", outcome="rotated")
     site.expected = replace(site.expected, new_certificates=True)
@@ -85,7 +89,8 @@ def change_members(
         administrator.prepare_node(site.lab, node, site.release)
     add_members(site.lab, added)
     removals = [word for node in removed for word in ("--remove", node.name)]
-    site.run_operation(runbook, *removals, outcome=outcome, gates=SHARED_MACHINE if added else ())
+    gates = (*(SHARED_MACHINE if added else ()), *(list_events_gates(site) if removed else ()))
+    site.run_operation(runbook, *removals, outcome=outcome, gates=gates)
     members = (*(each for each in site.expected.members if each not in removed), *added)
     site.expected, site.free = replace(site.expected, members=members), (*site.free[len(added) :], *removed)
     administrator.follow_members(site.lab, removed)
@@ -123,8 +128,7 @@ def restore_backup(site: Site, number: str) -> None:
 
 
 def run_restore(site: Site, *words: str, gates: tuple[str, ...] = ()) -> None:
-    events = ("second-etcd",) if site.lab.spec.shape == "kubespray" else ()
-    advice = site.run_operation("restore", *words, outcome="restored", gates=(*gates, *events))
+    advice = site.run_operation("restore", *words, outcome="restored", gates=(*gates, *list_events_gates(site)))
     site.expected = replace(site.expected, new_cluster=True)
     administrator.follow_restore(site.lab, advice)
 

@@ -1,5 +1,6 @@
 """The API servers of a cluster, and how their lists of members follow a change."""
 
+import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from urllib.parse import urlsplit
@@ -8,6 +9,7 @@ from quorate.inventory.machines import Member
 from quorate.node.api_drain import ApiDrain
 from quorate.node.etcd_servers_flag import ETCD_SERVERS_FLAG, get_etcd_servers
 from quorate.node.flag_edit import SettingsEdit, plan_edit
+from quorate.node.process_setup import OVERRIDES_FLAG
 from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.rolling.rolling_gates import RollingContext
 
@@ -59,6 +61,11 @@ def choose_servers(api: ApiProcess, members: tuple[Member, ...], voters: Collect
     kept = (url for url, owner in owners.items() if not owner or owner in voters)
     added = (each.client_urls[0] for each in members if each.name in voters and each.name not in owners.values())
     return (*kept, *added)
+
+
+def list_override_urls(case: RollingContext, api: ApiProcess) -> list[str]:
+    """List the URLs in --etcd-servers-overrides, whose form is `GROUP/RESOURCE#URL;URL,GROUP/RESOURCE#URL`."""
+    return re.findall(r"https?://[^\s;,#]+", case.get_unit(api.node, api.process).flags.get(OVERRIDES_FLAG, ""))
 
 
 def plan_drains(case: RollingContext, name: str) -> tuple[ApiDrain, ...]:

@@ -1,6 +1,6 @@
 """A request to add and remove members, with all that was seen of the present and the new nodes."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from quorate.errors import BadInput
@@ -25,7 +25,7 @@ from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.speed_test import RoundTrips
 from quorate.ports import KubeNode
 from quorate.restore.replace_gates import ReplaceContext
-from quorate.rolling.api_servers import LOOPBACK_HOSTS, ApiProcess, get_host, list_api_processes
+from quorate.rolling.api_servers import LOOPBACK_HOSTS, ApiProcess, find_owners, get_host, list_api_processes
 from quorate.rolling.node_comparison import NodeDifference, NodeSetup, compare_nodes
 from quorate.rolling.rolling_gates import RollingContext
 
@@ -105,6 +105,15 @@ class MembershipContext(RollingContext):
         units = ((each.name, self.get_units(each.name).get(API_SERVER_PROGRAM)) for each in self.kubeadm_joining)
         coming = (ApiProcess(name, unit.unit, get_etcd_servers(unit)) for name, unit in units if unit and unit.argv)
         return (*list_api_processes(self), *coming)
+
+    def list_stranded_apis(self, member: Member, *, removed: Collection[Member] = ()) -> Iterator[ApiProcess]:
+        """List the API servers of a new node that would start without a serving member, after these removals."""
+        joined = (each.name for each in self.joining[: self.joining.index(member) + 1])
+        serving = {*self.up, *joined} - {each.name for each in removed}
+        for api in self.list_apis():
+            owners = find_owners(api, self.members).values()
+            if api.node == member.name and owners and all(owners) and serving.isdisjoint(owners):
+                yield api
 
     def find_kube_node(self, member: Member) -> KubeNode | None:
         known = {member.name, *member.hosts}

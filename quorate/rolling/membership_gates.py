@@ -1,16 +1,30 @@
 """The gates of `scale` and `migrate`: reasons not to add or remove members, checked before the first is touched."""
 
+from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
 from quorate.etcd.membership import describe_deciding_zones
+from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_config import read_endpoint
 from quorate.node.flag_values import is_same_value
 from quorate.node.speed_test import format_address
 from quorate.restore.environment_gates import check_unknown_clients
-from quorate.rolling.api_servers import LOOPBACK_HOSTS, check_api_servers_listed, find_owner, get_host
+from quorate.rolling.api_servers import (
+    LOOPBACK_HOSTS,
+    check_api_servers_listed,
+    find_owner,
+    get_host,
+    list_override_urls,
+)
 from quorate.rolling.membership_context import MembershipContext
 from quorate.rolling.new_node_gates import NEW_NODE_GATES
-from quorate.rolling.rolling_gates import CHANGE_GATES, GateTable, check_nodes_reachable, omit_gates
+from quorate.rolling.rolling_gates import (
+    CHANGE_GATES,
+    GateTable,
+    check_nodes_reachable,
+    describe_silent_members,
+    omit_gates,
+)
 from quorate.rolling.speed_limits import format_ms, read_timing
 
 PODS_NAMED = 5
@@ -28,7 +42,7 @@ def check_voters_up(case: MembershipContext) -> str:
         for each in case.final
         if (row := case.find_row(each)) and not row.learner and each.name not in case.up
     ]
-    return f"{', '.join(down)} is down: bring it back, or name it with --remove" if down else ""
+    return f"{describe_silent_members(case, down)}: bring it back, or name it with --remove" if down else ""
 
 
 def check_all_reachable(case: MembershipContext) -> str:
@@ -121,6 +135,31 @@ def check_api_servers_follow(case: MembershipContext) -> str:
     return "; ".join(filter(None, (check_api_servers_listed(case), *unknown)))
 
 
+def check_api_servers(case: MembershipContext) -> str:
+    stranded = (
+        f"the API server on {api.node} would start with only {','.join(api.servers)}, where no member serves then: "
+        "add a serving member to its --etcd-servers, with kubeadm in the ConfigMap kubeadm-config"
+        for each in case.joining
+        for api in case.list_stranded_apis(each)
+    )
+    return "; ".join(filter(None, (check_api_servers_follow(case), *stranded)))
+
+
+def check_second_etcd(case: MembershipContext) -> str:
+    """Refuse to take the node of a second etcd away. A member that is down may go: that is a recovery."""
+    lost = "; ".join(describe_lost_etcds(case, (each for each in case.leaving if each.name in case.up)))
+    return f"{lost}. Quorate neither moves that etcd nor changes the flag" if lost else ""
+
+
+def describe_lost_etcds(case: MembershipContext, leaving: Iterable[Member]) -> Iterator[str]:
+    """Name the URLs on these nodes at which the API servers that stay reach a second etcd."""
+    apis = [api for api in case.list_apis() if api.node not in case.request.remove]
+    for member in leaving:
+        used = (url for api in apis for url in list_override_urls(case, api) if find_owner(api, url, (member,)))
+        if urls := ", ".join(dict.fromkeys(used)):
+            yield f"API servers lose the etcd at {urls} (--etcd-servers-overrides) with the machine of {member.name}"
+
+
 def check_dependent_pods(case: MembershipContext) -> str:
     """Refuse while pods run on a node whose kubelet loses its API server. Afterwards no drain can end."""
     found = []
@@ -158,7 +197,8 @@ MEMBERSHIP_GATES: GateTable[MembershipContext] = (
     ("reach", check_reach, False),
     ("far", check_distance, True),
     ("endpoint", check_kubeadm_endpoint, False),
-    ("api-servers", check_api_servers_follow, True),
+    ("api-servers", check_api_servers, True),
+    ("second-etcd", check_second_etcd, True),
     ("pods", check_dependent_pods, True),
     ("unknown-clients", check_clients, True),
 )

@@ -1,6 +1,6 @@
 """The gates of all work on one member after another: reasons to refuse it before the first is touched."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -138,10 +138,15 @@ def check_voters_up(case: RollingContext) -> str:
     """Refuse while a voter is down: to block another one could cost the quorum."""
     up = {each.member_id for each in case.up.values()}
     down = sorted(row.name or row.id for row in get_member_list(case.up) if not row.learner and row.id not in up)
-    late = set(down) <= set(list_late_members(case.settings, case.seen))
-    state = "did not answer in time" if late else "is down"
     risk = "while another member is blocked the cluster may lose its quorum"
-    return f"{', '.join(down)} {state}: {risk}" if down else ""
+    return f"{describe_silent_members(case, down)}: {risk}" if down else ""
+
+
+def describe_silent_members(case: RollingContext, names: Collection[str]) -> str:
+    """Say which of these members are down, and which may only be slow."""
+    late = set(list_late_members(case.settings, case.seen)).intersection(names)
+    states = {"is down": set(names) - late, "did not answer in time": late}
+    return ", and ".join(f"{', '.join(sorted(found))} {state}" for state, found in states.items() if found)
 
 
 def check_nodes_reachable(case: RollingContext) -> str:

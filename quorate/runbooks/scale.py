@@ -22,7 +22,7 @@ from quorate.node.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
 from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host
 from quorate.rolling.membership_context import MembershipContext
-from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, describe_pods
+from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, describe_lost_etcds, describe_pods
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
 from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, UNBAR_STEP, UNEQUIP_STEP
 from quorate.runbooks.rolling_plan import (
@@ -149,7 +149,7 @@ class MembershipOrder:
         alive = [each for each in case.leaving if each.name in case.up]
         for member in case.leaving:
             yield from () if member in alive else self._remove(member)
-        for new, old in zip_longest(case.joining, [*[None] * (len(case.leaving) - len(alive)), *alive]):
+        for new, old in zip_longest(case.joining, self._schedule_removals(alive)):
             if new:
                 yield from self._add(new)
             if old:
@@ -162,6 +162,18 @@ class MembershipOrder:
         recorded = ApiProcess("", "", read_etcd_servers(case.kubeadm_config))
         if (urls := choose_servers(recorded, case.members, self.voters)) != recorded.servers:
             yield replace(RECORD_STEP, detail=StepDetail(self.serving, urls=urls))
+
+    def _schedule_removals(self, alive: list[Member]) -> list[Member | None]:
+        """Return the member that leaves after each join.
+
+        All nodes join first if a new API server would otherwise start with a list of removed members only.
+        """
+        case = self.case
+        by_turns = [*[None] * (len(case.leaving) - len(alive)), *alive]
+        for turn, new in enumerate(case.joining):
+            if any(case.list_stranded_apis(new, removed=[old for old in by_turns[:turn] if old])):
+                return [*[None] * (len(case.joining) - 1), *alive]
+        return by_turns
 
     def _try_node(self, member: Member) -> Iterator[Step]:
         case, detail = self.case, StepDetail(self.serving)
@@ -245,6 +257,7 @@ def describe_members(case: MembershipContext) -> Iterator[str]:
 def describe_losses(case: MembershipContext) -> Iterator[str]:
     for each in case.joining:
         yield from (difference.text for difference in case.list_differences(each))
+    yield from describe_lost_etcds(case, case.leaving)
     for name, pods in case.dependent_pods.items():
         if pods is None:
             yield f"the pods on {name} are unknown; they drop out of their Services when its API server stops"
@@ -258,6 +271,8 @@ def list_followups(case: MembershipContext) -> Iterator[str]:
         units = (settings.etcd.process, *(part.process for part in settings.control_plane))
         if disabled := [unit for unit in units if case.get_unit(each.name, unit).file_state == "disabled"]:
             yield f"on {each.name}, so that it starts after a reboot: systemctl enable {' '.join(disabled)}"
+    for lost in describe_lost_etcds(case, case.leaving):
+        yield f"{lost}: move that etcd and change the flag before you retire the machine"
     for each in case.leaving:
         if each.name not in case.seen.reachable:
             yield f"{each.name} could not be reached: switch off its machine, or disable etcd there"

@@ -22,7 +22,9 @@ from quorate.runbooks.rolling_plan import RESTART_STEP, assign_step, describe_ga
 from quorate.runbooks.scale import plan_scale
 from quorate.runbooks.update_member import plan_update
 from tests.support.cluster_states import NO_ANSWER
+from tests.support.kubeadm_states import build_kubeadm_case
 from tests.support.rolling_states import (
+    API_UNIT,
     KUBERNETES,
     OUTSIDE,
     api_node,
@@ -230,4 +232,62 @@ def test_plan_adds_up_the_restarts_of_a_static_api_server_and_its_only_member() 
     seen = observe(nodes={"a": replace(etcd_node("a"), units={api: unit})})
     both = StepDetail(restarts=("etcd", "kube-apiserver"))
     steps = tuple(assign_step(RESTART_STEP, name, both) for name in "abcabc")
-    assert "the API server on a takes no write for about 70 s, 2 times" in describe_gaps(case(cluster, seen), steps)
+    *_, gap, pods = describe_gaps(case(cluster, seen), steps)
+    assert gap == "the API server on a takes no write for about 70 s, 2 times"
+    assert "the pods there drop out of their Services after 50 s" in pods
+    alone = (assign_step(RESTART_STEP, "a", StepDetail(restarts=("kube-apiserver",))),)
+    assert [*describe_gaps(case(cluster, seen), alone)] == ["the API server on a takes no write for about 35 s, once"]
+
+
+def build_growth(servers: str) -> MembershipContext:
+    """Let kubeadm join b, c and d while a leaves. Its record gives these servers to every API server."""
+    flags = {"api": (f"--etcd-servers={servers}",)}
+    config = {"apiServer": {"extraArgs": {"etcd-servers": servers}}}
+    return build_kubeadm_case(present=flags, new=flags, config=config, further="cd")
+
+
+def test_all_nodes_join_first_if_an_api_server_would_start_with_only_removed_members() -> None:
+    plan = plan_scale(build_growth(url("a")))
+    assert refused(plan) == []
+    assert step_keys(plan, "kubeadm", "api", "remove", "record") == [
+        *("kubeadm:b", "kubeadm:c", "kubeadm:d"),
+        *("api:b:3", "api:c:3", "api:d:3"),
+        *("remove:a", "record"),
+    ]
+
+
+@pytest.mark.parametrize("servers", ["https://127.0.0.1:2379", f"{url('a')},{url('b')}"])
+def test_nodes_join_and_leave_by_turns_if_every_api_server_finds_a_member(servers: str) -> None:
+    plan = plan_scale(build_growth(servers))
+    assert step_keys(plan, "kubeadm", "remove") == ["kubeadm:b", "remove:a", "kubeadm:c", "kubeadm:d"]
+
+
+def test_new_api_server_that_lists_no_serving_member_is_refused() -> None:
+    (gate,) = plan_scale(build_growth(url("c"))).refusals
+    assert gate.id == "api-servers"
+    assert gate.evidence.startswith(f"the API server on b would start with only {url('c')}")
+
+
+def remove_beside_events(overrides: str, *, down: str = "") -> Plan:
+    (unit,) = API["api"].units.values()
+    unit = replace(unit, argv=(*unit.argv, f"--etcd-servers-overrides={overrides}"))
+    seen = observe("abcde", down=down, nodes={"api": replace(API["api"], units={API_UNIT: unit})})
+    return plan_scale(case(settings("abcde", kubernetes=OUTSIDE), seen, "de"))
+
+
+def test_second_etcd_on_a_leaving_node_is_a_gate_a_loss_and_a_followup() -> None:
+    plan = remove_beside_events(f"/events#{url('a', 2383)};{url('d', 2383)},apps/deployments#{url('e', 2385)}")
+    assert [(gate.id, gate.overridable) for gate in plan.refusals] == [("second-etcd", True)]
+    for text in (plan.refusals[0].evidence, "; ".join(plan.losses), "; ".join(plan.afterwards)):
+        assert [each in text for each in (url("a", 2383), url("d", 2383), url("e", 2385))] == [False, True, True]
+
+
+def test_second_etcd_on_nodes_that_stay_is_not_mentioned() -> None:
+    plan = remove_beside_events(f"/events#{url('a', 2383)};https://127.0.0.1:2383")
+    assert (plan.refusals, plan.afterwards) == ((), ())
+
+
+def test_second_etcd_does_not_hinder_the_removal_of_a_dead_member() -> None:
+    plan = remove_beside_events(f"/events#{url('a', 2383)};{url('d', 2383)}", down="d")
+    assert refused(plan) == []
+    assert url("d", 2383) in plan.afterwards[0]

@@ -52,12 +52,16 @@ def build_kubeadm_case(
     config: dict[str, Any] | None = None,
     member: dict[str, Any] | None = None,
     db_bytes: int = 1 << 20,
+    further: str = "",
     **facts: Any,
 ) -> MembershipContext:
-    """Build a migration from `a` to `b`. `present` and `new` change their manifests, `member` the entry of `b`."""
+    """Build a migration from `a` to `b`. `present` and `new` change their manifests, `member` the entry of `b`.
+
+    `further` are more blank nodes.
+    """
     joiner = entry("b") | (member or {})
     cluster = settings(
-        members=[entry("a"), joiner],
+        members=[entry("a"), joiner, *map(entry, further)],
         etcd={"data_dir": LIVE, "manifest": ETCD_MANIFEST},
         control_plane=[{"role": "kube-apiserver", "manifest": API_MANIFEST}],
         kubernetes=KUBERNETES,
@@ -65,14 +69,16 @@ def build_kubeadm_case(
     name, manifests = str(joiner["name"]), build_manifests("a", **(present or {}))
     node = JoinForecast(JoinSettings(), manifests).add_units(NodeState())
     running = {path: replace(unit, load="loaded", state="active") for path, unit in node.units.items()}
-    seen = observe("a", nodes={"a": replace(node, units=running), name: NodeState()}, db_bytes=db_bytes)
+    blank = dict.fromkeys((name, *further), NodeState())
+    seen = observe("a", nodes={"a": replace(node, units=running), **blank}, db_bytes=db_bytes)
     usual = {
         "files": {("a", API_MANIFEST): {API_MANIFEST: manifests[API_MANIFEST]}},
         "kubeadm_config": yaml.safe_dump(CONFIG | (config or {})),
-        "kubeadm_nodes": {"a": INSTALLED, name: INSTALLED},
+        "kubeadm_nodes": dict.fromkeys(("a", *blank), INSTALLED),
         "kube_nodes": (KubeNode("a", ("10.0.0.1",), taints=(TAINT,)),),
         "setup_answers": {"a": {f"{PKI}/ca.crt": "1"}},
     }
     case = MembershipContext(request(cluster, remove=("a",)), seen, {}, **usual | facts)
     chosen = case.choose_join_settings(case.joining[0])
-    return case.with_forecasts({name: JoinForecast(chosen, build_manifests("b", **(new or {})))})
+    coming = (JoinForecast(chosen, build_manifests(each, **(new or {}))) for each in f"b{further}")
+    return case.with_forecasts(dict(zip(blank, coming, strict=True)))
