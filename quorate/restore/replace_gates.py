@@ -28,7 +28,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
 from quorate.node.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.probe import NodeState
-from quorate.restore.environment_gates import find_certificate_problems
+from quorate.restore.environment_gates import QUOTA_PART_MAX, find_certificate_problems, get_quota_bytes
 from quorate.restore.gates import find_mount_problem, list_configuration_differences
 
 HashesByMember = Mapping[str, HashKV | NoAnswer]
@@ -248,6 +248,21 @@ def check_member_certificates(aim: ReplaceContext) -> str:
     return "; ".join(find_certificate_problems(aim.settings, aim.member, aim.node, aim.seen)) if aim.node else ""
 
 
+def check_member_quota(aim: ReplaceContext) -> str:
+    """Refuse a smaller quota that the database nearly fills. One member's NOSPACE stops the writes of all."""
+
+    def get_quota(name: str) -> int:
+        return get_quota_bytes(aim.settings, aim.seen, name, aim.seen.reachable.get(name, NodeState()))
+
+    quota_bytes, others_bytes = get_quota(aim.name), min(filter(None, map(get_quota, aim.others)), default=0)
+    if not quota_bytes or 0 < others_bytes <= quota_bytes or aim.size_bytes <= QUOTA_PART_MAX * quota_bytes:
+        return ""
+    return (
+        f"{aim.name} would have a quota of {format_mib(quota_bytes)} for a database of {format_mib(aim.size_bytes)}: "
+        "give it the --quota-backend-bytes of the others, or the whole cluster may refuse writes"
+    )
+
+
 def check_member_layout(aim: ReplaceContext) -> str:
     return find_mount_problem(aim.settings, aim.node) if aim.node else ""
 
@@ -283,6 +298,7 @@ REPLACE_GATES: tuple[tuple[str, Callable[[ReplaceContext], str], bool], ...] = (
     ("node-unreachable", check_all_nodes_reachable, False),
     ("cause-not-removed", check_member_causes_removed, True),
     ("config-differs", check_member_configuration, True),
+    ("quota", check_member_quota, True),
     ("second-manifest", check_member_manifests, False),
     ("certificate", check_member_certificates, True),
     ("layout", check_member_layout, False),

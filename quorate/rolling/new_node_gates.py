@@ -7,12 +7,10 @@ from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments, read_etcd_server_names, read_kubernetes_version
 from quorate.node.certificates import normalize_address
-from quorate.node.free_space import format_mib
 from quorate.node.kubeadm_join import KUBELET_PORT
 from quorate.node.kubeadm_settings import KubeadmNode
 from quorate.node.restore_tool import get_etcd_image, parse_image_version
 from quorate.restore import replace_gates
-from quorate.restore.environment_gates import get_quota_bytes
 from quorate.restore.gates import list_inventory_differences
 from quorate.restore.replace_gates import ReplaceContext
 from quorate.rolling.membership_context import MembershipContext, get_address
@@ -20,7 +18,6 @@ from quorate.rolling.node_comparison import DIFFERS_GATE
 from quorate.rolling.rolling_gates import GateTable
 
 KUBEADM_CLIENT_PORT, KUBEADM_PEER_PORT = 2379, 2380
-QUOTA_PART_MAX = 0.8  # of a smaller quota that the database may fill
 EDIT_CONFIG = "`kubectl -n kube-system edit configmap kubeadm-config`"
 
 
@@ -131,21 +128,8 @@ def check_configuration(case: MembershipContext) -> str:
 
 
 def check_quota(case: MembershipContext) -> str:
-    """Refuse a smaller quota that the database nearly fills. One member's NOSPACE stops the writes of all."""
-
-    def get_quota(name: str) -> int:
-        return get_quota_bytes(case.settings, case.seen, name, case.get_node(name))
-
-    size_bytes = max((each.db_bytes for each in case.up.values()), default=0)
-    present_bytes = min(filter(None, map(get_quota, case.up)), default=0)
-    return "; ".join(
-        f"{each.name} would have a quota of {format_mib(quota_bytes)} for a database of {format_mib(size_bytes)}: "
-        "give it the --quota-backend-bytes of the others, or the whole cluster may refuse writes"
-        for each in case.joining
-        if (quota_bytes := get_quota(each.name))
-        and (quota_bytes < present_bytes or not present_bytes)
-        and size_bytes > QUOTA_PART_MAX * quota_bytes
-    )
+    joins = (ReplaceContext(case.request, case.seen, case.hashes, each) for each in case.joining)
+    return "; ".join(filter(None, map(replace_gates.check_member_quota, joins)))
 
 
 def check_same_setup(case: MembershipContext) -> str:
