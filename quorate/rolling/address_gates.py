@@ -1,7 +1,7 @@
 """The gates of `update-member`, and the URLs at which a member listens on its way to another address."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
@@ -13,7 +13,14 @@ from quorate.node.leaf_files import PEER, SERVER, list_leaf_places
 from quorate.node.speed_test import RoundTrips
 from quorate.restore.environment_gates import check_unknown_clients
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, check_api_servers_listed, get_host
-from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingContext, check_nodes_reachable, omit_gates
+from quorate.rolling.rolling_gates import (
+    RESTART_GATES,
+    GateTable,
+    RollingContext,
+    check_nodes_reachable,
+    describe_silent_members,
+    omit_gates,
+)
 
 ANY_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
 LISTEN_DEFAULTS = {"listen-peer-urls": "http://localhost:2380", "listen-client-urls": "http://localhost:2379"}
@@ -49,6 +56,31 @@ class AddressContext(RollingContext):
         host = self.resolved.get(get_host(url), get_host(url))
         return f"{parts.scheme}://{format_address(host, parts.port)}"
 
+    @property
+    def listeners(self) -> list[str]:
+        """The URLs at which the member listens for peers and clients now."""
+        flags = self.get_unit(self.member.name).flags
+        return [url for flag in LISTEN_DEFAULTS for url in flags.get(flag, "").split(",") if url]
+
+    def bind_former(self, url: str) -> str:
+        """Return the URL at which etcd has listened for one of its present URLs.
+
+        A name that the member gives up may already resolve to another address, or to none. Then the only listener
+        with its port stands for it.
+        """
+        bound, is_kept = self.bind(url), url in (*self.member.peer_urls, *self.member.client_urls)
+        if (
+            is_kept
+            or normalize_address(get_host(url))
+            or any(is_listening_at(each, bound) for each in self.listeners)
+        ):
+            return bound
+        port = urlsplit(url).port
+        found = [
+            each for each in self.listeners if urlsplit(each).port == port and get_host(each) not in LOOPBACK_HOSTS
+        ]
+        return found[0] if len(found) == 1 else bound
+
     def choose_listeners(self, *, keep_former: bool) -> dict[str, str]:
         """Choose the values of both flags that tell etcd where to listen."""
         flags, member = self.get_unit(self.member.name).flags, self.member
@@ -58,7 +90,7 @@ class AddressContext(RollingContext):
                 merge_listeners(
                     tuple(flags.get(flag, default).split(",")),
                     add=tuple(self.bind(url) for url in new if url not in old),
-                    drop=set() if keep_former else set(map(self.bind, old)) - set(map(self.bind, new)),
+                    drop=set() if keep_former else set(map(self.bind_former, old)) - set(map(self.bind, new)),
                 )
             )
             for (flag, default), (old, new) in zip(LISTEN_DEFAULTS.items(), sides, strict=True)
@@ -86,7 +118,7 @@ class AddressContext(RollingContext):
             host: get_host(self.bind(new[0]))
             for old, new in ((row.peer_urls, member.peer_urls), (row.client_urls, member.client_urls))
             for url in old
-            if (host := get_host(self.bind(url))) not in kept
+            if (host := get_host(self.bind_former(url))) not in kept
         }
 
     def _move_listeners(self, urls: str) -> str:
@@ -102,7 +134,7 @@ class AddressContext(RollingContext):
         old = (*self.row.peer_urls, *self.row.client_urls)
         both = ",".join(self.choose_listeners(keep_former=True).values()).split(",")
         return self.member.name in self.up and all(
-            self.has_address(url)
+            self.has_address(self.bind_former(url))
             and any(is_listening_at(each, self.bind(url)) and each[:5] == url[:5] for each in both)
             for url in old
         )
@@ -138,7 +170,7 @@ def merge_listeners(present: tuple[str, ...], *, add: tuple[str, ...], drop: set
 def check_others_up(case: AddressContext) -> str:
     up = {each.member_id for each in case.up.values()} | {case.row.id}
     down = sorted(row.name or row.id for row in case.rows if row.id not in up and not row.learner)
-    return f"{', '.join(down)} is down: bring it back first" if down else ""
+    return f"{describe_silent_members(case, down)}: bring it back first" if down else ""
 
 
 def check_reachable(case: AddressContext) -> str:
@@ -167,7 +199,7 @@ def check_addresses(case: AddressContext) -> str:
     """Refuse URLs at which the member could not listen."""
     member, node = case.member, case.get_node(case.member.name)
     former = (*case.row.peer_urls, *case.row.client_urls)
-    listeners = [url for flag in LISTEN_DEFAULTS for url in case.get_unit(member.name).flags.get(flag, "").split(",")]
+    listeners = case.listeners
     taken = node.listening - {urlsplit(url).port for url in (*former, *listeners)}
     uses, found = {each.use for each in list_leaf_places(case.settings, node)}, []
     for use, urls in ((PEER, member.peer_urls), (SERVER, member.client_urls)):
@@ -178,7 +210,21 @@ def check_addresses(case: AddressContext) -> str:
                 found.append(f"another process on {member.name} has the port of {url}")
             if url.startswith("https:") and use not in uses and not any(each.startswith("https:") for each in former):
                 found.append(f"etcd on {member.name} has no {use} certificate for {url}")
-    return "; ".join(found)
+    return "; ".join((*found, *describe_stale_listeners(case)))
+
+
+def describe_stale_listeners(case: AddressContext) -> Iterator[str]:
+    """Name the listeners that would stay at an address which the node lacks. etcd exits if it cannot bind one."""
+    member = case.member
+    flags = {**case.get_unit(member.name).flags, **case.choose_final_listeners()}
+    advertised = {get_host(case.bind(url)) for url in (*member.peer_urls, *member.client_urls)}
+    for flag in (*LISTEN_DEFAULTS, *FURTHER_LISTEN_FLAGS):
+        for url in flags.get(flag, "").split(","):
+            address = normalize_address(host := get_host(url))
+            if not address or address.startswith("127.") or host in ANY_HOSTS | advertised:
+                continue
+            if not case.has_address(url):
+                yield f"--{flag} would keep {url}, but no interface of {member.name} has that address"
 
 
 def check_probes(case: AddressContext) -> str:

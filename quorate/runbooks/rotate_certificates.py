@@ -20,7 +20,7 @@ from quorate.errors import Refusal
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.certificates import DAY_S, Certificate
-from quorate.node.leaf_files import PEER, SERVER, LeafCertificate, NodeLeaves
+from quorate.node.leaf_files import PEER, PEER_CLIENT, SERVER, LeafCertificate, NodeLeaves
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import get_reference_path
 from quorate.rolling.certificate_ends import announce_earlier_ends, group_paths, summarize_ends
@@ -123,14 +123,18 @@ def build_renewals(case: RotationContext, name: str) -> Iterator[LeafRenewal]:
         first, uses = leaves[0], tuple(dict.fromkeys(leaf.place.use for leaf in leaves))
         signer = case.find_signer(name, first)
         if first.certificate and signer:
-            shown = list_shown_hosts(member, uses) if member else ()
+            shown = list_shown_hosts(member, uses, first.certificate) if member else ()
             adds = tuple(host for host in shown if not first.certificate.covers(host))
             yield LeafRenewal(uses, cert, key, first.certificate.serial, signer, adds)
 
 
-def list_shown_hosts(member: Member, uses: tuple[str, ...]) -> tuple[str, ...]:
-    """List the hosts at which others are shown the certificate."""
-    urls = (*(member.client_urls if SERVER in uses else ()), *(member.peer_urls if PEER in uses else ()))
+def list_shown_hosts(member: Member, uses: tuple[str, ...], certificate: Certificate) -> tuple[str, ...]:
+    """List the hosts for which others check the certificate.
+
+    A peer port compares a client's certificate with the source address, but only if it has any names.
+    """
+    for_peers = PEER in uses or (PEER_CLIENT in uses and certificate.names)
+    urls = (*(member.client_urls if SERVER in uses else ()), *(member.peer_urls if for_peers else ()))
     return tuple(dict.fromkeys(urlsplit(url).hostname or "" for url in urls))
 
 

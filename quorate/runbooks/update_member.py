@@ -146,7 +146,7 @@ def list_signer_gates(case: AddressContext, certificates: RotationContext) -> It
         f"{leaf.place.cert} is not valid for {host}"
         for name, leaf in certificates.leaves
         if name == case.member.name and leaf.certificate and not certificates.find_signer(name, leaf)
-        for host in list_shown_hosts(case.member, (leaf.place.use,))
+        for host in list_shown_hosts(case.member, (leaf.place.use,), leaf.certificate)
         if not leaf.certificate.covers(host)
     ]
     if lacking:

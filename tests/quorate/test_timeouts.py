@@ -13,7 +13,9 @@ from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.remedies import find_remedies
 from quorate.diagnosis.rules import collect_findings
 from quorate.errors import NoAnswer
+from quorate.restore import replace_gates
 from quorate.restore.gates import check_members_readable
+from quorate.rolling import address_gates, certificate_gates, membership_gates, rolling_gates
 from quorate.runbooks.backup_quorum_check import explain_failed_reads
 from quorate.runbooks.maintain import plan_maintain
 from tests.support.cluster_states import NO_ANSWER
@@ -126,3 +128,36 @@ def test_rolling_plan_after_timeouts_points_to_no_restore() -> None:
 def test_backup_calls_the_quorum_lost_only_with_evidence(seen: ClusterState, slow: bool) -> None:
     error = explain_failed_reads("demo", dict.fromkeys("abc", LATE), seen.etcd)
     assert (error.late, error.next == LONGER_LOOK, "has no quorum" not in str(error)) == (slow, slow, slow)
+
+
+@pytest.mark.parametrize(
+    ("check", "context"),
+    [
+        (rolling_gates.check_voters_up, rolling_gates.RollingContext),
+        (membership_gates.check_voters_up, membership_gates.MembershipContext),
+        (address_gates.check_others_up, address_gates.AddressContext),
+    ],
+)
+@pytest.mark.parametrize(
+    ("silent", "evidence"),
+    [
+        ({"d": LATE}, "d did not answer in time: "),
+        ({"d": NO_ANSWER}, "d is down: "),
+        ({"d": LATE, "e": NO_ANSWER}, "e is down, and d did not answer in time: "),
+    ],
+)
+def test_gate_tells_a_slow_member_from_one_that_is_down(check, context, silent: dict, evidence: str) -> None:
+    seen = observe("abcde")
+    case = context(request(settings("abcde"), member="a"), replace(seen, etcd=seen.etcd | silent), {})
+    assert check(case).startswith(evidence)
+
+
+@pytest.mark.parametrize(("seen", "is_slow"), [(without_reads(), True), (LOST["connections are refused"], False)])
+def test_quorum_gates_tell_slow_reads_from_a_lost_quorum(seen: ClusterState, is_slow: bool) -> None:
+    asked = request(settings())
+    for evidence in (
+        rolling_gates.check_quorum(rolling_gates.RollingContext(asked, seen, {})),
+        certificate_gates.check_quorum(certificate_gates.RotationContext(asked, seen, {})),
+        replace_gates.check_quorum(replace_gates.ReplaceContext(asked, seen, {}, asked.settings.members[2])),
+    ):
+        assert ("may only be slow" in evidence, "serves a linearizable read" in evidence) == (is_slow, not is_slow)

@@ -4,13 +4,17 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.node.leaf_files import NodeLeaves
+from quorate.etcd.members import ListedMember
+from quorate.node.certificates import Certificate
+from quorate.node.diagnostics import NodeDiagnostics
+from quorate.node.leaf_files import PEER_CLIENT, LeafCertificate, LeafPlace, NodeLeaves
+from quorate.node.leaf_renewal import AuthorityKey
 from quorate.node.other_etcd import OtherEtcd
-from quorate.rolling.address_gates import AddressContext, check_probes
+from quorate.rolling.address_gates import AddressContext, check_addresses, check_probes
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.runbooks.update_member import plan_update
 from tests.support.demo_cluster import LIVE
-from tests.support.rolling_states import entry, etcd_node, observe, request, settings, url
+from tests.support.rolling_states import entry, etcd_node, observe, request, row, settings, url
 
 NEW = {"peer_urls": ["https://10.0.0.9:2380"], "client_urls": ["https://10.0.0.9:2379"]}
 
@@ -57,3 +61,37 @@ def test_second_etcd_that_stays_at_the_former_address_is_left_to_a_person() -> N
     assert plan.afterwards == (
         "etcd-events.service on c stays at https://10.0.0.3:2382: move it before you remove that address",
     )
+
+
+def build_move_from_name(*flags: str, resolved: dict[str, str]) -> AddressContext:
+    """The member was advertised as c.test and listens at 10.0.0.3, which its node no longer has."""
+    named = ListedMember("c", "c", ("https://c.test:2380",), ("https://c.test:2379",))
+    node = replace(etcd_node("c", flags=flags), signs=NodeDiagnostics(addresses=frozenset({"10.0.0.9"})))
+    return replace(build_move(), seen=observe(nodes={"c": node}, members=(*map(row, "ab"), named)), resolved=resolved)
+
+
+@pytest.mark.parametrize("resolved", [{"c.test": "10.0.0.3"}, {"c.test": "10.0.0.9"}, {}])
+def test_listeners_move_whatever_the_former_name_resolves_to(resolved: dict[str, str]) -> None:
+    case = build_move_from_name("--listen-metrics-urls=http://10.0.0.3:2381", resolved=resolved)
+    assert case.choose_final_listeners() == {
+        "listen-peer-urls": "https://10.0.0.9:2380",
+        "listen-client-urls": "https://10.0.0.9:2379",
+        "listen-metrics-urls": "http://10.0.0.9:2381",
+    }
+    assert (check_addresses(case), case.can_listen_twice) == ("", False)
+
+
+def test_listener_that_would_stay_at_an_address_that_the_node_lacks_is_refused() -> None:
+    listeners = "http://10.9.9.9:2381,http://0.0.0.0:2382,http://127.0.0.2:2381,unix://metrics:0"
+    assert check_addresses(build_move_from_name(f"--listen-metrics-urls={listeners}", resolved={})) == (
+        "--listen-metrics-urls would keep http://10.9.9.9:2381, but no interface of c has that address"
+    )
+
+
+@pytest.mark.parametrize(("names", "adds"), [(("10.0.0.3",), [("10.0.0.9",)]), ((), [])])
+def test_pair_for_connections_to_peers_gets_the_new_address_if_it_has_names(names, adds) -> None:
+    case = build_move()
+    leaf = LeafCertificate(LeafPlace(PEER_CLIENT, "/dial.crt", "/dial.key"), Certificate("CN=c", 0, 1, names), "ca")
+    found = {"c": NodeLeaves((leaf,), {"ca": AuthorityKey("/ca.crt", "/ca.key", "c")})}
+    plan = plan_update(case, RotationContext(case.request, case.seen, found))
+    assert [each.adds for share in plan.chosen.shares for each in share.renews] == adds
