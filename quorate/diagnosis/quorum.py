@@ -1,5 +1,6 @@
 """Findings about quorum and membership: lost members, foreign data, frozen and claimed clusters."""
 
+import shlex
 from collections.abc import Iterator
 
 from quorate.cluster import history, late_answers, unreadable_members
@@ -9,7 +10,8 @@ from quorate.diagnosis import timeouts
 from quorate.diagnosis.context import DiagnosisContext, format_log_command
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_recovery_options, find_thaw_problem
-from quorate.etcd.membership import find_member_row
+from quorate.etcd.members import ListedMember
+from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.static_pod import FROZEN_STATE
 
 
@@ -145,19 +147,38 @@ def count_answering_voters(seen: ClusterState) -> int:
 def describe_unknown_voters(case: DiagnosisContext) -> Iterator[str]:
     """Name the voters of etcd's own list that never started, or that the inventory does not have."""
     yield from (f"the voter at {urls} was added and never started" for urls in case.unstarted_voters)
-    rows = case.seen.listed_voters
-    if len(rows) > len(case.settings.members):
-        known = {find_member_row(rows, each.name, each.peer_urls) for each in case.settings.members}
-        yield from (f"the voter {row.name} is not in the inventory" for row in rows if row.name and row not in known)
+    yield from (f"the voter {row.name} is not in the inventory" for row in list_unknown_voters(case) if row.name)
+
+
+def find_inventory_rows(case: DiagnosisContext) -> dict[str, ListedMember | None]:
+    """Return etcd's entry for each member of the inventory; None for one that has not joined."""
+    rows = get_member_list(case.seen.answering)
+    ids = {name: each.member_id for name, each in case.seen.answering.items()}
+    return {
+        each.name: find_member_row(rows, each.name, each.peer_urls, ids.get(each.name, ""))
+        for each in case.settings.members
+    }
+
+
+def list_unknown_voters(case: DiagnosisContext) -> list[ListedMember]:
+    """List the voters whose peer URLs, names and ids all match no member of the inventory."""
+    known = find_inventory_rows(case).values()
+    return [row for row in case.seen.listed_voters if row.peer_urls and row not in known]
 
 
 def diagnose_unknown_voters(case: DiagnosisContext) -> Iterator[Finding]:
     """Report voters that count towards the quorum, although no survey asks them."""
-    seen = case.seen
-    if seen.has_quorum and not case.claim and seen.voters > len(seen.etcd):
-        message = f"the cluster has {seen.voters} voters and needs {seen.quorum}, the inventory has {len(seen.etcd)}"
-        command = f"quorate scale {case.name} --dry-run  # or add the missing member to the inventory"
-        yield Finding("voter-unknown", "WARN", message, "; ".join(describe_unknown_voters(case)), command)
+    seen, unknown = case.seen, list_unknown_voters(case)
+    if not seen.has_quorum or case.claim or not unknown:
+        return
+    known = seen.voters - len(unknown)
+    message = f"the cluster has {seen.voters} voters and needs {seen.quorum}, the inventory has {known} of them"
+    evidence = list(describe_unknown_voters(case))
+    if new := [name for name, row in find_inventory_rows(case).items() if not row and name not in seen.left_out_by]:
+        evidence.append(f"`scale` would also add {', '.join(new)}, which has not joined")
+    removals = shlex.join(word for row in unknown for word in ("--remove", row.name or row.id))
+    command = f"quorate scale {case.name} {removals} --dry-run  # or add the missing member to the inventory"
+    yield Finding("voter-unknown", "WARN", message, "; ".join(evidence), command)
 
 
 def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
