@@ -19,6 +19,7 @@ from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import CommandFailed, Corrupt, Denied, DidNotConverge, QuorateError, Refusal
 from quorate.kubernetes.kubeconfig import parse_kubeconfig, replace_client_pair
+from quorate.node.certificates import Certificate, is_from_kubeadm
 from quorate.node.leaf_files import CLIENT, PEER, SERVER, build_leaf_listing, parse_leaf_listing
 from quorate.node.leaf_renewal import (
     AuthorityKey,
@@ -31,6 +32,7 @@ from quorate.node.leaf_renewal import (
     describe_unserved,
 )
 from quorate.node.probe import NodeState
+from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.node.static_pod import StaticPod
 from quorate.ports import CertificateComposer, CredentialFiles, SecretResolver, UnsignedCertificate
 from quorate.remote.command import Command, Node, Ticket, get_reference_path
@@ -94,21 +96,21 @@ class CertificateActivities:
         """Make the new content of a key and its certificate, or of a kubeconfig with both."""
         text = self.files.read(paths[-1])
         old = text if len(paths) > 1 else parse_kubeconfig(text).certificate.data
-        if self.services.certificates.read(old.decode(errors="replace")) is None:
+        if (found := self.services.certificates.read(old.decode(errors="replace"))) is None:
             raise Refusal("it holds no certificate")
         private, public = self.composer.make_key(old.decode())
-        signed = self._issue(task, old.decode(), public, ticket).encode()
+        signed = self._issue(task, old.decode(), public, ticket, kubeadm=is_kubeadm(task, found)).encode()
         return (
             dict(zip(paths, (private, signed), strict=True))
             if len(paths) > 1
             else {paths[0]: replace_client_pair(text, signed, private)}
         )
 
-    def _issue(self, task: ClusterStepInput, old: str, public: bytes, ticket: Ticket) -> str:
+    def _issue(self, task: ClusterStepInput, old: str, public: bytes, ticket: Ticket, *, kubeadm: bool) -> str:
         """Let the authority on a node sign that has signed the old certificate."""
         nodes = {share.member: share.node for share in task.shares}
         known = (*(each for share in task.shares for each in share.authorities), *list_signers(task))
-        now, kubeadm = self.services.clock.time(), is_kubeadm(task)
+        now = self.services.clock.time()
         for signer in dict.fromkeys(known):
             authorities = self.read_authorities(nodes, signer)
             if self.services.certificates.find_issuer(old, [authorities]):
@@ -163,7 +165,7 @@ class CertificateActivities:
         authorities = self.read_authorities(nodes, renewal.signer)
         now = self.services.clock.time()
         unsigned = self.composer.compose(
-            old, key, authorities, renewal.adds, now, self.successor, kubeadm=is_kubeadm(task)
+            old, key, authorities, renewal.adds, now, self.successor, kubeadm=is_kubeadm(task, found)
         )
         signed = unsigned.complete(self._sign(nodes, renewal.signer, unsigned, ticket))
         require_success(host.do(pair.write_certificate(seen, signed), tick))
@@ -226,9 +228,14 @@ def list_served_pairs(share: NodePlan) -> tuple[ServedPair, ...]:
     )
 
 
-def is_kubeadm(task: ClusterStepInput) -> bool:
-    """Return whether kubeadm has made the certificates: then etcd is a static pod."""
-    return any(isinstance(share.etcd, StaticPod) for share in task.shares)
+def is_kubeadm(task: ClusterStepInput, old: Certificate) -> bool:
+    """Tell whether kubeadm may have made this certificate."""
+    apis = (each for share in task.shares for each in share.control if each.role == API_SERVER_PROGRAM)
+    return is_from_kubeadm(
+        old,
+        static_etcd=any(isinstance(share.etcd, StaticPod) for share in task.shares),
+        static_api=any(isinstance(each, StaticPod) for each in apis),
+    )
 
 
 def list_signers(task: ClusterStepInput) -> tuple[AuthorityKey, ...]:

@@ -11,6 +11,7 @@ CLIENT_EXPIRED = (
 YEAR_S = 365 * DAY_S
 EXPIRY_NOTICE_DAYS = 30.0
 CLOCK_ALLOWANCE_S = 300.0  # a new certificate is valid for a node whose clock is behind by less
+KUBEADM_AUTHORITIES = frozenset({"CN=kubernetes", "CN=etcd-ca"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +87,14 @@ def choose_validity(
     begins = max(now - CLOCK_ALLOWANCE_S, authority.begins)
     lasts_s = choose_lifetime_s(old, authority, now, kubeadm=kubeadm)
     return Validity(begins, min(begins + lasts_s, (successor or authority).ends))
+
+
+def is_from_kubeadm(certificate: Certificate, *, static_etcd: bool, static_api: bool) -> bool:
+    """Tell whether kubeadm may have made a certificate, from whether etcd and the API servers are static pods.
+
+    An etcd in units often has an authority of another tool, so there the authority's name decides.
+    """
+    return static_etcd or (static_api and certificate.issuer in KUBEADM_AUTHORITIES)
 
 
 def choose_lifetime_s(old: Validity, authority: Validity, now: float, *, kubeadm: bool) -> float:

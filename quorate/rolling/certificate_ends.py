@@ -12,6 +12,7 @@ from quorate.node.certificates import (
     choose_lifetime_s,
     choose_successor_validity,
     choose_validity,
+    is_from_kubeadm,
 )
 
 THIS_MACHINE = "this machine"
@@ -36,14 +37,16 @@ class EndForecast:
     """Computes the ends as the step that signs will."""
 
     now: float
-    kubeadm: bool
+    static_etcd: bool
+    static_api: bool
     new_authority: bool = False
 
     def compute_end(self, node: str, path: str, old: Certificate, authority: Certificate) -> CertificateEnd:
         former = authority.validity
+        kubeadm = is_from_kubeadm(old, static_etcd=self.static_etcd, static_api=self.static_api)
         successor = choose_successor_validity(former, self.now) if self.new_authority else None
-        new = choose_validity(old.validity, former, self.now, successor=successor, kubeadm=self.kubeadm)
-        wanted_s = choose_lifetime_s(old.validity, former, self.now, kubeadm=self.kubeadm)
+        new = choose_validity(old.validity, former, self.now, successor=successor, kubeadm=kubeadm)
+        wanted_s = choose_lifetime_s(old.validity, former, self.now, kubeadm=kubeadm)
         return CertificateEnd(node, path, old.not_after, new.ends, max(0.0, new.begins + wanted_s - new.ends))
 
 

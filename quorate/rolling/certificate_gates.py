@@ -18,6 +18,7 @@ from quorate.node.leaf_renewal import AuthorityKey
 from quorate.rolling.certificate_ends import THIS_MACHINE, CertificateEnd, EndForecast, group_paths
 
 RECENT_BACKUP_S = DAY_S  # longer than for work on data: a rotation changes none
+NO_GAIN_DAYS = 180.0  # if the authority has more left, a rotation that gains no time is meant to replace keys
 SURVEY_S = 60.0  # a survey may take as long, so that clocks seem to differ
 
 
@@ -62,7 +63,9 @@ class RotationContext:
 
     def list_ends(self, *, new_authority: bool = False) -> tuple[CertificateEnd, ...]:
         """List the present and the new end of every certificate that an authority at hand can renew."""
-        forecast = EndForecast(self.seen.asked_at, bool(self.request.settings.etcd.manifest), new_authority)
+        settings = self.request.settings
+        static_api = any(process.startswith("/") for process in settings.api_processes)
+        forecast = EndForecast(self.seen.asked_at, bool(settings.etcd.manifest), static_api, new_authority)
         authorities = {key: each for node in self.found.values() for key, each in node.authorities.items()}
         keys = {*self.given, *(key for node in self.found.values() for key in node.signers)}
         signing = {each.subject: each for key, each in authorities.items() if key in keys}
@@ -119,9 +122,11 @@ def check_signer(case: RotationContext) -> str:
 
 
 def check_authority_end(case: RotationContext) -> str:
-    """Refuse if the authority leaves the new certificates so little time that they would be due again at once."""
-    soon = case.seen.asked_at + EXPIRY_NOTICE_DAYS * DAY_S
-    cut = [each.new for each in case.list_ends() if each.cut_s and each.new < soon and each.node != THIS_MACHINE]
+    """Refuse if the authority ends so soon that the new certificates would be due at once, or gain no day."""
+    ends = [each for each in case.list_ends() if each.node != THIS_MACHINE]
+    gain_s = min((each.new for each in ends), default=0.0) - min((each.old for each in ends), default=0.0)
+    soon = case.seen.asked_at + (EXPIRY_NOTICE_DAYS if gain_s >= DAY_S else NO_GAIN_DAYS) * DAY_S
+    cut = [each.new for each in ends if each.cut_s and each.new < soon]
     if not cut or case.expired:
         return ""
     return (

@@ -19,7 +19,7 @@ from activities.adapters.x509 import X509Reader
 from activities.adapters.x509_renewal import X509Composer
 from activities.rolling.certificate_rotation import CertificateActivities, list_served_pairs
 from deploy.lab.kubeconfig import format_kubeconfig
-from deploy.lab.pki import Authority, create_authority
+from deploy.lab.pki import Authority, build_subject, create_authority, sign_authority
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.plan import Plan
@@ -28,6 +28,7 @@ from quorate.errors import DidNotConverge, QuorateError, Refusal
 from quorate.etcd.members import EtcdTarget
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
+from quorate.node.static_pod import StaticPod
 from tests.support.demo_plans import plan
 from tests.support.etcd_processes import ETCD_CLIENTS, prepare_etcd
 from tests.support.journal import MemoryJournal
@@ -284,3 +285,17 @@ def test_running_etcd_shows_new_certificate_without_restart(rotated: RotatedNode
             run(rotated.activities.check, late)
     finally:
         cluster.kill()
+
+
+@pytest.mark.parametrize(("control", "days"), [((StaticPod("kube-apiserver", "/api.yaml"),), 365), ((), 7 * 365)])
+def test_pair_of_kubeadm_is_signed_for_a_year_where_etcd_runs_in_units(rotated: RotatedNode, control, days) -> None:
+    year, now = timedelta(days=365), datetime.now(UTC)
+    begins = now - 7 * year
+    signer = sign_authority(build_subject("etcd-ca", ""), rotated.signer.key, (begins, now + 13 * year))
+    signer.pair.write(rotated.folder, "ca")
+    replace(signer, validity=(begins, now)).sign("kube-apiserver-etcd-client").write(rotated.folder, "server")
+    whole = rotated.plan
+    whole = replace(whole, chosen=replace(whole.chosen, shares=(replace(whole.chosen.shares[0], control=control),)))
+    run(rotated.activities.sign, at_cluster(whole, "sign"))
+    run(rotated.activities.place, at_node(whole, "lay:a"))
+    assert (rotated.load().not_valid_after_utc - rotated.load().not_valid_before_utc).days == days

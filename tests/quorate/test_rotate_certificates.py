@@ -13,8 +13,10 @@ from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.leaf_files import LeafCertificate, LeafPlace, NodeLeaves, list_leaf_places
 from quorate.node.leaf_renewal import AuthorityKey, list_key_options
 from quorate.node.probe import NodeState, UnitState
+from quorate.rolling.certificate_gates import RotationContext
 from quorate.runbooks.rotate_certificates import plan_rotation
 from tests.support.operations_on_fakes import OperationsOnFakes
+from tests.support.rolling_states import KUBERNETES, request, settings
 
 NOW = 1_800_000_000.0
 PKI = "/etc/etcd/pki"
@@ -252,3 +254,33 @@ def test_certificates_of_kubernetes_that_stay_are_named(dry: OperationsOnFakes) 
 def test_certificate_that_is_its_own_authority_is_not_renewed(dry: OperationsOnFakes) -> None:
     own = replace(leaf("server"), certificate=replace(leaf("server").certificate, public_key="etcd-ca"))
     assert "is its own authority" in refusals(plan(dry, dict.fromkeys("abc", leaves(own))))["signer"]
+
+
+@pytest.mark.parametrize(("left_days", "refuses"), [(45, True), (300, False), (50 * 365, False)])
+def test_rotation_that_gains_no_day_is_refused_unless_the_authority_lasts_long(dry, left_days, refuses) -> None:
+    ends = NOW + left_days * DAY_S
+    assert ("authority-ends" in refusals(plan_now(dry, with_authority(ends, leaf("peer", ends))))) is refuses
+
+
+def test_rotation_that_postpones_the_first_end_passes_although_another_pair_gains_nothing(dry) -> None:
+    ends = NOW + 45 * DAY_S
+    made = plan_now(dry, with_authority(ends, yearly("peer", ends), yearly("server", NOW + DAY_S)))
+    assert "authority-ends" not in refusals(made)
+
+
+@pytest.mark.parametrize(
+    ("issuer", "api_server", "years"),
+    [
+        ("CN=etcd-ca", {"manifest": "/manifests/kube-apiserver.yaml"}, 1),
+        ("CN=kubernetes", {"manifest": "/manifests/kube-apiserver.yaml"}, 1),
+        ("CN=etcd,O=cfssl", {"manifest": "/manifests/kube-apiserver.yaml"}, 7),
+        ("CN=etcd-ca", {"unit": "kube-apiserver.service"}, 7),
+    ],
+)
+def test_pair_of_kubeadm_is_renewed_for_a_year_where_etcd_runs_in_units(issuer, api_server, years: int) -> None:
+    authority = Certificate(issuer, NOW - 7 * YEAR_S, NOW + 13 * YEAR_S, authority=True, public_key="etcd-ca")
+    old = Certificate("CN=client", authority.not_before, NOW, issuer=issuer)
+    found = replace(leaves(replace(leaf("client"), certificate=old)), authorities={"etcd-ca": authority})
+    cluster = settings(kubernetes={**KUBERNETES, "api_servers": [{"name": "api", "host": "api", **api_server}]})
+    (end,) = RotationContext(request(cluster), ClusterState({}, {}, asked_at=NOW), {"api": found}).list_ends()
+    assert round((end.new - NOW) / YEAR_S) == years
