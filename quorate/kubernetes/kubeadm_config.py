@@ -4,12 +4,15 @@ from typing import Any
 
 import yaml
 
+from quorate.text.yaml_reader import check_limits
+
 
 def parse_config(text: str) -> dict[str, Any]:
-    """Parse the configuration; empty if there is none, or if it is no YAML."""
+    """Parse the configuration; empty if there is none, or if it is no YAML within the limits."""
     try:
+        check_limits(text)
         found = yaml.safe_load(text)
-    except yaml.YAMLError:
+    except (ValueError, yaml.YAMLError):
         return {}
     return found if isinstance(found, dict) else {}
 

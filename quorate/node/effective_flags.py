@@ -21,6 +21,7 @@ from quorate.node.unit_command import (
     parse_environment_file,
     resolve_unit_command,
 )
+from quorate.text.yaml_reader import check_limits
 
 ENVIRONMENT_PREFIX = "ETCD_"
 CONFIG_FILE_FLAG = "config-file"
@@ -159,7 +160,8 @@ def parse_config_files(rows: list[list[str]]) -> dict[str, dict[str, str] | None
 
 def parse_config_file(text: str) -> dict[str, str] | None:
     try:
-        found = yaml.safe_load(base64.b64decode(text))
+        check_limits(decoded := base64.b64decode(text).decode())
+        found = yaml.safe_load(decoded)
     except (ValueError, yaml.YAMLError):
         return None
     return dict(_flatten_sections(found)) if isinstance(found, dict) else None
