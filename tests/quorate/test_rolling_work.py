@@ -11,7 +11,12 @@ from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import NoAnswer
 from quorate.etcd.compaction import choose_compaction
-from quorate.etcd.defragmentation import has_free_pages, is_defragmentation_worthwhile, list_members_above
+from quorate.etcd.defragmentation import (
+    has_free_pages,
+    is_defragmentation_worthwhile,
+    is_use_near_quota,
+    list_members_above,
+)
 from quorate.etcd.key_differences import KeyRecord
 from quorate.etcd.leadership import choose_successor
 from quorate.etcd.members import EtcdStatus, KeyValue
@@ -132,6 +137,10 @@ class TestCompaction:
         assert choose_compaction(40, self.SAMPLES, KeyValue(b"15", 25), 1000, nospace=False) == 0
         assert choose_compaction(40, self.SAMPLES, KeyValue(b"5", 15), 1000, nospace=False) == 20
 
+    def test_compaction_near_the_quota_removes_all_history_unless_kubernetes_compacts(self) -> None:
+        assert choose_compaction(40, self.SAMPLES, None, 1000, nospace=False, near_quota=True) == 40
+        assert choose_compaction(40, self.SAMPLES, KeyValue(b"15", 25), 1000, nospace=False, near_quota=True) == 0
+
     def test_compaction_during_nospace_alarm_removes_all_history(self) -> None:
         assert choose_compaction(40, self.SAMPLES, KeyValue(b"15", 25), 1000, nospace=True) == 40
 
@@ -150,6 +159,13 @@ def test_defragmentation_is_worthwhile_for_large_database_with_free_space(
     size: int, used: int, worthwhile: bool
 ) -> None:
     assert is_defragmentation_worthwhile(database(size, used)) is worthwhile
+
+
+@pytest.mark.parametrize(
+    ("used", "quotas", "is_near"), [(81, {"a": 100 * MIB}, True), (79, {"a": 100 * MIB}, False), (81, {}, False)]
+)
+def test_use_is_near_the_quota_above_four_fifths_of_a_known_one(used: int, quotas: dict, is_near: bool) -> None:
+    assert is_use_near_quota({"a": database(95, used)}, quotas) is is_near
 
 
 def test_member_without_known_quota_is_not_reported_as_full() -> None:
