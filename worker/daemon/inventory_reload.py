@@ -25,6 +25,7 @@ from worker.inventory_file import Settings, load_settings
 from worker.runtime.inventory_status import (
     APPLIED,
     BROKEN,
+    FAILED,
     STATUS_FILE,
     UNCHANGED,
     WAITING,
@@ -192,8 +193,7 @@ class InventoryWatch:
                 async with self._applying:
                     await self._apply()
             except Exception as error:
-                failure = f"this concerns only schedules and monitoring, which fail with {error!r}"
-                self._publish(status if status.error else replace(status, outcome=BROKEN, error=failure))
+                self._publish(status if status.error else replace(status, outcome=FAILED, error=repr(error)))
                 raise
             self._applied = settings
             is_confirmed = confirmed and status.outcome != BROKEN

@@ -12,7 +12,7 @@ from worker.runtime.daemon_status import is_daemon_running, read_status_file
 from worker.runtime.temporal_server import replace_file
 
 STATUS_FILE, REQUEST_FILE, HISTORY_FILE = "inventory.json", "reload.json", "daemon.reloads.jsonl"
-APPLIED, UNCHANGED, WAITING, BROKEN = "applied", "unchanged", "waiting", "broken"
+APPLIED, UNCHANGED, WAITING, BROKEN, FAILED = "applied", "unchanged", "waiting", "broken", "failed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +20,7 @@ class InventoryStatus:
     """The result of the daemon's last reading of its file."""
 
     config: str
-    outcome: str  # applied | unchanged | waiting | broken
+    outcome: str  # applied | unchanged | waiting | broken | failed
     sha256: str = ""  # of the file; "" if it could not be read
     changed: tuple[str, ...] = ()  # names of fields
     weakening: tuple[str, ...] = ()
@@ -33,6 +33,8 @@ class InventoryStatus:
         """Why the file is not what is in force; "" if it is."""
         if self.outcome == BROKEN:
             return f"the daemon cannot use {self.config} and keeps the previous inventory: {self.error}"
+        if self.outcome == FAILED:
+            return f"the daemon's schedules and monitoring could not follow {self.config}: {self.error}"
         if self.outcome == WAITING:
             return f"the edit of {self.config} waits for `quorate reload`: {'; '.join(self.weakening)}"
         if self.needs_restart:
@@ -90,6 +92,7 @@ def find_inventory_findings(settings: Settings) -> tuple[Finding, ...]:
     reload = f"quorate --config {status.config} reload"
     command = {
         BROKEN: f"{reload}  # after you have corrected the file",
+        FAILED: f"tail {settings.state}/daemon.log",
         WAITING: f"{reload}  # if you intend this edit",
     }.get(status.outcome, "quorate down  # then: quorate up --detach")
     message = "the inventory in force differs from the file"
