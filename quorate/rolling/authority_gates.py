@@ -1,6 +1,5 @@
 """The gates of `rotate-authority`: reasons not to replace etcd's certificate authority."""
 
-import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -8,12 +7,11 @@ from quorate.node.leaf_files import list_kubernetes_authorities
 from quorate.node.leaf_renewal import AuthorityKey
 from quorate.remote.command import get_reference_path
 from quorate.restore.environment_gates import check_unknown_clients
-from quorate.rolling.api_servers import check_api_servers_listed, list_api_processes
+from quorate.rolling.api_servers import check_api_servers_listed, list_api_processes, list_override_urls
 from quorate.rolling.certificate_gates import ROTATION_GATES, RotationCheck, RotationContext
 from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, RollingContext
 from quorate.rolling.shared_files import OtherStatuses, SharedFiles
 
-HTTPS_URL = re.compile(r"https://[^;,\s]+")
 LEAF_GATES = ("no-openssl", "names", "one-file", "signer", "clock")
 
 
@@ -78,8 +76,8 @@ def check_shared_files(case: AuthorityContext) -> str:
     unknown = (
         f"the API server on {api.node} also uses the etcd at {url}, which Quorate does not restart"
         for api in list_api_processes(case)
-        for url in HTTPS_URL.findall(case.get_unit(api.node, api.process).flags.get("etcd-servers-overrides", ""))
-        if not case.shared.is_restarted(url)
+        for url in list_override_urls(case, api)
+        if url.startswith("https://") and not case.shared.is_restarted(url)
     )
     return "; ".join(case.shared.list_locked_out()) or "; ".join(unknown)
 
