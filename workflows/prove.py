@@ -131,13 +131,13 @@ class Prove(LinearOperation):
         """Start an API server on the data. Its errors are findings, because the backup has already been compared."""
         for key in ("serve", "ask"):
             try:
-                told = await self.forward(key, ApiServerResult)
+                api_result = await self.forward(key, ApiServerResult)
             except ActivityError as error:
-                told = ApiServerResult(wrong=format_error(error))
+                api_result = ApiServerResult(wrong=format_error(error))
                 self.go_on()
-            notes, facts = (*self.task.notes, *told.notes), {**self.task.facts, **told.facts}
-            self.task = replace(self.task, notes=notes, facts=facts, unserved=told.wrong)
-            if told.wrong:
+            notes, facts = (*self.task.notes, *api_result.notes), {**self.task.facts, **api_result.facts}
+            self.task = replace(self.task, notes=notes, facts=facts, unserved=api_result.wrong)
+            if api_result.wrong:
                 return
 
     async def removed(self) -> str:

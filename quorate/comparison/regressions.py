@@ -57,8 +57,10 @@ def compare_looks(before: Look, after: Look, announced: Iterable[Announcement] =
 
 def add_unset_fields(before: Look, after: Look) -> Look:
     """Add the fields that kubeadm's record has only afterwards, as empty ones, so that they are compared too."""
-    known = {each.key for each in before.observations if each.kind is Kind.KUBEADM}
-    added = (each for each in after.observations if known and each.kind is Kind.KUBEADM and each.key not in known)
+    recorded = {each.key for each in before.observations if each.kind is Kind.KUBEADM}
+    added = (
+        each for each in after.observations if recorded and each.kind is Kind.KUBEADM and each.key not in recorded
+    )
     return replace(before, observations=(*before.observations, *(replace(each, value="") for each in added)))
 
 

@@ -162,8 +162,8 @@ def find_inventory_rows(case: DiagnosisContext) -> dict[str, ListedMember | None
 
 def list_unknown_voters(case: DiagnosisContext) -> list[ListedMember]:
     """List the voters whose peer URLs, names and ids all match no member of the inventory."""
-    known = find_inventory_rows(case).values()
-    return [row for row in case.seen.listed_voters if row.peer_urls and row not in known]
+    inventory_rows = find_inventory_rows(case).values()
+    return [row for row in case.seen.listed_voters if row.peer_urls and row not in inventory_rows]
 
 
 def diagnose_unknown_voters(case: DiagnosisContext) -> Iterator[Finding]:
@@ -171,8 +171,10 @@ def diagnose_unknown_voters(case: DiagnosisContext) -> Iterator[Finding]:
     seen, unknown = case.seen, list_unknown_voters(case)
     if not seen.has_quorum or case.claim or not unknown:
         return
-    known = seen.voters - len(unknown)
-    message = f"the cluster has {seen.voters} voters and needs {seen.quorum}, the inventory has {known} of them"
+    listed_count = seen.voters - len(unknown)
+    message = (
+        f"the cluster has {seen.voters} voters and needs {seen.quorum}, the inventory has {listed_count} of them"
+    )
     evidence = list(describe_unknown_voters(case))
     if new := [name for name, row in find_inventory_rows(case).items() if not row and name not in seen.left_out_by]:
         evidence.append(f"`scale` would also add {', '.join(new)}, which has not joined")

@@ -56,9 +56,8 @@ class AddressContext(RollingContext):
         host = self.resolved.get(get_host(url), get_host(url))
         return f"{parts.scheme}://{format_address(host, parts.port)}"
 
-    @property
-    def listeners(self) -> list[str]:
-        """The URLs at which the member listens for peers and clients now."""
+    def list_listen_urls(self) -> list[str]:
+        """List the URLs at which the member listens for peers and clients now."""
         flags = self.get_unit(self.member.name).flags
         return [url for flag in LISTEN_DEFAULTS for url in flags.get(flag, "").split(",") if url]
 
@@ -72,12 +71,14 @@ class AddressContext(RollingContext):
         if (
             is_kept
             or normalize_address(get_host(url))
-            or any(is_listening_at(each, bound) for each in self.listeners)
+            or any(is_listening_at(each, bound) for each in self.list_listen_urls())
         ):
             return bound
         port = urlsplit(url).port
         found = [
-            each for each in self.listeners if urlsplit(each).port == port and get_host(each) not in LOOPBACK_HOSTS
+            each
+            for each in self.list_listen_urls()
+            if urlsplit(each).port == port and get_host(each) not in LOOPBACK_HOSTS
         ]
         return found[0] if len(found) == 1 else bound
 
@@ -199,7 +200,7 @@ def check_addresses(case: AddressContext) -> str:
     """Refuse URLs at which the member could not listen."""
     member, node = case.member, case.get_node(case.member.name)
     former = (*case.row.peer_urls, *case.row.client_urls)
-    listeners = case.listeners
+    listeners = case.list_listen_urls()
     taken = node.listening - {urlsplit(url).port for url in (*former, *listeners)}
     uses, found = {each.use for each in list_leaf_places(case.settings, node)}, []
     for use, urls in ((PEER, member.peer_urls), (SERVER, member.client_urls)):
