@@ -34,17 +34,24 @@ A code never changes its meaning (docs/exit-codes.md); an unknown code is a fail
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+from quorate.advice import NO_ADVICE, Advice, decode_advice
+
 
 class QuorateError(Exception):
-    """An error message with the names involved; `next` is the command to run now."""
+    """An error message with the names involved; `advice` is the command to run now."""
 
     exit_code: ClassVar[int] = 1
     kind: ClassVar[str] = "internal"
     retryable: ClassVar[bool] = False
 
-    def __init__(self, message: str, *, next: str = "") -> None:  # noqa: A002 - the field's name in the scripts' contract
+    def __init__(self, message: str, *, next: Advice | str = NO_ADVICE) -> None:  # noqa: A002 - its name in the JSON
         super().__init__(message)
-        self.next = next
+        self.advice = decode_advice(next) if isinstance(next, str) else next
+
+    @property
+    def next(self) -> str:
+        """The advice as one line, for a payload or a stored file."""
+        return str(self.advice)
 
 
 class BadInput(QuorateError):
@@ -76,7 +83,7 @@ class Unreachable(QuorateError):
 
     exit_code, kind, retryable = 6, "unreachable", True
 
-    def __init__(self, message: str, *, next: str = "", late: bool = False) -> None:  # noqa: A002
+    def __init__(self, message: str, *, next: Advice | str = NO_ADVICE, late: bool = False) -> None:  # noqa: A002
         super().__init__(message, next=next)
         self.late = late
 

@@ -18,7 +18,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
 from deploy.lab.binaries import TEMPORAL
-from quorate.engine.operation import GivenApproval, RestoreResult
+from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import HoldChoice
 from quorate.node.leftovers import Leftover
 from quorate.runbooks.backup import BackupResult
@@ -37,14 +37,14 @@ from tests.support.prove_workflow import API_SERVER_REQUEST, ProveActivities
 from tests.support.queues import STEPS_QUEUE
 from tests.support.recorded_plans import ON_RECORDED_PLANS
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_hold
-from worker.daemon.wanted_schedules import list_wanted_schedules
+from worker.service.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.drill import Drill
 from workflows.prove import Prove
 from workflows.restore import Restore
 from workflows.scheduled_backup import ScheduledBackup
 
-Handle = WorkflowHandle[Restore, RestoreResult]
+Handle = WorkflowHandle[Restore, OperationResult]
 
 
 async def restored(fakes: RestoreOnFakes) -> Handle:

@@ -17,7 +17,7 @@ with workflow.unsafe.imports_passed_through():
         list_manual_decisions,
     )
     from quorate.drill.targets import replace_store_endpoint
-    from quorate.engine.operation import OperationProgress, RestoreResult, StepRecord
+    from quorate.engine.operation import OperationProgress, OperationResult, StepRecord
     from quorate.engine.operation_records import RecordFile
     from quorate.engine.recovery_times import Check
     from quorate.engine.runbook import Lock
@@ -139,7 +139,7 @@ class DrillStages:
         if stage.store == "second":
             assert self.request.second
             asked = replace(asked, store=self.request.second)
-        child = await self.child(stage.run, asked, RestoreResult, server, Lock.NODES)
+        child = await self.child(stage.run, asked, OperationResult, server, Lock.NODES)
         approving = asyncio.create_task(self.approve(asked.operation)) if self.approver and not confirmed else None
         ended = await child
         if approving:

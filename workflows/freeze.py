@@ -5,7 +5,7 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.runbooks.freeze import RUNBOOK
     from workflows.restore import Restore
@@ -16,10 +16,10 @@ class Freeze(Restore):
     runbook = RUNBOOK
 
     @workflow.run
-    async def run(self, request: RestoreRequest) -> RestoreResult:
+    async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
-    def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:
+    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
         """Return the result without findings about stopped services, because that is the purpose of a freeze."""
         whole = super().result(plan, outcome, began)
         if outcome != self.runbook.success:

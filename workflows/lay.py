@@ -5,7 +5,7 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.runbook import Outcome
     from quorate.runbooks.lay import RUNBOOK, format_next_command
@@ -18,10 +18,10 @@ class Lay(Restore):
     runbook = RUNBOOK
 
     @workflow.run
-    async def run(self, request: RestoreRequest) -> RestoreResult:
+    async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
-    def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:
+    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
         whole = super().result(plan, outcome, began)
         findings = whole.findings if outcome == Outcome.UNDONE else (*whole.findings, *self.unlike())
         member = plan.chosen.shares[0].member

@@ -6,7 +6,7 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.approved_plan import Step
-    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.restore.outage import merge_facts
     from quorate.runbooks.maintain import FULL_OUTCOME, RUNBOOK
@@ -22,7 +22,7 @@ class Maintain(RollingOperation):
     tight = ""  # what fills most of it
 
     @workflow.run
-    async def run(self, request: RestoreRequest) -> RestoreResult:
+    async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
     def is_needless(self, step: Step) -> bool:
@@ -36,7 +36,7 @@ class Maintain(RollingOperation):
             self.remarks = (*self.remarks, f"API servers waited while {step.member} was defragmented ({undrained})")
         return plan
 
-    def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:
+    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
         whole = super().result(plan, outcome, began)
         if outcome != self.runbook.success:
             return whole

@@ -10,7 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.approval import EmergencyOverride
     from quorate.engine.approved_plan import Step
     from quorate.engine.before_and_after import LookInput, list_announcements
-    from quorate.engine.operation import AdoptedOperation, OperationError, RestoreRequest, RestoreResult
+    from quorate.engine.operation import AdoptedOperation, OperationError, OperationRequest, OperationResult
     from quorate.engine.operation_records import RecordFile, encode_plan, encode_result
     from quorate.engine.plan import Plan
     from quorate.engine.plan_differences import find_void_reason
@@ -34,7 +34,7 @@ class Restore(PlannedOperation):
     is_recovery: ClassVar[bool] = True  # its steps do not wait for the look at what works before them
 
     @workflow.init
-    def __init__(self, request: RestoreRequest) -> None:
+    def __init__(self, request: OperationRequest) -> None:
         self.request = request
         self.walked = list_finished_steps(request.adopted) if request.adopted else ()
         self.begin(request.operation, request.actor)
@@ -42,17 +42,17 @@ class Restore(PlannedOperation):
         self.approval_s = request.settings.approval.expires
         self.comparison = BeforeAndAfter()
 
-    def use_request(self, request: RestoreRequest) -> None:
+    def use_request(self, request: OperationRequest) -> None:
         """Replace the request by the one that the daemon has admitted."""
         self.request = request
         self.walked = list_finished_steps(request.adopted) if request.adopted else ()
 
     @workflow.run
-    async def run(self, request: RestoreRequest) -> RestoreResult:
+    async def run(self, request: OperationRequest) -> OperationResult:
         """Plan, wait for approval, carry out the plan, and seal the record."""
         return await self.uncancelled(self.recorded(request))
 
-    async def recorded(self, request: RestoreRequest) -> RestoreResult:
+    async def recorded(self, request: OperationRequest) -> OperationResult:
         result = await self.outcome(request)
         self.phase = "done"
         if self.plan and result.outcome != Outcome.REFUSED:
@@ -64,7 +64,7 @@ class Restore(PlannedOperation):
         await workflow.wait_condition(workflow.all_handlers_finished)
         return result
 
-    async def outcome(self, request: RestoreRequest) -> RestoreResult:
+    async def outcome(self, request: OperationRequest) -> OperationResult:
         if request.adopted:
             return await self.adopted(request.adopted)
         try:
@@ -87,7 +87,7 @@ class Restore(PlannedOperation):
         outcome = await self.carry_out(self.plan)
         return self.result(self.plan, outcome, began)
 
-    async def add_comparison(self, plan: Plan, result: RestoreResult) -> RestoreResult:
+    async def add_comparison(self, plan: Plan, result: OperationResult) -> OperationResult:
         """Add what is worse than before. After an undo nothing may be, whatever the plan has announced."""
         self.title = "Compare with the state before"
         announced = () if result.outcome == Outcome.UNDONE else tuple(list_announcements(plan))
@@ -97,7 +97,7 @@ class Restore(PlannedOperation):
             worse = tuple(replace(each, next=f"quorate adopt {plan.chosen.cluster}") for each in worse)
         return replace(result, worse=worse, starting=found.starting, not_compared=found.not_compared)
 
-    async def adopted(self, adopted: AdoptedOperation) -> RestoreResult:
+    async def adopted(self, adopted: AdoptedOperation) -> OperationResult:
         """Continue an operation whose plan was approved when it started."""
         self.plan = adopted.plan
         self.decisions.append(f"adopted at step {adopted.step} by {self.actor}")
@@ -141,13 +141,13 @@ class Restore(PlannedOperation):
             plan = self.plan = replace(plan, taken=decode_snapshot_ref(answer.receipt.facts))
         return plan
 
-    def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:
+    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
         receipts = {key: [a.receipt for a in answers if a.receipt] for key, answers in self.answers.items()}
         times = measure_restore(receipts)
         cancelled = (
             OperationError("cancelled", f"cancelled by {self.cancelled}", exit_code=9) if self.cancelled else None
         )
-        return RestoreResult(
+        return OperationResult(
             operation=plan.operation,
             outcome=outcome,
             snapshot=plan.snapshot.id,
@@ -175,8 +175,8 @@ class Restore(PlannedOperation):
             return ()
         return describe_data_locations(self.plan, (*self.walked, *self.steps))
 
-    def refused(self, snapshot: str, revision: int, trouble: OperationError) -> RestoreResult:
-        return RestoreResult(
+    def refused(self, snapshot: str, revision: int, trouble: OperationError) -> OperationResult:
+        return OperationResult(
             operation=self.request.operation,
             outcome=Outcome.REFUSED,
             snapshot=snapshot or self.request.snapshot,

@@ -10,7 +10,7 @@ from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlr
 with workflow.unsafe.imports_passed_through():
     from quorate.converge import Receipt
     from quorate.engine.approved_plan import Step
-    from quorate.engine.operation import OperationError, RestoreResult, StepRecord
+    from quorate.engine.operation import OperationError, OperationResult, StepRecord
     from quorate.engine.plan import Plan
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.errors import Busy, Failed
@@ -90,7 +90,7 @@ class RollingOperation(Restore):
             await start_child_operation(BACKUP_WORKFLOW, request, BackupResult, now.attributes, version, BOUND_CHILD)
         )
 
-    def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:
+    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
         whole = replace(super().result(plan, outcome, began), member=self.request.member)
         if outcome != self.runbook.success:
             return whole

@@ -5,7 +5,7 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.runbooks.rotate_certificates import RUNBOOK
     from workflows.restore import Restore
@@ -17,10 +17,10 @@ class RotateCertificates(Restore):
     is_recovery = False
 
     @workflow.run
-    async def run(self, request: RestoreRequest) -> RestoreResult:
+    async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
-    def result(self, plan: Plan, outcome: str, began: float) -> RestoreResult:
+    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
         """Add Quorate's own certificates that could not be renewed, and what the plan leaves to a person."""
         whole = super().result(plan, outcome, began)
         receipts = [answer.receipt for answer in self.answers.get("own", ()) if answer.receipt]

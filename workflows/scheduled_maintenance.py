@@ -6,7 +6,7 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlreadyStartedError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.engine.operation import RestoreResult
+    from quorate.engine.operation import OperationResult
     from quorate.engine.runbook import Lock
     from quorate.runbooks.maintain import RUNBOOK
     from quorate.schedule.due_runs import (
@@ -53,7 +53,7 @@ class ScheduledMaintenance:
         request = replace(due.request, operation=operation)
         try:
             child = await start_child_operation(
-                RUNBOOK.name, request, RestoreResult, now.attributes, due.version, INDEPENDENT_CHILD, Lock.NODES
+                RUNBOOK.name, request, OperationResult, now.attributes, due.version, INDEPENDENT_CHILD, Lock.NODES
             )
             workflow.upsert_memo({"operation": operation})  # the memo can be read while no worker runs
             return build_due_maintenance_result(cluster, await child)

@@ -3,7 +3,7 @@
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.engine.operation import RestoreRequest, RestoreResult
+    from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.runbooks.start_member import RUNBOOK
     from workflows.rolling_operation import RollingOperation
 
@@ -14,5 +14,5 @@ class StartMember(RollingOperation):
     is_recovery = True
 
     @workflow.run
-    async def run(self, request: RestoreRequest) -> RestoreResult:
+    async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)

@@ -7,7 +7,7 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.approved_plan import Step
-    from quorate.engine.operation import RestoreRequest, RestoreResult, StepRecord
+    from quorate.engine.operation import OperationRequest, OperationResult, StepRecord
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP, V2_UNCHECKED
     from workflows.planned_operation import StepAnswer
@@ -19,7 +19,7 @@ class Upgrade(RollingOperation):
     runbook = RUNBOOK
 
     @workflow.run
-    async def run(self, request: RestoreRequest) -> RestoreResult:
+    async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
     async def at_place(self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step) -> StepAnswer:

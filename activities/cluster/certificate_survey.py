@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from activities.cluster.node_certificates import NodeCertificateReader
 from activities.cluster.queries import ask_all, try_asking
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.errors import BadInput, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.models import Cluster
@@ -79,7 +79,7 @@ class CertificateSurveyor:
 
 
 def ask_other_etcds(
-    etcds: EtcdClients, request: RestoreRequest, others: Iterable[OtherEtcd]
+    etcds: EtcdClients, request: OperationRequest, others: Iterable[OtherEtcd]
 ) -> dict[OtherEtcd, EtcdStatus | NoAnswer]:
     """Ask each second etcd on a member's node for a read and its status, with the member's credentials."""
     settings = request.settings

@@ -18,7 +18,7 @@ from quorate.converge import Clock
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Runbook
 from quorate.errors import Refusal
@@ -40,7 +40,7 @@ from quorate.runbooks import freeze, lay, maintain, replace_member, rotate_certi
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.runbooks.tidy import LeftoverDecision
 
-Planner = Callable[[RestoreRequest, ClusterState, dict[str, str]], Plan]
+Planner = Callable[[OperationRequest, ClusterState, dict[str, str]], Plan]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,21 +63,21 @@ class PlanActivities:
     hosts: RemoteNodes
     clock: Clock
     secrets: SecretResolver
-    rolling: Mapping[str, Callable[[RestoreRequest], Plan]] = field(default_factory=dict)  # planners, by runbook
+    rolling: Mapping[str, Callable[[OperationRequest], Plan]] = field(default_factory=dict)  # planners, by runbook
     with_timeout: "Callable[[float], PlanActivities] | None" = None  # the same, waiting so long for each answer
 
-    def make_activity(self, runbook: Runbook) -> Callable[[RestoreRequest], Plan]:
+    def make_activity(self, runbook: Runbook) -> Callable[[OperationRequest], Plan]:
         """Make the activity `plan.NAME`. Its heartbeats cover reads that wait: without a quorum they take long."""
 
         @activity.defn(name=f"plan.{runbook.name}")
-        def plan(request: RestoreRequest) -> Plan:
+        def plan(request: OperationRequest) -> Plan:
             is_patient = request.timeout_s > LONGER_LOOK_S
             planning = self.with_timeout(request.timeout_s) if self.with_timeout and is_patient else self
             return run_with_heartbeat(lambda _tick: planning.plan(runbook, request), activity.heartbeat)
 
         return plan
 
-    def plan(self, runbook: Runbook, request: RestoreRequest) -> Plan:
+    def plan(self, runbook: Runbook, request: OperationRequest) -> Plan:
         """Make the plan of a runbook that changes nodes. The methods below collect more than a survey has."""
         planners = {
             "restore": self.restore,
@@ -95,17 +95,17 @@ class PlanActivities:
         assert runbook.plan, f"{runbook.name} has neither `plan` nor a method here"
         return runbook.plan(request, self.surveyor.survey(request.cluster, request.settings, request.store))
 
-    def restore(self, request: RestoreRequest) -> Plan:
+    def restore(self, request: OperationRequest) -> Plan:
         request.settings.check_managed(request.cluster)
         return self.surveyor.plan(request)
 
-    def freeze(self, request: RestoreRequest) -> Plan:
+    def freeze(self, request: OperationRequest) -> Plan:
         return self._planned(request, freeze.plan_freeze)
 
-    def thaw(self, request: RestoreRequest) -> Plan:
+    def thaw(self, request: OperationRequest) -> Plan:
         return self._planned(request, thaw.plan_thaw)
 
-    def tidy(self, request: RestoreRequest) -> TidySurvey:
+    def tidy(self, request: OperationRequest) -> TidySurvey:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         rows = tidy.decide_leftovers(
             request, seen, self._kept(request.cluster, request.settings, seen), self.clock.time()
@@ -113,13 +113,13 @@ class PlanActivities:
         plan = tidy.plan_tidy(request, seen, rows) if any(not row.stays for row in rows) else None
         return TidySurvey(rows, plan, {name: each.reason for name, each in seen.unreachable.items()})
 
-    def remove_leftovers(self, request: RestoreRequest) -> Plan:
+    def remove_leftovers(self, request: OperationRequest) -> Plan:
         """Plan the removal; Refusal if every copy stays."""
         if plan := self.tidy(request).plan:
             return plan
         raise Refusal(f"no kept data of {request.cluster} can be removed any more")
 
-    def replace_member(self, request: RestoreRequest) -> Plan:
+    def replace_member(self, request: OperationRequest) -> Plan:
         """Plan the replacement. For a refusal add other ways to repair the member."""
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         plan = replace_member.plan_replace_member(request, seen, read_hashes(self.surveyor.etcds, request, seen))
@@ -128,7 +128,7 @@ class PlanActivities:
         ways = find_recovery_options(exclude_left_out_nodes(case))
         return replace(plan, ways=tuple(way for way in ways if way.member == member or way.id == LONGER_LOOK_OPTION))
 
-    def maintain(self, request: RestoreRequest) -> Plan:
+    def maintain(self, request: OperationRequest) -> Plan:
         """Plan the maintenance. Under NOSPACE the members are compared only afterwards.
 
         Hashing full databases can double the outage, and one that differs cannot be replaced without writes.
@@ -138,7 +138,7 @@ class PlanActivities:
         reached = add_api_machines(self.hosts, request, seen).reachable  # a lost API server is no reason to refuse
         return maintain.plan_maintain(request, replace(seen, nodes={**seen.nodes, **reached}), hashes)
 
-    def lay(self, request: RestoreRequest) -> Plan:
+    def lay(self, request: OperationRequest) -> Plan:
         """Plan the restore of files.
 
         Refusal if the bundle cannot be decrypted, which is tested with its first bytes.
@@ -147,7 +147,7 @@ class PlanActivities:
         seen, manifest = self.surveyor.bundled(request)
         return lay.plan_lay(request, seen, manifest, self.hosts.survey(node, lay.build_lay_probe(request, manifest)))
 
-    def rotate_certificates(self, request: RestoreRequest) -> Plan:
+    def rotate_certificates(self, request: OperationRequest) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         seen = add_api_machines(self.hosts, request, seen)
         reader = CertificateSurveyor(self.hosts, self.surveyor.certificates, self.secrets)
@@ -178,7 +178,7 @@ class PlanActivities:
     def _read(self, node: Node, command: Command) -> str:
         return b"".join(self.hosts.read(node, command)).decode()
 
-    def _planned(self, request: RestoreRequest, planner: Planner) -> Plan:
+    def _planned(self, request: OperationRequest, planner: Planner) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         return planner(request, seen, self._notes(request.cluster, request.settings, seen))
 

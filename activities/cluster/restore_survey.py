@@ -19,7 +19,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.startup import is_member_starting, may_soon_serve
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.errors import Archived, BadInput, QuorateError, Refusal
 from quorate.inventory.models import Cluster
@@ -69,7 +69,7 @@ class RestoreSurveyor(ClusterSurveyor):
     why_no_rights: Callable[[str, Cluster], str] = skip_rights_check  # the missing rights on API servers
     read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
 
-    def plan(self, request: RestoreRequest) -> Plan:
+    def plan(self, request: OperationRequest) -> Plan:
         """Survey the cluster, then plan a restore. Commands and workers use the same code.
 
         Members that an operation has removed are left out, even if the inventory still lists them.
@@ -84,7 +84,7 @@ class RestoreSurveyor(ClusterSurveyor):
         notices = () if narrowed is request else tuple(map(describe_removed_member, still))
         return replace(plan, afterwards=(*notices, *plan.afterwards))
 
-    def _plan_surveyed(self, request: RestoreRequest, seen: ClusterState) -> Plan:
+    def _plan_surveyed(self, request: OperationRequest, seen: ClusterState) -> Plan:
         if request.from_kept:
             seen = self._formerly(request, seen)
         if request.without:
@@ -100,7 +100,7 @@ class RestoreSurveyor(ClusterSurveyor):
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         return replace(plan_restore(request, seen), ways=find_recovery_options(exclude_left_out_nodes(case)))
 
-    def _add_installed_versions(self, request: RestoreRequest, seen: ClusterState) -> ClusterState:
+    def _add_installed_versions(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
         """Ask etcd's program for its version, where neither a member nor a backup tells it."""
         settings = request.settings
 
@@ -115,7 +115,7 @@ class RestoreSurveyor(ClusterSurveyor):
         answers = ask_all(list_doubtful_versions(settings, seen), read_version)
         return replace(seen, installed={name: each for name, each in answers.items() if isinstance(each, str)})
 
-    def bundled(self, request: RestoreRequest) -> tuple[ClusterState, Manifest]:
+    def bundled(self, request: OperationRequest) -> tuple[ClusterState, Manifest]:
         """Return the survey, and the present manifest of the backup with the node's bundle.
 
         Refusal if the bundle cannot be decrypted.
@@ -151,7 +151,7 @@ class RestoreSurveyor(ClusterSurveyor):
         }
         return replace(seen, unforwarded=refused, unreached=unreached)
 
-    def _settled(self, request: RestoreRequest) -> ClusterState:
+    def _settled(self, request: OperationRequest) -> ClusterState:
         """Survey again while a kubelet, a majority, or the source member is starting."""
         until = time.monotonic() + self.patience.settle_s
         gone = {*request.without, *parse_power_claims(request.powered_off)}
@@ -164,7 +164,7 @@ class RestoreSurveyor(ClusterSurveyor):
                 return seen
             time.sleep(1.0)
 
-    def _afresh(self, request: RestoreRequest, seen: ClusterState) -> ClusterState:
+    def _afresh(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
         """Replace the cached manifest of the chosen backup by the present one.
 
         A restore never relies on the cache.
@@ -187,7 +187,7 @@ class RestoreSurveyor(ClusterSurveyor):
             doubted={**rest, **find_untrusted_backups((there,), request.settings.trust, self.signatures)},
         )
 
-    def _sealed(self, request: RestoreRequest, seen: ClusterState) -> ClusterState:
+    def _sealed(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
         """Add the reason why the chosen snapshot is unreadable, which is tested with its first bytes."""
         with suppress(BadInput):
             wanted = find_backup(seen.manifests, request.snapshot, request.cluster, seen.related(), seen.discounted)
@@ -207,7 +207,7 @@ class RestoreSurveyor(ClusterSurveyor):
             return str(error)
         return ""
 
-    def _formerly(self, request: RestoreRequest, seen: ClusterState) -> ClusterState:
+    def _formerly(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
         """Replace the positions of the live logs by those of the logs that an earlier operation has kept."""
         nodes = {m.name: build_node(request.cluster, request.settings, m) for m in request.settings.members}
         kept = {
@@ -219,7 +219,7 @@ class RestoreSurveyor(ClusterSurveyor):
         disks = ask_all(kept, lambda name: self._reach(nodes[name], kept[name].wal, dbs[name]))
         return replace(seen, disks=disks)
 
-    def _listed(self, request: RestoreRequest, seen: ClusterState) -> ClusterState:
+    def _listed(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
         """Add the files of API servers that name removed nodes."""
         gone = tuple(member for member in request.settings.members if member.name in request.without)
         look = Probe(mentions=list_url_searches(request.settings, gone))

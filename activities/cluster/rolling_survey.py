@@ -14,7 +14,7 @@ from activities.cluster.survey import ClusterSurveyor
 from activities.cluster.tunnels import ForwardedApis
 from activities.cluster.upgrade_survey import survey_upgrade
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import HashKV, build_etcd_target
@@ -49,8 +49,8 @@ class RollingSurveyor:
     releases: ReleaseFiles
 
     @property
-    def planners(self) -> dict[str, Callable[[RestoreRequest], Plan]]:
-        planners: dict[str, Callable[[RestoreRequest], Plan]] = {
+    def planners(self) -> dict[str, Callable[[OperationRequest], Plan]]:
+        planners: dict[str, Callable[[OperationRequest], Plan]] = {
             scale.RUNBOOK.name: lambda request: scale.plan_scale(self._survey_membership(request)),
             migrate.RUNBOOK.name: lambda request: migrate.plan_migrate(
                 self._survey_membership(request, all_leave=True)
@@ -61,7 +61,7 @@ class RollingSurveyor:
         }
         return {name: partial(self._plan, planner) for name, planner in planners.items()}
 
-    def _survey_membership(self, request: RestoreRequest, *, all_leave: bool = False) -> MembershipContext:
+    def _survey_membership(self, request: OperationRequest, *, all_leave: bool = False) -> MembershipContext:
         """Survey present and new nodes. With `all_leave` every present member leaves, unless some are named."""
         seen = self._survey(request)
         rows = get_member_list(seen.answering)
@@ -79,7 +79,7 @@ class RollingSurveyor:
         case = survey_changing_nodes(case, partial(self._read, case))
         return replace(case, trips=self._dial(case, [(source, url) for source, _, url in case.list_paths()]))
 
-    def _plan_update(self, request: RestoreRequest) -> Plan:
+    def _plan_update(self, request: OperationRequest) -> Plan:
         member, seen = request.settings.member(request.member, request.cluster), self._survey(request)
         asked, client_url = request, find_former_url(request, seen, member)
         if client_url:
@@ -99,7 +99,7 @@ class RollingSurveyor:
         )
         return update_member.plan_update(case, self._survey_certificates(request, seen))
 
-    def _plan_upgrade(self, request: RestoreRequest) -> Plan:
+    def _plan_upgrade(self, request: OperationRequest) -> Plan:
         assert request.upgrade, "the command has set it"
         release = request.upgrade.release
         programs = self.releases.list_programs(release) if release else ()
@@ -112,7 +112,7 @@ class RollingSurveyor:
         )
         return upgrade.plan_upgrade(case)
 
-    def _plan_authority(self, request: RestoreRequest) -> Plan:
+    def _plan_authority(self, request: OperationRequest) -> Plan:
         seen = self._survey(request)
         hashes, certificates = (
             read_hashes(self.surveyor.etcds, request, seen),
@@ -123,11 +123,11 @@ class RollingSurveyor:
         case = AuthorityContext(request, seen, hashes, certificates=certificates, others=others)
         return rotate_authority.plan_authority(case)
 
-    def _survey(self, request: RestoreRequest) -> ClusterState:
+    def _survey(self, request: OperationRequest) -> ClusterState:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         return add_api_machines(self.surveyor.hosts, request, seen)
 
-    def _survey_certificates(self, request: RestoreRequest, seen: ClusterState) -> RotationContext:
+    def _survey_certificates(self, request: OperationRequest, seen: ClusterState) -> RotationContext:
         reader, settings = self.certificates, request.settings
         found = reader.survey(request.cluster, settings, seen)
         return RotationContext(request, seen, found, reader.read_own(settings), reader.read_given(settings))
@@ -174,7 +174,7 @@ class RollingSurveyor:
     def _read_kubeadm_config(self, case: RollingContext) -> str:
         return self._ask_api(case, lambda api: read_kubeadm_config(api, case.settings)) or ""
 
-    def _plan(self, planner: Callable[[RestoreRequest], Plan], request: RestoreRequest) -> Plan:
+    def _plan(self, planner: Callable[[OperationRequest], Plan], request: OperationRequest) -> Plan:
         """Plan, and ask now for the permission that the step `record` needs after the point of no return."""
         plan = planner(request)
         if not plan.refusals and any(step.verb == RECORD_STEP.verb for step in plan.chosen.steps):
@@ -185,7 +185,7 @@ class RollingSurveyor:
         """Return the first answer of an API server; Unreachable if none answers although etcd serves."""
         return self._ask_any_api(case.request, ask) if case.seen.has_quorum and not case.nospace else None
 
-    def _ask_any_api(self, request: RestoreRequest, ask: Callable[[ApiServerClient], T]) -> T | None:
+    def _ask_any_api(self, request: OperationRequest, ask: Callable[[ApiServerClient], T]) -> T | None:
         kubernetes, errors = request.settings.kubernetes, []
         if kubernetes is None:
             return None
@@ -199,7 +199,7 @@ class RollingSurveyor:
         raise Unreachable(f"no API server answers: {'; '.join(errors)}", next=f"quorate doctor {request.cluster}")
 
 
-def find_former_url(request: RestoreRequest, seen: ClusterState, member: Member) -> str:
+def find_former_url(request: OperationRequest, seen: ClusterState, member: Member) -> str:
     """Return the client URL that a member has now, if it does not answer at that of the inventory."""
     if member.name in seen.answering:
         return ""
@@ -212,7 +212,7 @@ def find_former_url(request: RestoreRequest, seen: ClusterState, member: Member)
     return next((url for url in urls if request.settings.ssh.forward or get_host(url) not in LOOPBACK_HOSTS), "")
 
 
-def add_api_machines(hosts: RemoteNodes, request: RestoreRequest, seen: ClusterState) -> ClusterState:
+def add_api_machines(hosts: RemoteNodes, request: OperationRequest, seen: ClusterState) -> ClusterState:
     """Add the machines that have an API server and no member."""
     settings = request.settings
     servers = {each.name: each for each in settings.api_servers}
@@ -226,7 +226,7 @@ def add_api_machines(hosts: RemoteNodes, request: RestoreRequest, seen: ClusterS
     return replace(seen, nodes={**seen.nodes, **found})
 
 
-def read_hashes(etcds: EtcdClients, request: RestoreRequest, seen: ClusterState) -> dict[str, HashKV | NoAnswer]:
+def read_hashes(etcds: EtcdClients, request: OperationRequest, seen: ClusterState) -> dict[str, HashKV | NoAnswer]:
     """Request hashes at a common revision, one after another, because each blocks its member's writes."""
     members = {each.name: each for each in request.settings.members if each.name in seen.answering}
     revision = min((each.revision for each in seen.answering.values()), default=0)

@@ -12,7 +12,7 @@ from typing import TypeVar
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan
-from quorate.engine.operation import AdoptedOperation, RestoreRequest
+from quorate.engine.operation import AdoptedOperation, OperationRequest
 from quorate.errors import OtherInventory, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.machines import Ssh
@@ -26,9 +26,9 @@ from quorate.runbooks.prove import ProveRequest, build_prove_request
 from quorate.runbooks.prune import PruneRequest, build_prune_request
 from quorate.runbooks.verify import VerifyRequest, build_verify_request
 
-OperationRequest = RestoreRequest | BackupRequest | VerifyRequest | ProveRequest | PruneRequest | DrillRequest
+AnyRequest = OperationRequest | BackupRequest | VerifyRequest | ProveRequest | PruneRequest | DrillRequest
 T = TypeVar("T")
-R = TypeVar("R", bound=OperationRequest)
+R = TypeVar("R", bound=AnyRequest)
 
 
 def admit_request(request: R, inventory: Inventory) -> R:
@@ -44,7 +44,9 @@ def admit_request(request: R, inventory: Inventory) -> R:
     return own
 
 
-def admit_restore(request: RestoreRequest, inventory: Inventory, removed: Iterable[RemovedMember]) -> RestoreRequest:
+def admit_restore(
+    request: OperationRequest, inventory: Inventory, removed: Iterable[RemovedMember]
+) -> OperationRequest:
     """Admit a restore, also from a copy of the inventory from which the `removed` members are deleted already."""
     check_request_names(request, inventory)
     narrowed = drop_removed_members(inventory.cluster(request.cluster), removed)
@@ -53,7 +55,7 @@ def admit_restore(request: RestoreRequest, inventory: Inventory, removed: Iterab
     return admit_request(request, inventory)
 
 
-def admit_adoption(request: RestoreRequest, found: AdoptedOperation, inventory: Inventory) -> RestoreRequest:
+def admit_adoption(request: OperationRequest, found: AdoptedOperation, inventory: Inventory) -> OperationRequest:
     """Continue the operation that the daemon has `found` on the nodes. Its plan stays as it was approved."""
     if found.plan.operation != request.operation:
         raise Refusal(
@@ -64,9 +66,9 @@ def admit_adoption(request: RestoreRequest, found: AdoptedOperation, inventory: 
     return replace(own, adopted=found, store=found.plan.chosen.store)
 
 
-def check_request_names(request: OperationRequest, inventory: Inventory) -> None:
+def check_request_names(request: AnyRequest, inventory: Inventory) -> None:
     """Refuse names that are unsafe in a path: they name folders here, on the nodes and in the store."""
-    kept = request.from_kept if isinstance(request, RestoreRequest) else ""
+    kept = request.from_kept if isinstance(request, OperationRequest) else ""
     for name in (request.operation, *filter(None, (kept,))):
         if not is_operation_id(name):
             raise Refusal(f"{name[:80]!r} is not the id of an operation")
@@ -74,12 +76,12 @@ def check_request_names(request: OperationRequest, inventory: Inventory) -> None
         raise OtherInventory(f"the daemon's inventory has no cluster {request.cluster[:80]!r}")
 
 
-def rebuild_request(request: OperationRequest, inventory: Inventory) -> OperationRequest:
+def rebuild_request(request: AnyRequest, inventory: Inventory) -> AnyRequest:
     """Build the request that the same command would have made from `inventory`."""
     cluster, operation, actor = request.cluster, request.operation, request.actor
     store = find_own_store(inventory, cluster, request.store)
     match request:
-        case RestoreRequest():
+        case OperationRequest():
             return rebuild_planned_request(request, inventory)
         case BackupRequest():
             known = request.member in {each.name for each in inventory.cluster(cluster).members}
@@ -104,7 +106,7 @@ def rebuild_request(request: OperationRequest, inventory: Inventory) -> Operatio
             return replace(drill, version=request.version)
 
 
-def rebuild_planned_request(request: RestoreRequest, inventory: Inventory) -> RestoreRequest:
+def rebuild_planned_request(request: OperationRequest, inventory: Inventory) -> OperationRequest:
     """Rebuild the request of a runbook that changes nodes. Only a schedule or a drill confirms a plan in advance."""
     settings = inventory.cluster(request.cluster)
     own = replace(
@@ -162,10 +164,10 @@ def replace_if_equal(value: T, old: T, new: T) -> T:
     return new if value == old else value
 
 
-def read_compared_fields(request: OperationRequest) -> dict[str, object]:
+def read_compared_fields(request: AnyRequest) -> dict[str, object]:
     """Return what has to agree with the daemon's inventory, by the name of its field there."""
     fields: dict[str, object] = {"backup.store": request.store.place}
-    if isinstance(request, RestoreRequest | DrillRequest):
+    if isinstance(request, OperationRequest | DrillRequest):
         settings = request.settings
         fields["members"] = {(each.name, each.host, each.peer_urls, each.client_urls) for each in settings.members}
         fields["backup.recipients"] = set(settings.backup.recipients)

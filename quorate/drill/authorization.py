@@ -6,7 +6,7 @@ from dataclasses import replace
 from quorate.backup.catalogue import LATEST
 from quorate.backup.request import BackupRequest
 from quorate.backup.request import build_backup_request as backup_request
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
@@ -60,7 +60,7 @@ def build_drill_backup_request(
 
 def build_drill_restore_request(
     inventory: Inventory, cluster: str, scenario: Scenario, operation: str, actor: str
-) -> RestoreRequest | None:
+) -> OperationRequest | None:
     """Request the newest backup, as in an incident. The inventory's approvers apply, except for the absent one."""
     if not any(stage.run in CHANGING_RUNBOOKS for stage in scenario.stages):
         return None
@@ -70,7 +70,7 @@ def build_drill_restore_request(
         others = tuple(each for each in settings.approval.approvers if each.name != actor)
         approval = settings.approval.model_copy(update={"approvers": others, "people": 1})
         settings = settings.model_copy(update={"approval": approval})
-    asked = RestoreRequest("", cluster, settings, inventory.stores[settings.backup.store], LATEST, actor)
+    asked = OperationRequest("", cluster, settings, inventory.stores[settings.backup.store], LATEST, actor)
     if not any(stage.mistake for stage in scenario.stages):
         return asked
     return replace(asked, overrides=("quorum-healthy",), reason=f"{operation}: keys were deleted on purpose")

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from quorate.converge import ActRun
 from quorate.drill.targets import UNREACHABLE_ENDPOINT
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.recovery_times import Check
 from quorate.monitoring.notifications import SEVERITY_BY_OUTCOME
 from quorate.runbooks import get_runbook
@@ -15,7 +15,7 @@ from quorate.scenario.fault import REPLACED_FILE_NOTE, HiddenFiles
 from quorate.scenario.fields import Mistake
 
 
-def check_operation_outcome(stage: str, ended: RestoreResult) -> Check:
+def check_operation_outcome(stage: str, ended: OperationResult) -> Check:
     """Check that the operation ended with the outcome that it is for."""
     kind = ended.operation.rpartition("-")[0]
     said = f"{ended.outcome}: {ended.error.message}" if ended.error else str(ended.outcome)
@@ -23,7 +23,7 @@ def check_operation_outcome(stage: str, ended: RestoreResult) -> Check:
     return Check(f"{stage}: {kind}", str(expected), said, ended.outcome == expected)
 
 
-def list_manual_decisions(ended: RestoreResult) -> tuple[str, ...]:
+def list_manual_decisions(ended: OperationResult) -> tuple[str, ...]:
     """Report holds that a person had to resolve: in a real outage at night none may be available."""
     decided = [each for each in ended.decisions if " at step " in each]
     return (f"{ended.operation} was held and needed a person to continue: {'; '.join(decided)}",) if decided else ()

@@ -46,7 +46,7 @@ class UpgradeTarget:
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreRequest:
+class OperationRequest:
     """The request of an operation.
 
     It carries all inventory settings that the operation reads: references, no secrets.
@@ -78,7 +78,7 @@ class RestoreRequest:
     authority: Authority | None = None  # named by a person; it replaces `etcd.authority` of the inventory
     timeout_s: float = 0.0  # of `quorate --timeout`: the daemon waits as long for each answer when it plans again
 
-    def with_authority(self, authority: Authority) -> "RestoreRequest":
+    def with_authority(self, authority: Authority) -> "OperationRequest":
         """Return the request with the authority that a person has named."""
         etcd = self.settings.etcd.model_copy(update={"authority": authority})
         return replace(self, authority=authority, settings=self.settings.model_copy(update={"etcd": etcd}))
@@ -164,7 +164,7 @@ class OperationProgress:
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreResult:
+class OperationResult:
     """The result fields of the JSON output (docs/json.md, "quorate restore")."""
 
     operation: str

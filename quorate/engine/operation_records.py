@@ -12,7 +12,7 @@ from pydantic import TypeAdapter, ValidationError
 from quorate.audit import canonical_json
 from quorate.backup.catalogue import is_restore_outcome, load_manifests
 from quorate.cluster.state import Lineage
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
 from quorate.errors import Archived
@@ -52,8 +52,8 @@ def encode_plan(plan: Plan) -> str:
     return canonical_json(get_type_adapter(Plan).dump_python(plan, mode="json"))
 
 
-def encode_result(result: RestoreResult) -> str:
-    return canonical_json(get_type_adapter(RestoreResult).dump_python(result, mode="json"))
+def encode_result(result: OperationResult) -> str:
+    return canonical_json(get_type_adapter(OperationResult).dump_python(result, mode="json"))
 
 
 def load_lineages(
@@ -68,7 +68,7 @@ def load_lineages(
         if (record := read_record(store, key)) == {}:
             continue
         try:
-            links.append(_build_lineage(get_type_adapter(RestoreResult).validate_python(record)))
+            links.append(_build_lineage(get_type_adapter(OperationResult).validate_python(record)))
         except ValidationError:
             on_damaged(key)
     return tuple(filter(None, links))
@@ -138,7 +138,7 @@ def _has_ended(record: dict[str, Any] | None) -> bool:
     return record == {} or (isinstance(outcome, str) and outcome != Outcome.HELD)
 
 
-def _build_lineage(result: RestoreResult) -> Lineage | None:
+def _build_lineage(result: OperationResult) -> Lineage | None:
     """Take the cluster ids of a restore. One aborted after etcd was verified counts too: its cluster runs on."""
     if result.outcome not in {Outcome.RESTORED, Outcome.HELD} or not result.cluster_id:
         return None

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 if TYPE_CHECKING:  # every command reads this file, and most of them need nothing of these
     from quorate.cluster.state import ClusterState
     from quorate.engine.approved_plan import Step
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Plan
 
 
@@ -21,7 +21,7 @@ class Outcome(StrEnum):
     HELD = "held"
 
 
-class OperationResult(Protocol):
+class RunbookResult(Protocol):
     """What the results of all runbooks have in common."""
 
     @property
@@ -95,7 +95,7 @@ class Runbook:
     fields: tuple[str, ...]  # of the JSON output, beside `operation` and `outcome`; always present
     result: type[Any]
     steps: "tuple[Step, ...]" = ()
-    plan: "Callable[[RestoreRequest, ClusterState], Plan] | None" = None
+    plan: "Callable[[OperationRequest, ClusterState], Plan] | None" = None
     question: str = ""  # asked before the cluster's name; default: the runbook's name
     scope: str = CLUSTER_SCOPE  # in reports
     serves: bool = False  # the cluster serves all along, so scheduled backups go on while it is held

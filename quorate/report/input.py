@@ -10,7 +10,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.backup.catalogue import Manifest
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_times import RecoveryTimes
 from quorate.errors import BadInput
@@ -22,7 +22,7 @@ from quorate.runbooks.drill import DataLoss, DrillResult
 
 T = TypeVar("T")
 DRILL_RESULT_ADAPTER: TypeAdapter[DrillResult] = TypeAdapter(DrillResult)
-RESTORE_RESULT_ADAPTER: TypeAdapter[RestoreResult] = TypeAdapter(RestoreResult)
+RESTORE_RESULT_ADAPTER: TypeAdapter[OperationResult] = TypeAdapter(OperationResult)
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +121,7 @@ class ReportInput:
         return self.read(DRILL_RESULT_ADAPTER) if "scenario" in self.outcome else None
 
     @cached_property
-    def stepped(self) -> RestoreResult | None:
+    def stepped(self) -> OperationResult | None:
         """The result, if it has steps; any runbook may have them."""
         return self.read(RESTORE_RESULT_ADAPTER) if "steps" in self.outcome and "snapshot" in self.outcome else None
 

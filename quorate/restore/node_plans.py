@@ -7,7 +7,7 @@ from quorate.cluster.data_source import MemberSource
 from quorate.cluster.state import ClusterState
 from quorate.cluster.supervision import require_supervised
 from quorate.engine.approved_plan import NodePlan
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.machines import Component, EtcdSettings, Member
 from quorate.inventory.models import Cluster
@@ -27,7 +27,7 @@ CLIENT_LISTEN_FLAGS = ("listen-client-urls", "listen-client-http-urls")
 
 
 def build_node_plan(
-    request: RestoreRequest,
+    request: OperationRequest,
     member: Member,
     whole: ClusterState,
     source: MemberSource | None = None,

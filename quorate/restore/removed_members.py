@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.errors import BadInput
 from quorate.etcd.membership import get_member_list
 from quorate.inventory.machines import Member
@@ -44,7 +44,7 @@ def drop_removed_members(cluster: Cluster, removed: Iterable[RemovedMember]) -> 
     return cluster.model_copy(update={"members": staying, "kubernetes": kubernetes})
 
 
-def leave_out_removed(request: RestoreRequest, removed: Iterable[RemovedMember]) -> RestoreRequest:
+def leave_out_removed(request: OperationRequest, removed: Iterable[RemovedMember]) -> OperationRequest:
     """Return the request for the remaining members; the same object if all remain."""
     settings = drop_removed_members(request.settings, removed)
     if settings is request.settings:

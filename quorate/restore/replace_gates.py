@@ -10,7 +10,7 @@ from quorate.cluster.deleted_data import find_ending_members, is_data_deleted
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate
 from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members, has_hash_mismatch
@@ -39,7 +39,7 @@ ADDS_WITH_ONE_DOWN = ((3, 5, 30), (3, 6, 11))
 class ReplaceContext:
     """The member to replace and the observed cluster; `rows` are the members as the others list them."""
 
-    request: RestoreRequest
+    request: OperationRequest
     seen: ClusterState
     hashes: HashesByMember
     member: Member

@@ -10,7 +10,7 @@ from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.state import ClusterState
 from quorate.comparison.observations import format_time
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate
 from quorate.node.certificates import CLOCK_ALLOWANCE_S, DAY_S, EXPIRY_NOTICE_DAYS, Certificate
 from quorate.node.leaf_files import LeafCertificate, NodeLeaves
@@ -30,7 +30,7 @@ class RotationContext:
     public key.
     """
 
-    request: RestoreRequest
+    request: OperationRequest
     seen: ClusterState
     found: Mapping[str, NodeLeaves]
     own: Mapping[str, Certificate] = field(default_factory=dict)

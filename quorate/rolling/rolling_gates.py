@@ -8,7 +8,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.cluster import history
 from quorate.cluster.late_answers import explain_timed_out_reads, list_late_members
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import list_nospace_members
@@ -27,7 +27,7 @@ RECENT_BACKUP_S = 3600.0
 class RollingContext:
     """A request for rolling work on an observed cluster."""
 
-    request: RestoreRequest
+    request: OperationRequest
     seen: ClusterState
     hashes: Mapping[str, HashKV | NoAnswer]
     files: Mapping[tuple[str, str], Mapping[str, str]] = field(default_factory=dict)  # settings, by node and process

@@ -8,7 +8,7 @@ import importlib
 import pkgutil
 from functools import cache
 
-from quorate.engine.runbook import OperationResult, Runbook
+from quorate.engine.runbook import Runbook, RunbookResult
 
 
 @cache
@@ -40,11 +40,11 @@ def list_runbooks() -> tuple[Runbook, ...]:
     return tuple(found for name in names if (found := find_runbook(name)))
 
 
-def get_result_runbook(result: OperationResult) -> Runbook:
+def get_result_runbook(result: RunbookResult) -> Runbook:
     """Return the runbook of a result. An import stores a backup and ends like one."""
     kind = result.operation.rpartition("-")[0]
     return get_runbook("backup" if kind == "import" else kind)
 
 
-def get_exit_code(result: OperationResult) -> int:
+def get_exit_code(result: RunbookResult) -> int:
     return get_result_runbook(result).ending(result.outcome).exit_code

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from quorate.backup.request import BackupRequest
 from quorate.engine.approved_plan import Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.recovery_times import Check, CreatedResource, DrillVerdict, ProbeResult, RecoveryTimes
 from quorate.engine.runbook import Ending, Judgement, Runbook
 from quorate.etcd.members import EtcdTarget, build_etcd_target
@@ -55,7 +55,7 @@ class DrillRequest:
     scenario: Scenario
     actor: str = ""
     prove: ProveRequest | None = None  # its operation id is set when it begins, as is that of a restore
-    restore: RestoreRequest | None = None  # of any runbook that changes nodes
+    restore: OperationRequest | None = None  # of any runbook that changes nodes
     backup: BackupRequest | None = None
     second: Store | None = None  # the first store with copies
     confirmed: str = ""  # the person who approved the plan of the drill's restore in advance
@@ -175,7 +175,7 @@ class DrillObservations:
     resources: tuple[CreatedResource, ...] = ()
     probed: ProbeResult | None = None
     proved: ProveResult | None = None
-    restored: RestoreResult | None = None
+    restored: OperationResult | None = None
     approved: float | None = None
     operations: tuple[str, ...] = ()
     findings: tuple[str, ...] = ()

@@ -13,7 +13,7 @@ from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import OBJECT_KINDS, Kind
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Busy, Refusal
@@ -49,7 +49,7 @@ NodeNotes = Mapping[str, str]  # by member, the note that an earlier freeze left
 PrepareNode = Callable[[NodePlan, dict[str, str]], NodePlan]
 
 
-def plan_freeze(request: RestoreRequest, seen: ClusterState, notes: NodeNotes) -> Plan:
+def plan_freeze(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -> Plan:
     """Plan what is stopped and barred on each node; Busy or Refusal if the cluster cannot be frozen."""
     require_unclaimed(request.cluster, seen)
     shares = build_fence_node_plans(
@@ -82,7 +82,7 @@ def announce_stops(settings: Cluster) -> Iterator[Announcement]:
 
 
 def build_fence_plan(
-    request: RestoreRequest,
+    request: OperationRequest,
     seen: ClusterState,
     runbook: str,
     steps: tuple[Step, ...],
@@ -126,7 +126,7 @@ def select_fence_steps(settings: Cluster, steps: tuple[Step, ...]) -> tuple[Step
 
 
 def build_fence_node_plans(
-    request: RestoreRequest, seen: ClusterState, notes: NodeNotes, prepared: PrepareNode
+    request: OperationRequest, seen: ClusterState, notes: NodeNotes, prepared: PrepareNode
 ) -> tuple[NodePlan, ...]:
     """Plan every reachable node. An unreachable one can neither be stopped nor started."""
     return tuple(
@@ -218,5 +218,5 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("duration_s", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
 )

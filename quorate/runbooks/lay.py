@@ -8,7 +8,7 @@ from quorate.backup.bundle import is_bundle_path
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, find_newest_backup
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import BundleRef, Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import NoAnswer, Refusal
@@ -43,15 +43,15 @@ API_STEPS = ("start-api", "ready")
 START_ETCD_STEP = Step("start", "Start its etcd", "nodes.start", commits=True, patience_s=180, expected_s=2)
 
 
-def get_requested_member(request: RestoreRequest) -> Member:
+def get_requested_member(request: OperationRequest) -> Member:
     return request.settings.member(request.member, request.cluster)
 
 
-def build_requested_node(request: RestoreRequest) -> Node:
+def build_requested_node(request: OperationRequest) -> Node:
     return build_node(request.cluster, request.settings, get_requested_member(request))
 
 
-def choose_bundle_backup(request: RestoreRequest, seen: ClusterState) -> Manifest:
+def choose_bundle_backup(request: OperationRequest, seen: ClusterState) -> Manifest:
     """Return the requested backup, or the best one whose bundle has files of the node; Refusal if there is none."""
     taking = f"quorate backup {request.cluster}"
     if seen.store:
@@ -120,7 +120,7 @@ def list_bundle_files(manifest: Manifest, node: str) -> tuple[str, ...]:
     )
 
 
-def build_lay_probe(request: RestoreRequest, manifest: Manifest) -> Probe:
+def build_lay_probe(request: OperationRequest, manifest: Manifest) -> Probe:
     """Probe each path where a file of the node would be laid, and the folders above it."""
     held = list_bundle_files(manifest, request.member)
     return Probe(
@@ -138,7 +138,7 @@ def list_pod_manifests(settings: Cluster) -> tuple[str, ...]:
     return tuple(each for each in named if each)
 
 
-def plan_lay(request: RestoreRequest, seen: ClusterState, manifest: Manifest, there: NodeState) -> Plan:
+def plan_lay(request: OperationRequest, seen: ClusterState, manifest: Manifest, there: NodeState) -> Plan:
     """Plan which files are laid and what starts then; Busy or Refusal if it is impossible or nothing is missing."""
     require_unclaimed(request.cluster, seen)
     member, node = get_requested_member(request), seen.nodes.get(request.member)
@@ -192,7 +192,7 @@ def has_no_data(settings: Cluster, node: NodeState) -> bool:
     return not node.has_database(settings.etcd.data_dir)
 
 
-def list_lay_followups(request: RestoreRequest, seen: ClusterState, node: NodeState) -> Iterator[str]:
+def list_lay_followups(request: OperationRequest, seen: ClusterState, node: NodeState) -> Iterator[str]:
     """Name what remains to do if etcd has lost its data too."""
     if has_no_data(request.settings, node):
         gives = "replace-member" if seen.has_quorum else "restore"
@@ -211,7 +211,7 @@ def format_next_command(plan: Plan) -> str:
 
 
 def find_missing_files(
-    request: RestoreRequest, manifest: Manifest, there: NodeState
+    request: OperationRequest, manifest: Manifest, there: NodeState
 ) -> tuple[tuple[tuple[str, str], ...], tuple[str, ...]]:
     """List missing files as pairs of target path and bundle path, and missing folders.
 
@@ -246,6 +246,6 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("snapshot", "member", "duration_s", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     question="Restore the lost files on a node of",
 )

@@ -6,7 +6,7 @@ from math import ceil
 
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
@@ -53,7 +53,7 @@ MAINTAIN_STEPS = (
 FULL_OUTCOME = "full"
 
 
-def plan_maintain(request: RestoreRequest, seen: ClusterState, hashes: Mapping[str, HashKV | NoAnswer]) -> Plan:
+def plan_maintain(request: OperationRequest, seen: ClusterState, hashes: Mapping[str, HashKV | NoAnswer]) -> Plan:
     """Plan a step for each member that answers; Busy if an operation has claimed a node."""
     require_unclaimed(request.cluster, seen)
     case = RollingContext(request, seen, hashes)
@@ -131,7 +131,7 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("duration_s", "findings", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     serves=True,
     gates=MAINTAIN_GATE_IDS,
 )

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import BadInput
@@ -69,7 +69,7 @@ START_MEMBER_API_STEP = Step(
 )
 
 
-def plan_replace_member(request: RestoreRequest, seen: ClusterState, hashes: HashesByMember) -> Plan:
+def plan_replace_member(request: OperationRequest, seen: ClusterState, hashes: HashesByMember) -> Plan:
     """Plan the steps, the nodes and the quorum during the replacement; Busy if an operation has claimed a node."""
     require_unclaimed(request.cluster, seen)
     aim = ReplaceContext(request, seen, hashes, choose_replaced_member(request, hashes))
@@ -90,7 +90,7 @@ def plan_replace_member(request: RestoreRequest, seen: ClusterState, hashes: Has
     )
 
 
-def choose_replaced_member(request: RestoreRequest, hashes: HashesByMember) -> Member:
+def choose_replaced_member(request: OperationRequest, hashes: HashesByMember) -> Member:
     """Return the named member, or the only one whose data differs from the others."""
     name = request.member
     if not name:
@@ -242,7 +242,7 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("member", "duration_s", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     serves=True,
     question="Replace a member of",
 )

@@ -21,7 +21,7 @@ from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
 from quorate.errors import BadInput, NoAnswer
@@ -222,7 +222,7 @@ def list_processes(cluster: Cluster) -> tuple[str, ...]:
 class RestoreContext:
     """A request evaluated on an observed cluster: what is restored, and onto which members."""
 
-    request: RestoreRequest
+    request: OperationRequest
     seen: ClusterState
     staying: tuple[Member, ...]
     gone: tuple[Member, ...]
@@ -239,7 +239,7 @@ class RestoreContext:
         return compare_members(self.origin, self.settings.members)
 
 
-def plan_restore(request: RestoreRequest, seen: ClusterState) -> Plan:
+def plan_restore(request: OperationRequest, seen: ClusterState) -> Plan:
     """Plan one request on an observed cluster. The digest leaves out what was only measured."""
     aim = build_restore_context(request, seen)
     chosen = approve_restore_plan(aim)
@@ -271,7 +271,7 @@ def plan_restore(request: RestoreRequest, seen: ClusterState) -> Plan:
     )
 
 
-def build_restore_context(request: RestoreRequest, seen: ClusterState) -> RestoreContext:
+def build_restore_context(request: OperationRequest, seen: ClusterState) -> RestoreContext:
     """Build the context, in which nodes vouched for as powered off, or left out, count as such.
 
     A member that an earlier operation left out and that is still unreachable stays out without being named again.
@@ -370,7 +370,7 @@ def describe_restore_costs(aim: RestoreContext) -> Iterator[str]:
     yield from list_return_risks(aim.settings, aim.gone)
 
 
-def split_members(request: RestoreRequest, seen: ClusterState) -> tuple[tuple[Member, ...], tuple[Member, ...]]:
+def split_members(request: OperationRequest, seen: ClusterState) -> tuple[tuple[Member, ...], tuple[Member, ...]]:
     """Split the members into restored ones and those gone for good.
 
     BadInput if one to leave out answers, since it could be fenced.
@@ -410,7 +410,7 @@ def list_etcd_ports(settings: Cluster) -> tuple[int, ...]:
 
 
 def find_restore_source(
-    request: RestoreRequest, seen: ClusterState
+    request: OperationRequest, seen: ClusterState
 ) -> tuple[MemberSource | None, RestoreOrigin, SnapshotRef]:
     """Return the source as the plan approves it, as the gates judge it, and as every step names it."""
     if request.from_kept:
@@ -427,7 +427,7 @@ def find_restore_source(
     return None, manifest, build_snapshot_ref(manifest, request.settings.backup.identities)
 
 
-def build_member_snapshot_ref(request: RestoreRequest, holdings: MemberHoldings) -> SnapshotRef:
+def build_member_snapshot_ref(request: OperationRequest, holdings: MemberHoldings) -> SnapshotRef:
     """Build a placeholder for a snapshot that does not exist yet. It holds no measured values."""
     return SnapshotRef(
         id=f"{request.cluster}/member:{holdings.member}",
@@ -606,6 +606,6 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("snapshot", "revision", "served_revision", "outage_s", "api_outage_s", "duration_s", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     scope="a restore of the cluster itself: an incident, or a rehearsal on it",
 )

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from quorate.comparison.observations import format_time
 from quorate.engine.approved_plan import NodePlan, Step
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
@@ -153,7 +153,7 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("duration_s", "findings", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     serves=True,
     gates=list_gate_ids(AUTHORITY_GATES),
     question="Replace the certificate authority of",

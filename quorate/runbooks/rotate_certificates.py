@@ -13,7 +13,7 @@ from quorate.cluster.outage_causes import list_control_plane_certificates
 from quorate.cluster.state import ClusterState
 from quorate.comparison.observations import format_time
 from quorate.engine.approved_plan import NodePlan, Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Refusal
@@ -73,7 +73,7 @@ OUTAGE_PATIENCE_S = 420.0
 
 
 def plan_rotation(
-    request: RestoreRequest,
+    request: OperationRequest,
     seen: ClusterState,
     found: Mapping[str, NodeLeaves],
     own: Mapping[str, Certificate] = MappingProxyType({}),
@@ -238,7 +238,7 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("duration_s", "findings", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     gates=ROTATION_GATE_IDS,
     question="Rotate the certificates of",
 )

@@ -5,7 +5,7 @@ from dataclasses import replace
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
@@ -73,7 +73,7 @@ START_GATES: GateTable[RollingContext] = (
 )
 
 
-def plan_start(request: RestoreRequest, seen: ClusterState) -> Plan:
+def plan_start(request: OperationRequest, seen: ClusterState) -> Plan:
     require_unclaimed(request.cluster, seen)
     case, name = RollingContext(request, seen, {}), request.member
     refusals, overridden = split_gates(list_gates(START_GATES, case), request.overrides)
@@ -94,7 +94,7 @@ RUNBOOK = Runbook(
     plan=plan_start,
     endings=(Ending("started", 0, Judgement.PASSED, "The member votes and serves reads again."), *PLANNED_ENDINGS),
     fields=("member", "duration_s", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     serves=True,
     gates=list_gate_ids(START_GATES),
     question="Start a member of",

@@ -5,7 +5,7 @@ from dataclasses import replace
 from quorate.cluster.history import find_foreign_members
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import NodePlan, Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Refusal
@@ -46,7 +46,7 @@ THAW_STEPS = (
 )
 
 
-def plan_thaw(request: RestoreRequest, seen: ClusterState, notes: NodeNotes) -> Plan:
+def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -> Plan:
     """Plan what is started on each node; Refusal if nothing is frozen. An unreachable node stays frozen."""
     require_unclaimed(request.cluster, seen)
     out = seen.left_out_by
@@ -99,5 +99,5 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("duration_s", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
 )

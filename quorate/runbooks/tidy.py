@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.inventory.models import Cluster
@@ -30,7 +30,7 @@ class LeftoverDecision:
 
 
 def decide_leftovers(
-    request: RestoreRequest, seen: ClusterState, found: Iterable[Leftover], now: float
+    request: OperationRequest, seen: ClusterState, found: Iterable[Leftover], now: float
 ) -> tuple[LeftoverDecision, ...]:
     """Decide for each copy whether it stays; Busy if an operation has claimed a node, since a copy may be its own."""
     require_unclaimed(request.cluster, seen)
@@ -75,7 +75,7 @@ def find_need_reason(since: float, settings: Cluster, seen: ClusterState) -> str
     return ""
 
 
-def plan_tidy(request: RestoreRequest, seen: ClusterState, rows: tuple[LeftoverDecision, ...]) -> Plan:
+def plan_tidy(request: OperationRequest, seen: ClusterState, rows: tuple[LeftoverDecision, ...]) -> Plan:
     """Build the plan. The digest covers the paths to remove, so exactly the approved ones are removed."""
     goes: dict[str, tuple[str, ...]] = {}
     for row in rows:
@@ -96,5 +96,5 @@ RUNBOOK = Runbook(
     steps=TIDY_STEPS,
     endings=(Ending("tidied", 0, Judgement.PASSED, "The data named in the plan was removed."), *PLANNED_ENDINGS),
     fields=("duration_s", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
 )

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from quorate.engine.approved_plan import NodePlan, Step
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import FormerAddress, StepDetail
@@ -163,7 +163,7 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("member", "duration_s", "findings", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     serves=True,
     gates=list_gate_ids(ADDRESS_GATES),
     changes_members=True,

@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
 from quorate.engine.approved_plan import Step
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
@@ -220,7 +220,7 @@ RUNBOOK = Runbook(
         *PLANNED_ENDINGS,
     ),
     fields=("duration_s", "findings", "steps"),
-    result=RestoreResult,
+    result=OperationResult,
     serves=True,
     gates=list_gate_ids(UPGRADE_GATES),
     question="Change the version of",

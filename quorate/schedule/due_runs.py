@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from quorate.backup.request import BackupRequest
 from quorate.backup.request import build_backup_request as backup_request
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.runbook import Outcome
 from quorate.inventory.models import Inventory
 from quorate.runbooks.backup import BackupResult
@@ -52,7 +52,7 @@ class DueDrill:
 class DueMaintenance:
     """The request of one scheduled maintenance. It has no operation id: each run makes its own."""
 
-    request: RestoreRequest
+    request: OperationRequest
     version: str = ""
 
 
@@ -103,7 +103,7 @@ def build_due_backup(inventory: Inventory, cluster: str, version: str) -> DueBac
 def build_due_maintenance(inventory: Inventory, cluster: str, version: str) -> DueMaintenance:
     """Build the request that `quorate maintain` would send. The schedule in the inventory confirms its plan."""
     settings = inventory.clusters[cluster]
-    request = RestoreRequest(
+    request = OperationRequest(
         operation="",
         cluster=cluster,
         settings=settings,
@@ -158,7 +158,7 @@ def explain_late_maintenance(waited_s: float) -> str:
     return f"no daemon started it within {MAINTENANCE_LATE_S / 60:.0f} min" if late else ""
 
 
-def build_due_maintenance_result(cluster: str, result: RestoreResult) -> DueResult:
+def build_due_maintenance_result(cluster: str, result: OperationResult) -> DueResult:
     """Build the result of a maintenance. One that a gate refuses is skipped: nothing had to be done, or not now."""
     outcome = SKIPPED_OUTCOME if result.outcome == Outcome.REFUSED else result.outcome
     reason = result.error.message if result.error else ""

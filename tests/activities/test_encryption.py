@@ -9,7 +9,7 @@ from pyrage import decrypt
 
 from activities.cluster.restore_survey import OPENED_BYTES, read_beginning
 from quorate.backup.catalogue import Manifest, load_manifests, parse_manifest
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput, Corrupt, Denied
 from quorate.inventory.parser import parse_inventory as parsed
@@ -116,7 +116,7 @@ class TestDecryptionGate:
         settings = whole.clusters["demo"]
         policy = settings.backup.model_copy(update={"identities": identities})
         return surveyed.surveyor().plan(
-            RestoreRequest(
+            OperationRequest(
                 "restore-1",
                 "demo",
                 settings.model_copy(update={"backup": policy}),

@@ -18,7 +18,7 @@ from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.cluster.state import ClusterState
 from quorate.converge import RemainingActs, Wait
 from quorate.engine.approved_plan import BundleRef
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput, Busy, CommandFailed, Refusal
@@ -213,7 +213,7 @@ def offline(tmp_path: Path) -> OperationsOnFakes:
     return OperationsOnFakes(None, tmp_path)  # type: ignore[arg-type]
 
 
-def asked(offline: OperationsOnFakes, **changes: Any) -> RestoreRequest:
+def asked(offline: OperationsOnFakes, **changes: Any) -> OperationRequest:
     return offline.request("lay", **{"member": "a", "overrides": (), **changes})
 
 

@@ -11,7 +11,7 @@ from activities.adapters.signature_check import SshSignatures
 from activities.adapters.signing_key import Ed25519SigningKey, load_signing_key
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, load_manifests, parse_manifest
 from quorate.backup.manifest_signature import find_signature_problem, find_untrusted_backups, sign_manifest
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput, Denied
 from quorate.ssh_signatures import format_fingerprint, parse_signature
@@ -88,7 +88,7 @@ class TestSignatureGate:
     def plan(self, surveyed: SurveyedCluster, *trusted: Ed25519SigningKey, snapshot: str = LATEST) -> Plan:
         whole = inventory(surveyed.root)
         settings = whole.clusters["demo"].model_copy(update={"trust": tuple(each.public_key for each in trusted)})
-        request = RestoreRequest(
+        request = OperationRequest(
             "restore-1", "demo", settings, whole.stores["here"], snapshot, "ann", ("quorum-healthy",)
         )
         return surveyed.surveyor().plan(request)

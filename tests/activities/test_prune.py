@@ -13,7 +13,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.backup.backup_removal import PruneActivities
 from quorate.backup.catalogue import Manifest, load_backup_index, load_manifests
 from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result, get_record_directory
 from quorate.engine.runbook import Outcome
 from quorate.errors import Denied, Failed, QuorateError
@@ -162,7 +162,7 @@ class TestBackupsInUse:
         text = {"chosen": {"cluster": "prod", "snapshot": {"id": snapshot}}}
         prune_run.store.objects[f"{where}/plan.json"] = json.dumps(text).encode()
         if outcome:
-            done = RestoreResult(operation=operation, outcome=outcome, snapshot=snapshot, revision=1)
+            done = OperationResult(operation=operation, outcome=outcome, snapshot=snapshot, revision=1)
             prune_run.store.objects[f"{where}/outcome.json"] = encode_result(done).encode()
         return operation
 

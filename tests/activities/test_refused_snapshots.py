@@ -12,7 +12,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.backup.backup_verification import VerifyActivities
 from quorate.backup.catalogue import Manifest, load_manifests
 from quorate.errors import BadInput
-from quorate.runbooks.restore import RestoreRequest
+from quorate.runbooks.restore import OperationRequest
 from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
 from tests.fakes.store import MemoryStores
 from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster
@@ -128,7 +128,7 @@ def test_unsigned_backup_is_noted_by_verify_and_refused_by_restore(surveyed: Sur
     whole = inventory(surveyed.root)
     settings = whole.clusters["demo"].model_copy(update={"trust": (SIGNING_KEY.public_key,)})
     for snapshot, gates in ((manifest.id, ["manifest-unsigned"]), ("latest", [])):
-        request = RestoreRequest(
+        request = OperationRequest(
             "restore-1", "demo", settings, whole.stores["here"], snapshot, "ann", ("quorum-healthy",)
         )
         assert [gate.id for gate in surveyed.surveyor().plan(request).refusals] == gates

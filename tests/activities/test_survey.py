@@ -15,7 +15,7 @@ from quorate.backup.catalogue import find_snapshot_directory, select_newest_mani
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.cluster.data_source import STREAM
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import encode_result
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.runbook import Outcome
@@ -58,7 +58,7 @@ def test_unusable_kubeconfig_refuses_restore(surveyed: SurveyedCluster) -> None:
     kubernetes = Kubernetes(kubeconfig="file:/gone", api_urls=("https://127.0.0.1:6443",))
     demo = whole.clusters["demo"].model_copy(update={"kubernetes": kubernetes})
     surveyor = replace(surveyed.surveyor(), why_no_kubeconfig="{} is not there".format)
-    plan = surveyor.plan(RestoreRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
+    plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
     gates = {gate.id: gate.evidence for gate in plan.refusals}
     assert gates["no-kubeconfig"] == "the API servers could not be verified: file:/gone is not there"
 
@@ -73,7 +73,7 @@ def test_missing_api_right_refuses_restore(surveyed: SurveyedCluster, serves: bo
     surveyor = replace(
         surveyed.surveyor(), why_no_rights=lambda name, _: f"{name} does not allow this user to list nodes"
     )
-    plan = surveyor.plan(RestoreRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
+    plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
     gates = {gate.id: gate.evidence for gate in plan.refusals}
     assert ("does not allow this user to list nodes" in gates.get("no-kubeconfig", "")) is refused
 
@@ -103,7 +103,7 @@ class TestForwarding:
         surveyor = replace(surveyed.surveyor(), why_not_forwarded=lambda node, *_: f"{node.name}: {self.FORBIDDEN}")
         if not answers:
             surveyor = replace(surveyor, etcds=Slow(surveyed.backup_run.cluster, "b", 99))
-        return surveyor.plan(RestoreRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
+        return surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
 
     def test_restore_without_ssh_forwarding_verifies_members_directly(self, surveyed: SurveyedCluster) -> None:
         for machine in surveyed.backup_run.machines.values():
@@ -143,7 +143,7 @@ def test_survey_asks_slow_running_member_again(surveyed: SurveyedCluster) -> Non
     surveyed.backup_run.machines["b"].units["etcd.service"] = Unit(argv=ETCD_ARGV, ports=(1, 11))
     surveyed.backup_run.machines["b"].files[f"{LIVE}/member/snap/db"] = "a database"
     surveyor = replace(surveyed.surveyor(), etcds=(slow := Slow(cluster, "b", 6)))
-    request = RestoreRequest(
+    request = OperationRequest(
         "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "", "ann", from_member="b"
     )
     source = surveyor.plan(request).chosen.source
@@ -167,7 +167,7 @@ class Starting(FakeHosts):
 
 def test_survey_waits_for_starting_kubelet(surveyed: SurveyedCluster) -> None:
     hosts, whole = Starting(surveyed.backup_run.machines, looks=5), inventory(surveyed.root)
-    request = RestoreRequest("restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
+    request = OperationRequest("restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
     plan = surveyed.surveyor(hosts).plan(request)
     assert hosts.looks <= 0
     assert [gate.id for gate in plan.refusals] == ["quorum-healthy"]
@@ -359,7 +359,7 @@ class TestThousandsOfBackups:
 
     def test_survey_reads_restore_records_listed_in_cached_index(self, full: SurveyedCluster) -> None:
         self.looked(full, within_s=0)
-        done = RestoreResult(
+        done = OperationResult(
             "restore-1", Outcome.RESTORED, "demo/x-41", 41, cluster_id="c2", previous_cluster_id="c0"
         )
         full.store.objects["demo/operations/restore-1/outcome.json"] = encode_result(done).encode()

@@ -26,7 +26,7 @@ from tests.support.s3_dialects import (
 )
 from tests.support.s3_fault_proxy import Fault, S3Request, S3Traffic, run_fault_proxy
 from tests.support.signing import SIGNING_KEY
-from worker.cli.doctor_store import check_store
+from worker.service.doctor.store import check_store
 
 pytestmark = pytest.mark.server
 PART = 5 << 20

@@ -26,7 +26,7 @@ from quorate.ssh_signatures import (
     parse_public_key,
     parse_signature,
 )
-from worker.cli.approval_signature import sign_with_key
+from worker.cli.common.approval_signature import sign_with_key
 
 pytestmark = pytest.mark.slow
 

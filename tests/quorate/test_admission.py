@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from quorate.admission.requests import OperationRequest, admit_adoption, admit_request, admit_restore
+from quorate.admission.requests import AnyRequest, admit_adoption, admit_request, admit_restore
 from quorate.backup.request import build_backup_request
 from quorate.drill.authorization import build_drill_request
-from quorate.engine.operation import AdoptedOperation, RestoreRequest
+from quorate.engine.operation import AdoptedOperation, OperationRequest
 from quorate.errors import Refusal
 from quorate.inventory.models import Inventory
 from quorate.restore.removed_members import RemovedMember
@@ -35,14 +35,14 @@ OTHER_REFERENCES: dict[str, Any] = {
 }
 
 
-def request_restore(inventory: Inventory) -> RestoreRequest:
+def request_restore(inventory: Inventory) -> OperationRequest:
     settings = inventory.cluster("demo")
     backup = build_backup_request(inventory, "demo", "", "ann")
     store = inventory.stores[settings.backup.store]
-    return RestoreRequest("restore-1", "demo", settings, store, "latest", "ann", incident="INC-1", backup=backup)
+    return OperationRequest("restore-1", "demo", settings, store, "latest", "ann", incident="INC-1", backup=backup)
 
 
-BUILDERS: dict[str, Callable[[Inventory], OperationRequest]] = {
+BUILDERS: dict[str, Callable[[Inventory], AnyRequest]] = {
     "restore": request_restore,
     "backup": lambda each: build_backup_request(each, "demo", "backup-1", "ann", accepted="it shrank", member="b"),
     "verify": lambda each: replace(build_verify_request(each, "demo", "verify-1", "ann"), verify_within_s=0.0),
@@ -134,7 +134,7 @@ def test_drill_needs_the_permission_of_the_daemons_inventory(edit: dict[str, Any
 
 
 def test_plan_that_was_confirmed_with_other_references_is_the_plan_of_the_daemon() -> None:
-    def confirm(inventory: Inventory) -> RestoreRequest:
+    def confirm(inventory: Inventory) -> OperationRequest:
         asked = replace(request_restore(inventory), remove=("c",))
         shown = plan_scale(MembershipContext(asked, observe(), {})).chosen
         return replace(asked, shown=shown, approved=shown.digest())

@@ -18,7 +18,7 @@ from quorate.backup.catalogue import (
     parse_manifest,
     trace_lineage,
 )
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result, load_lineages
 from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput, Corrupt
@@ -193,7 +193,7 @@ def test_unknown_backup_lists_newest_existing_ones() -> None:
 def test_lineage_links_cluster_ids_of_restores_that_served(
     outcome: Outcome, changes: dict[str, Any], links: list[tuple[str, str, int]]
 ) -> None:
-    result = RestoreResult("restore-1", outcome, "demo/x-41", 41, cluster_id="c2", previous_cluster_id="c1")
+    result = OperationResult("restore-1", outcome, "demo/x-41", 41, cluster_id="c2", previous_cluster_id="c1")
     store = MemoryStore()
     text = encode_result(replace(result, **changes))
     store.put("demo/operations/restore-1/outcome.json", iter([text.encode()]), lambda *_: None)

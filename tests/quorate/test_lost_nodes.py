@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput
 from quorate.node.block_removed import (
@@ -39,7 +39,7 @@ def made(root: Path, *without: str, off: tuple[str, ...] = ()) -> Plan:
 
 def planned(root: Path, there: ClusterState, **asked: Any) -> Plan:
     whole = inventory(root)
-    request = RestoreRequest("restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
+    request = OperationRequest("restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
     return plan_restore(replace(request, **asked), there)
 
 

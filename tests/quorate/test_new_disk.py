@@ -12,7 +12,7 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
@@ -74,9 +74,9 @@ def cluster(tmp_path: Path) -> Cluster:
 
 
 @pytest.fixture
-def request_(cluster: Cluster, tmp_path: Path) -> RestoreRequest:
+def request_(cluster: Cluster, tmp_path: Path) -> OperationRequest:
     store = inventory(tmp_path).stores["here"]
-    return RestoreRequest("lay-1", "demo", cluster, store, "latest", "ann", member="b")
+    return OperationRequest("lay-1", "demo", cluster, store, "latest", "ann", member="b")
 
 
 def advised(cluster: Cluster, whole: ClusterState) -> Finding:
@@ -84,7 +84,7 @@ def advised(cluster: Cluster, whole: ClusterState) -> Finding:
     return collect_findings(DiagnosisContext("demo", cluster, whole, BACKUP_TIME))[0]
 
 
-def planned(request_: RestoreRequest, node: NodeState, there: NodeState | None = None) -> Plan:
+def planned(request_: OperationRequest, node: NodeState, there: NodeState | None = None) -> Plan:
     return lay.plan_lay(request_, seen(node), WHOLE, there or NodeState(paths=dict.fromkeys(("/etc",), FILE)))
 
 
@@ -131,7 +131,7 @@ class TestAdvice:
         assert {each.next for each in findings} == {"quorate replace-member demo b"}
         with pytest.raises(Refusal, match="no node of demo is frozen"):
             thaw.plan_thaw(
-                RestoreRequest("thaw-1", "demo", cluster, None, "", "ann"),  # type: ignore[arg-type]
+                OperationRequest("thaw-1", "demo", cluster, None, "", "ann"),  # type: ignore[arg-type]
                 seen(LAID),
                 {},
             )
@@ -165,18 +165,18 @@ class TestAdvice:
 
 
 class TestLaying:
-    def test_lay_on_node_without_data_starts_nothing_and_names_replacement(self, request_: RestoreRequest) -> None:
+    def test_lay_on_node_without_data_starts_nothing_and_names_replacement(self, request_: OperationRequest) -> None:
         plan = planned(request_, BARE)
         assert [step.key for step in plan.chosen.steps] == ["claim", "lay", "settle", "release"]
         assert plan.afterwards == ("b has no etcd data: a replace-member provides it and starts the control plane",)
         assert lay.format_next_command(plan) == "quorate replace-member demo b"
 
-    def test_lay_creates_manifest_directory_of_kubelet(self, request_: RestoreRequest) -> None:
+    def test_lay_creates_manifest_directory_of_kubelet(self, request_: OperationRequest) -> None:
         (share,) = planned(request_, BARE).chosen.shares
         assert {at for at, _ in share.lays} == {CERT, *FENCED.values()}
         assert FOLDER in share.makes
 
-    def test_lay_on_node_with_data_starts_etcd_before_api_server(self, request_: RestoreRequest) -> None:
+    def test_lay_on_node_with_data_starts_etcd_before_api_server(self, request_: OperationRequest) -> None:
         plan = planned(request_, replace(BARE, paths=DB))
         keys = ["claim", "lay", "start", "start-api", "ready", "settle", "release"]
         assert ([step.key for step in plan.chosen.steps], plan.afterwards, lay.format_next_command(plan)) == (
@@ -185,28 +185,28 @@ class TestLaying:
             "",
         )
 
-    def test_lay_can_be_repeated_while_manifests_are_moved_aside(self, request_: RestoreRequest) -> None:
+    def test_lay_can_be_repeated_while_manifests_are_moved_aside(self, request_: OperationRequest) -> None:
         there = NodeState(paths=dict.fromkeys(FENCED.values(), FILE))
         (share,) = planned(request_, LAID, there).chosen.shares
         assert share.lays == ((CERT, CERT),)
 
-    def test_lay_ignores_later_bundle_with_fewer_files(self, request_: RestoreRequest) -> None:
+    def test_lay_ignores_later_bundle_with_fewer_files(self, request_: OperationRequest) -> None:
         since = bundled("/var/lib/kubelet/config.yaml", minutes=15)
         assert lay.choose_bundle_backup(request_, seen(BARE, WHOLE, since)) == WHOLE
         assert lay.choose_bundle_backup(request_, seen(NODE, WHOLE, since)) == since
 
-    def test_lay_offers_rollback_until_temporary_names_are_removed(self, request_: RestoreRequest) -> None:
+    def test_lay_offers_rollback_until_temporary_names_are_removed(self, request_: OperationRequest) -> None:
         plan = planned(request_, replace(BARE, paths=DB))
         final = {step.key: plan.final(step) for step in plan.chosen.steps}
         assert [key for key, each in final.items() if each] == ["settle", "release"]
 
 
 class TestReplacing:
-    def plan(self, request_: RestoreRequest, node: NodeState, **changes: Any) -> Plan:
+    def plan(self, request_: OperationRequest, node: NodeState, **changes: Any) -> Plan:
         asked = replace(request_, operation="replace-member-1", snapshot="", **changes)
         return replace_member.plan_replace_member(asked, seen(node), {})
 
-    def test_replacement_starts_control_plane_that_lay_left_stopped(self, request_: RestoreRequest) -> None:
+    def test_replacement_starts_control_plane_that_lay_left_stopped(self, request_: OperationRequest) -> None:
         plan = self.plan(request_, LAID)
         keys = [step.key for step in plan.chosen.steps]
         assert "fence-api" not in keys
@@ -214,6 +214,6 @@ class TestReplacing:
         control = {share.member: [unit.unit for unit in share.control] for share in plan.chosen.shares}
         assert control == {"a": [], "b": [API], "c": []}
 
-    def test_replacement_starts_no_other_control_plane(self, request_: RestoreRequest) -> None:
+    def test_replacement_starts_no_other_control_plane(self, request_: OperationRequest) -> None:
         for node in (BARE, replace(NODE, paths={}), replace(LAID, paths=DB)):
             assert "start-api" not in [step.key for step in self.plan(request_, node).chosen.steps]

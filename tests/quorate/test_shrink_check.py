@@ -8,7 +8,7 @@ import pytest
 
 from quorate.backup.catalogue import LATEST, find_backup, find_newest_backup, load_manifests
 from quorate.backup.request import build_backup_request
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result, get_record_directory
 from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput
@@ -117,7 +117,7 @@ def restored(backup_run: BackupRun) -> Callable[[str], None]:
     """On record, to a cluster id."""
 
     def record(cluster_id: str) -> None:
-        result = RestoreResult(
+        result = OperationResult(
             "restore-1", Outcome.RESTORED, "prod/x", 41, cluster_id=cluster_id, previous_cluster_id=CLUSTER
         )
         key = f"{get_record_directory('prod', 'restore-1')}/outcome.json"

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.errors import Corrupt, Refusal
 from quorate.node.probe import NodeState, PathState
@@ -41,7 +41,7 @@ def planned(root: Path) -> Plan:
         machine.tools = {} if name == "b" else {TOOL_PATH: "3.6.14"}
     whole = inventory(root)
     asked = ("quorum-healthy",)
-    request = RestoreRequest(
+    request = OperationRequest(
         "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann", asked
     )
     made = surveyed.surveyor().plan(request)

@@ -24,11 +24,11 @@ from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME, manifest
 from worker.daemon.metrics_server import build_registry
 from worker.daemon.monitor import DaemonMonitor, measure_schedules
-from worker.daemon.schedule_status import ScheduleStatus
-from worker.daemon.wanted_schedules import WantedSchedule, list_wanted_schedules
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
+from worker.service.schedule_status import ScheduleStatus
+from worker.service.wanted_schedules import WantedSchedule, list_wanted_schedules
 
 Scrape = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 METRIC_PREFIX = "quorate_"

@@ -16,7 +16,7 @@ from activities.engine.error_mapping import ErrorInterceptor
 from quorate.converge import Receipt
 from quorate.drill.authorization import build_drill_request
 from quorate.drill.probe_log import ProbeLog
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.recovery_times import Check, OutageGap, ProbeResult, ProbeTries, ProbeVerb
 from quorate.engine.runbook import Outcome
@@ -113,11 +113,11 @@ class FakeLay:
     """One that ends as the member's name says; what was confirmed beforehand is held on its way."""
 
     @workflow.run
-    async def run(self, asked: RestoreRequest) -> RestoreResult:
+    async def run(self, asked: OperationRequest) -> OperationResult:
         assert (asked.snapshot, asked.cluster) == ("demo/1", "demo")
         outcome = "laid" if asked.member == "a" else Outcome.UNDONE
         decided = ("approved by ada", "retry at step ready by kim") if asked.confirmed else ()
-        return RestoreResult(asked.operation, outcome, asked.snapshot, 1, member=asked.member, decisions=decided)
+        return OperationResult(asked.operation, outcome, asked.snapshot, 1, member=asked.member, decisions=decided)
 
 
 @dataclass

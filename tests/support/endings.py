@@ -54,7 +54,7 @@ from tests.support.restore_commands import KEEP_DATA, START_ETCD, STOP_ETCD
 from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold, wait_for_phase
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
 from tests.support.two_backups import TwoBackups
-from worker.daemon.wanted_schedules import list_wanted_schedules
+from worker.service.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.drill import Drill
 from workflows.prove import Prove

@@ -16,7 +16,7 @@ from activities.cluster.plan_activities import PlanActivities
 from quorate.backup.bundle import NodeBundle, write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest, RestoreResult
+from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember
@@ -45,7 +45,7 @@ from workflows.rotate_certificates import RotateCertificates
 from workflows.thaw import Thaw
 from workflows.tidy import Tidy
 
-Handle = WorkflowHandle[Any, RestoreResult]
+Handle = WorkflowHandle[Any, OperationResult]
 WORKFLOWS = {
     "freeze": Freeze,
     "thaw": Thaw,
@@ -175,8 +175,8 @@ class OperationsOnFakes(RestoreOnFakes):
     def units(self) -> dict[str, tuple[str, ...]]:
         return {name: tuple(unit.state for unit in each.units.values()) for name, each in self.machines.items()}
 
-    def request(self, kind: str, **changes: Any) -> RestoreRequest:
-        asked = RestoreRequest(
+    def request(self, kind: str, **changes: Any) -> OperationRequest:
+        asked = OperationRequest(
             f"{kind}-{self.operation.replace('-', '')}",
             "demo",
             self.settings,
@@ -189,7 +189,7 @@ class OperationsOnFakes(RestoreOnFakes):
         )
         return replace(asked, **changes)
 
-    def planned(self, kind: str, request: RestoreRequest) -> Plan:
+    def planned(self, kind: str, request: OperationRequest) -> Plan:
         if kind == "restore":
             whole = restore.plan_restore(request, self.seen)
             whole = replace(whole, chosen=replace(whole.chosen, snapshot=snapshot_ref()), refusals=())
@@ -218,7 +218,7 @@ class OperationsOnFakes(RestoreOnFakes):
 
     def _plans(self, kind: str) -> Any:
         @activity.defn(name=f"plan.{kind}")
-        def plan(request: RestoreRequest) -> Plan:
+        def plan(request: OperationRequest) -> Plan:
             return self.planned(kind, request)
 
         return plan
@@ -234,7 +234,7 @@ class OperationsOnFakes(RestoreOnFakes):
             task_queue=STEPS_QUEUE,
         )
 
-    async def run(self, kind: str, **changes: Any) -> RestoreResult:
+    async def run(self, kind: str, **changes: Any) -> OperationResult:
         return await asyncio.wait_for((await self.start(kind, **changes)).result(), 60)
 
     def reboot(self, name: str) -> None:

@@ -5,7 +5,7 @@ import asyncio
 from temporalio.client import WorkflowHandle
 
 from activities.cluster.claim_scan import ClaimScan
-from quorate.engine.operation import AdoptedOperation, RestoreRequest, RestoreResult
+from quorate.engine.operation import AdoptedOperation, OperationRequest, OperationResult
 from quorate.restore.data_locations import describe_data_locations
 from quorate.runbooks.adopt import find_adoption_point, list_finished_steps
 from tests.fakes.machine import FakeHosts
@@ -43,7 +43,7 @@ async def orphan_restore(fakes: RestoreOnFakes, step: str) -> None:
     await handle.terminate("everything of ours is gone")
 
 
-async def list_finished_hosts(handle: "WorkflowHandle[Restore, RestoreResult]", key: str) -> list[str]:
+async def list_finished_hosts(handle: "WorkflowHandle[Restore, OperationResult]", key: str) -> list[str]:
     steps = (await handle.query(Restore.progress)).steps
     return [each.host for each in steps if (each.id, each.state) == (key, "done")]
 
@@ -54,10 +54,10 @@ def find_orphan(fakes: RestoreOnFakes) -> AdoptedOperation:
     return find_adoption_point(ClaimScan(FakeHosts(fakes.machines)).found("demo", settings), "demo")
 
 
-async def adopt_restore(fakes: RestoreOnFakes) -> "WorkflowHandle[Restore, RestoreResult]":
+async def adopt_restore(fakes: RestoreOnFakes) -> "WorkflowHandle[Restore, OperationResult]":
     """By somebody who has nothing but the inventory, and held."""
     whole, found = inventory(fakes.root), find_orphan(fakes)
-    request = RestoreRequest(
+    request = OperationRequest(
         fakes.operation, "demo", whole.clusters["demo"], whole.stores["here"], "latest", "bob", adopted=found
     )
     handle = await fakes.client.start_workflow(

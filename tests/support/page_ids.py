@@ -20,7 +20,7 @@ from quorate.runbooks.freeze import FREEZE_GATES
 from quorate.runbooks.rolling_plan import SETTINGS_GATE
 from quorate.runbooks.start_member import START_GATES
 from tests.support.repository import ROOT
-from worker.cli.kit_wheels import PACKAGES
+from worker.service.kit_wheels import PACKAGES
 
 GATE_TABLES = {
     "restore": RESTORE_GATES,

@@ -19,7 +19,7 @@ from temporalio.worker import Worker
 
 from quorate.converge import Receipt
 from quorate.engine.approval import ApprovalVerdict
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
 from tests.support.endings import Ending, Handle, decided, ended
@@ -38,12 +38,12 @@ SUCCESSES = {
 }
 
 
-def read_request_and_plan(runbook: str) -> tuple[RestoreRequest, Plan]:
+def read_request_and_plan(runbook: str) -> tuple[OperationRequest, Plan]:
     path = max(RELEASED.glob(f"*/histories/{runbook}/{SUCCESSES[runbook]}.json.gz"))
     events = json.loads(read_json(path))["events"]
     request = events[0]["workflowExecutionStartedEventAttributes"]["input"]
     plan = next(filter(None, (each.get("activityTaskCompletedEventAttributes") for each in events)))["result"]
-    return decode_payload(request, RestoreRequest), decode_payload(plan, Plan)
+    return decode_payload(request, OperationRequest), decode_payload(plan, Plan)
 
 
 def decode_payload(encoded: dict[str, Any], kind: type) -> Any:

@@ -31,8 +31,8 @@ from quorate.engine.operation import (
     Hold,
     HoldResolution,
     OperationProgress,
-    RestoreRequest,
-    RestoreResult,
+    OperationRequest,
+    OperationResult,
 )
 from quorate.engine.operation_records import RecordFile, get_type_adapter
 from quorate.engine.plan import Gate, HoldChoice, Plan
@@ -184,7 +184,7 @@ class RestoreOnFakes:
     skippable: str = ""
     before: dict[str, str] = field(default_factory=dict)  # the state of a node's etcd that the survey saw
     replays: bool = False
-    closed: list[RestoreResult] = field(default_factory=list)
+    closed: list[OperationResult] = field(default_factory=list)
     workflows: tuple[type, ...] = ()  # beside those of operations on nodes
     store: ReadOnlyStore = field(default_factory=lambda: ReadOnlyStore({snapshot_ref().key: COMPRESSED_SNAPSHOT}))
 
@@ -277,7 +277,7 @@ class RestoreOnFakes:
 
     def ledger(self) -> list[Any]:
         @activity.defn(name="plan.restore")
-        def plan_restore(request: RestoreRequest) -> Plan:
+        def plan_restore(request: OperationRequest) -> Plan:
             if self.silent:
                 raise BadInput(self.silent)
             return self.plan
@@ -288,23 +288,23 @@ class RestoreOnFakes:
 
         @activity.defn(name="ledger.seal")
         def seal(entry: RecordFile) -> None:
-            self.closed.append(get_type_adapter(RestoreResult).validate_json(entry.text))
+            self.closed.append(get_type_adapter(OperationResult).validate_json(entry.text))
 
         return [plan_restore, write, seal]
 
-    async def begin(self, *, approved: str | None = None, **more: Any) -> "WorkflowHandle[Restore, RestoreResult]":
+    async def begin(self, *, approved: str | None = None, **more: Any) -> "WorkflowHandle[Restore, OperationResult]":
         whole = inventory(self.root)
         policy = whole.clusters["demo"].approval.model_copy(update={"expires": self.expires_s})
         settings = whole.clusters["demo"].model_copy(update={"approval": policy})
         digest = self.plan.chosen.digest() if approved is None else approved
-        request = RestoreRequest(
+        request = OperationRequest(
             self.operation, "demo", settings, whole.stores["here"], "latest", "ann", approved=digest, **more
         )
         return await self.client.start_workflow(
             Restore.run, request, id=f"quorate/{self.operation}", task_queue=STEPS_QUEUE
         )
 
-    async def restore(self, *, cached: int = 100) -> RestoreResult:
+    async def restore(self, *, cached: int = 100) -> OperationResult:
         async with self.worker(cached=cached):
             return await asyncio.wait_for((await self.begin()).result(), 180)
 
@@ -322,7 +322,7 @@ def healthy_machine(name: str) -> Machine:
     )
 
 
-async def wait_for_hold(handle: "WorkflowHandle[Restore, RestoreResult]", number: int = 1) -> Hold:
+async def wait_for_hold(handle: "WorkflowHandle[Restore, OperationResult]", number: int = 1) -> Hold:
     """The hold with that number, once it is there."""
     async with asyncio.timeout(90):
         while True:
@@ -333,7 +333,7 @@ async def wait_for_hold(handle: "WorkflowHandle[Restore, RestoreResult]", number
             await asyncio.sleep(0.05)
 
 
-async def wait_for_phase(handle: "WorkflowHandle[Restore, RestoreResult]", wanted: str) -> OperationProgress:
+async def wait_for_phase(handle: "WorkflowHandle[Restore, OperationResult]", wanted: str) -> OperationProgress:
     async with asyncio.timeout(90):
         while True:
             progress = await handle.query(Restore.progress)
@@ -342,7 +342,7 @@ async def wait_for_phase(handle: "WorkflowHandle[Restore, RestoreResult]", wante
             await asyncio.sleep(0.05)
 
 
-async def wait_for_approval_request(handle: "WorkflowHandle[Restore, RestoreResult]") -> AwaitedApproval:
+async def wait_for_approval_request(handle: "WorkflowHandle[Restore, OperationResult]") -> AwaitedApproval:
     """From the memo, as people get it: a query may be answered ahead of the history, by the clock before."""
     async with asyncio.timeout(90):
         while True:
@@ -352,11 +352,11 @@ async def wait_for_approval_request(handle: "WorkflowHandle[Restore, RestoreResu
             await asyncio.sleep(0.05)
 
 
-async def approve(handle: "WorkflowHandle[Restore, RestoreResult]", approval: GivenApproval) -> str:
+async def approve(handle: "WorkflowHandle[Restore, OperationResult]", approval: GivenApproval) -> str:
     """With the expiry that is shown, unless it says another one."""
     until = approval.until or (await wait_for_approval_request(handle)).until
     return await handle.execute_update(Restore.approve, replace(approval, until=until))
 
 
-async def resolve_hold(handle: "WorkflowHandle[Restore, RestoreResult]", number: int, choice: HoldChoice) -> None:
+async def resolve_hold(handle: "WorkflowHandle[Restore, OperationResult]", number: int, choice: HoldChoice) -> None:
     await handle.execute_update(Restore.resolve, HoldResolution(number, choice, "ann"))

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.etcd.members import ListedMember
 from quorate.inventory.models import Cluster
@@ -38,8 +38,8 @@ def settings(names: str = "abc", **more: object) -> Cluster:
     return Cluster.model_validate(usual | more)
 
 
-def request(cluster: Cluster, **more: Any) -> RestoreRequest:
-    return RestoreRequest("scale-1", "demo", cluster, Store(directory="/store"), "", "ann", **more)
+def request(cluster: Cluster, **more: Any) -> OperationRequest:
+    return OperationRequest("scale-1", "demo", cluster, Store(directory="/store"), "", "ann", **more)
 
 
 def row(name: str, *, learner: bool = False) -> ListedMember:

@@ -37,10 +37,10 @@ from quorate.report.objectives import build_compared_operation
 from quorate.report.seal import seal_report
 from quorate.runbooks.drill import DataLoss, DrillResult
 from quorate.ssh_signatures import format_fingerprint
-from worker.cli.record_lookup import read_local_record
-from worker.cli.report_input import collect_report_input
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
+from worker.service.record_lookup import read_local_record
+from worker.service.report_input import collect_report_input
 
 GOLDEN = Path(__file__).parents[1] / "golden"
 CREATED_AT = datetime(2026, 11, 30, 8, 0, tzinfo=UTC).timestamp()

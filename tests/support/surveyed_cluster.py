@@ -8,7 +8,7 @@ import pytest
 from activities.adapters.signature_check import SshSignatures
 from activities.adapters.x509 import X509Reader
 from activities.cluster.restore_survey import RestoreSurveyor
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from tests.fakes.machine import FakeHosts, Unit
 from tests.fakes.memory import unremembered
@@ -45,7 +45,7 @@ class SurveyedCluster:
         whole = inventory(self.root)
         overrides = ("quorum-healthy", *overrides)
         return self.surveyor().plan(
-            RestoreRequest(
+            OperationRequest(
                 "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], snapshot, "ann", overrides
             )
         )

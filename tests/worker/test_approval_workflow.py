@@ -16,16 +16,16 @@ from temporalio.exceptions import ApplicationError
 from temporalio.testing import WorkflowEnvironment
 
 from quorate.engine.approval import format_approval_message
-from quorate.engine.operation import GivenApproval, RestoreResult
+from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import Gate
 from quorate.engine.runbook import Outcome
 from quorate.ssh_signatures import Signer, parse_public_key
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, wait_for_approval_request
-from worker.cli.approval_signature import sign_with_key
+from worker.cli.common.approval_signature import sign_with_key
 from workflows.restore import Restore
 
 pytestmark = pytest.mark.server
-Handle = WorkflowHandle[Restore, RestoreResult]
+Handle = WorkflowHandle[Restore, OperationResult]
 NOBODY = "0" * 64
 STAGE = WorkflowUpdateStage.ACCEPTED
 

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.errors import BadInput
 from quorate.sandbox.api_server import ApiAnswer
-from worker.cli.interrupts import cleanup_on_interrupt
+from worker.cli.common.interrupts import cleanup_on_interrupt
 from worker.cli.snapshots_browse import find_shell, run_with_kubeconfig
 
 

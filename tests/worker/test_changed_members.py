@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.engine.operation import RestoreResult, StepRecord
+from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.rolling.membership_context import MembershipContext
 from quorate.runbooks.scale import plan_scale
 from tests.support.rolling_states import observe, request, settings
-from worker.cli.changed_members import complete_watched_change
-from worker.cli.options import CliContext
+from worker.cli.common.options import CliContext
+from worker.service.changed_members import complete_watched_change
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def here(tmp_path: Path) -> CliContext:
 
 def watch(here: CliContext, outcome: str = "scaled") -> tuple[str, str]:
     """Return the members that the inventory has afterwards, and the next command."""
-    ended = RestoreResult("scale-1", outcome, "", 0, steps=(StepRecord("release", "a", "done", time.time(), 1.0),))
+    ended = OperationResult("scale-1", outcome, "", 0, steps=(StepRecord("release", "a", "done", time.time(), 1.0),))
     following = complete_watched_change(ended, here).next
     return "".join(each.name for each in here.read().cluster("demo").members), following
 

@@ -16,11 +16,11 @@ from quorate.node.static_pod_state import PodState
 from quorate.remote.command import Command, Node
 from tests.support.demo_cluster import LIVE, etcd_status, inventory, node
 from worker.cli.doctor import check_backups
-from worker.cli.doctor_check import DoctorCheck
-from worker.cli.doctor_credentials import name_rotation
-from worker.cli.doctor_node import check_node as checks
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
+from worker.service.doctor.check import DoctorCheck
+from worker.service.doctor.credentials import name_rotation
+from worker.service.doctor.node import check_node as checks
 
 ETCD, IMAGE = "/etc/kubernetes/manifests/etcd.yaml", "registry.k8s.io/etcd:3.6.14-0"
 

@@ -13,9 +13,9 @@ from quorate.inventory.parser import parse_inventory
 from quorate.kubernetes.readiness import describe_failed_checks
 from tests.support.demo_cluster import INVENTORY, inventory
 from tests.support.repository import ROOT
-from worker.cli.doctor_keys import check_key_files
-from worker.cli.kit_wheels import list_pages
-from worker.cli.page_index import read_page_index
+from worker.service.doctor.keys import check_key_files
+from worker.service.kit_wheels import list_pages
+from worker.service.page_index import read_page_index
 
 CHECK_ID = re.compile(r'(?:DoctorCheck|run_check|build_warning)\(\s*"([\w-]+)"')
 

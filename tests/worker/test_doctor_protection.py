@@ -15,14 +15,14 @@ from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY, etcd_status, inventory, node
 from tests.support.signing import SIGNING_KEY
 from worker.cli.doctor import check_backups, get_doctor_exit_code
-from worker.cli.doctor_check import DoctorCheck, InventoryLine
-from worker.cli.doctor_junit import render_junit
-from worker.cli.doctor_machine import check_daemon
-from worker.cli.doctor_node import check_etcd
-from worker.cli.doctor_protection import check_protection
-from worker.cli.doctor_store_location import locate_directory, locate_endpoint
+from worker.cli.views.doctor_junit import render_junit
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
+from worker.service.doctor.check import DoctorCheck, InventoryLine
+from worker.service.doctor.machine import check_daemon
+from worker.service.doctor.node import check_etcd
+from worker.service.doctor.protection import check_protection
+from worker.service.doctor.store_location import locate_directory, locate_endpoint
 
 OWN_VALUES = {"BUCKET": "backups", "REGION": "eu-west-1", "SANDBOX_ADDRESS": "127.0.0.9"}
 PROTECTIONS = ("schedule", "encryption", "offsite", "retention", "proof")

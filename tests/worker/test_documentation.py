@@ -24,15 +24,15 @@ from worker.cli import (
     plan,
     preflight,
     replace_member,
-    results,
     schedule,
     snapshots_extract,
     snapshots_protect,
     snapshots_verify,
 )
 from worker.cli import report as reports
-from worker.cli.kit_wheels import list_pages
-from worker.cli.page_index import read_page_index
+from worker.cli.views import results
+from worker.service.kit_wheels import list_pages
+from worker.service.page_index import read_page_index
 
 DOCS = sorted((ROOT / "docs").rglob("*.md"))
 RUNBOOKS = sorted((ROOT / "runbooks").rglob("*.md"))

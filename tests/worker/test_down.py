@@ -43,7 +43,7 @@ def settings(tmp_path: Path) -> Settings:
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("SILENT_S", "STOP_S", "STOP_UNHEARD_S", "KILL_S"):
         monkeypatch.setattr(f"worker.cli.up_down.{name}", 0.5)
-    monkeypatch.setattr("worker.cli.server_query.ANSWER_S", 0.5)
+    monkeypatch.setattr("worker.service.server_query.ANSWER_S", 0.5)
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from quorate.drill.targets import (
     select_steady_checks,
 )
 from quorate.drill.verdict import build_drill_result
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.recovery_times import Check, CreatedResource, DrillVerdict, OutageGap, ProbeResult, ProbeTries
 from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput, NoAnswer, Refusal
@@ -305,7 +305,7 @@ class TestVerdict:
     @pytest.mark.parametrize(
         "seen",
         [
-            replace(SEEN, restored=RestoreResult("restore-1", Outcome.REFUSED, "demo/1", 1)),
+            replace(SEEN, restored=OperationResult("restore-1", Outcome.REFUSED, "demo/1", 1)),
             replace(SEEN, probed=replace(GOOD_PROBE, gaps=(OutageGap("etcd", "write", 110.5),))),
         ],
     )
@@ -335,7 +335,7 @@ class TestBundleDrill:
 
     @pytest.mark.parametrize("outcome", ["laid", Outcome.UNDONE, Outcome.REFUSED])
     def test_lay_check_of_drill_passes_only_for_outcome_laid(self, outcome: Outcome) -> None:
-        ended = RestoreResult("lay-1", outcome, "demo/1", 1, member="a")
+        ended = OperationResult("lay-1", outcome, "demo/1", 1, member="a")
         check = check_operation_outcome("stage 1", ended)
         assert (check.id, check.expected, check.passed) == ("stage 1: lay", "laid", outcome == "laid")
 
@@ -444,7 +444,7 @@ class TestDue:
 
 
 def test_drill_records_are_read_and_others_skipped(tmp_path: Path) -> None:
-    from worker.daemon.operation_history import list_held_drills
+    from worker.service.operation_history import list_held_drills
 
     good = tmp_path / "drill-01M8MSVM5FQJEXAK1SFXAHZPVG"
     good.mkdir()

@@ -12,8 +12,8 @@ from quorate.errors import Refusal
 from quorate.runbooks.drill import DrillResult
 from tests.support.demo_cluster import INVENTORY
 from worker.__main__ import answer
-from worker.cli.options import CliContext
-from worker.cli.record_lookup import record_outcome
+from worker.cli.common.options import CliContext
+from worker.service.record_lookup import record_outcome
 
 pytestmark = pytest.mark.slow
 DRILL, BACKUP = "drill-01M8K0T0000000000000000001", "backup-01M8K0T0000000000000000002"

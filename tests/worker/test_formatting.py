@@ -1,7 +1,7 @@
 import pytest
 
 from quorate.engine.operation import OperationProgress, StepRecord
-from worker.cli.format import (
+from worker.cli.views.format import (
     OperationView,
     PlaceActivity,
     TextColours,
@@ -11,7 +11,7 @@ from worker.cli.format import (
     parse_byte_count,
     render_step_tree,
 )
-from worker.cli.terminal import prepare_for_terminal
+from worker.cli.views.terminal import prepare_for_terminal
 
 TITLES = {"claim": "Claim every node", "stage": "Stage", "start": "Start etcd"}
 

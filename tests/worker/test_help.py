@@ -13,8 +13,8 @@ import typer
 from tests.support.documented_commands import root
 from tests.support.in_process_cli import Capture, InProcessCli
 from worker.__main__ import answer
-from worker.cli.help_examples import EXAMPLES, GROUPS
-from worker.cli.help_screen import describe_parameter, get_first_sentence, wrap_command
+from worker.cli.views.help_examples import EXAMPLES, GROUPS
+from worker.cli.views.help_screen import describe_parameter, get_first_sentence, wrap_command
 
 
 def walk_commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:

@@ -10,7 +10,7 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import collect_findings
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.plan import RecoveryOption
 from quorate.engine.runbook import Outcome
 from quorate.etcd.hash_comparison import describe_hashes
@@ -21,15 +21,15 @@ from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from worker.__main__ import answer
-from worker.cli.cluster_health import ClusterHealth, ServerState
-from worker.cli.format import TextColours
-from worker.cli.options import CliContext, OutputForm
-from worker.cli.page_index import BACKUP_OUTCOMES
-from worker.cli.results import print_result, render_restore_result
+from worker.cli.common.options import CliContext, OutputForm
 from worker.cli.status import render_overview, render_recovery_options
+from worker.cli.views.format import TextColours
+from worker.cli.views.results import print_result, render_restore_result
+from worker.service.cluster_health import ClusterHealth, ServerState
+from worker.service.page_index import BACKUP_OUTCOMES
 
 HERE = CliContext()
-RESTORED = RestoreResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, cluster_id="c2", previous_cluster_id="c1")
+RESTORED = OperationResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, cluster_id="c2", previous_cluster_id="c1")
 DEGRADED = manifest().model_copy(update={"outcome": "degraded", "findings": ("taken from a alone by restore-1",)})
 SERVING = ClusterState(
     nodes={}, etcd={name: etcd_status(str(n)) for n, name in enumerate("abc", 1)}, reads=dict.fromkeys("abc", 41)

@@ -17,9 +17,9 @@ from tests.support.demo_cluster import SSH
 from tests.support.in_process_cli import Capture
 from tests.support.visited_nodes import visited_node
 from worker.__main__ import answer
-from worker.cli.init_discovery import InitOptions, build_draft_input, format_content
-from worker.cli.init_files import create_file
-from worker.cli.init_questions import ask_about_host_keys
+from worker.cli.common.init_questions import ask_about_host_keys
+from worker.service.setup.discovery import InitOptions, build_draft_input, format_content
+from worker.service.setup.files import create_file
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from quorate.discovery.node_survey import ADMIN_KUBECONFIG
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
 from tests.support.in_process_cli import Capture
 from tests.support.visited_nodes import KeptProgram, etcd_flags, visited_node
-from worker.cli.init_kubeconfig import ask_for_kubeconfig
+from worker.service.setup.kubeconfig import ask_for_kubeconfig
 
 OURS, THEIRS = (
     f"-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n" for body in ("b3Vycw==", "dGhlaXJz")

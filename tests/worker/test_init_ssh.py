@@ -10,7 +10,7 @@ from quorate.remote.ssh_destination import SshDestination
 from tests.fakes.sshd import sshd
 from tests.support.in_process_cli import Capture
 from worker.__main__ import answer
-from worker.cli.init_destinations import Destinations, SshFlags, choose_inventory_host
+from worker.service.setup.destinations import Destinations, SshFlags, choose_inventory_host
 
 pytestmark = pytest.mark.slow
 

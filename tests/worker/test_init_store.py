@@ -20,11 +20,11 @@ from tests.support.manifests import STORED_BYTES, prod_manifest
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
 from tests.support.terminal_session import run_on_terminal
 from worker.__main__ import answer
-from worker.cli.init_files import replace_inventory, write_secret_files
-from worker.cli.init_keys import AgeKey, make_age_key, read_age_key, record_signer
-from worker.cli.init_protection import ProtectionPlan, ProtectionQuestions
-from worker.cli.init_store import ChosenStore, StoreFlags, build_store
-from worker.cli.init_view import describe_newer_backups
+from worker.cli.views.init import describe_newer_backups
+from worker.service.setup.files import replace_inventory, write_secret_files
+from worker.service.setup.keys import AgeKey, make_age_key, read_age_key, record_signer
+from worker.service.setup.protection import ProtectionPlan, ProtectionQuestions
+from worker.service.setup.store import ChosenStore, StoreFlags, build_store
 
 pytestmark = pytest.mark.slow
 

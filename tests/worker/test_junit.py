@@ -2,8 +2,8 @@
 
 from xml.etree import ElementTree as ET
 
-from worker.cli.doctor_check import DoctorCheck
-from worker.cli.doctor_junit import render_junit
+from worker.cli.views.doctor_junit import render_junit
+from worker.service.doctor.check import DoctorCheck
 
 
 def test_junit_output_replaces_characters_invalid_in_xml() -> None:

@@ -30,10 +30,10 @@ from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME
 from worker.__main__ import answer
-from worker.cli.kit_archive import export_kit, list_kept_tools, open_kit
-from worker.cli.kit_wheels import build_wheel
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
+from worker.service.kit_archive import export_kit, list_kept_tools, open_kit
+from worker.service.kit_wheels import build_wheel
 
 pytestmark = pytest.mark.server  # slow: each packs all that is installed
 DAY_S = 86400.0

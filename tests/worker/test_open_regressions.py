@@ -10,7 +10,7 @@ from quorate.comparison.descriptions import Regression
 from quorate.comparison.observations import NODE_KINDS, RUNNING, STARTING, STOPPED, Gap, Kind, Look
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result
 from quorate.monitoring.metrics import RunOutcome
 from tests.support.cluster_states import HEALTHY
@@ -32,7 +32,7 @@ def keep_result(root: Path, outcome: str = "restored", **fields: tuple[Regressio
     home.mkdir(parents=True)
     (home / "cluster").write_text("demo")
     (home / "outcome.json").write_text(
-        encode_result(replace(RestoreResult(OPERATION, outcome, "demo/x", 1), **fields))
+        encode_result(replace(OperationResult(OPERATION, outcome, "demo/x", 1), **fields))
     )
 
 

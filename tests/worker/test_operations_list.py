@@ -12,13 +12,13 @@ from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress, S
 from quorate.engine.plan import HoldChoice
 from quorate.operation_ids import format_operation_id
 from quorate.ssh_signatures import Signer
-from worker.cli.open_operation import format_waiting
-from worker.cli.operations_list import build_operation_rows, choose_operations, format_operation_cells
-from worker.cli.options import CliContext
-from worker.cli.record_lookup import find_last_ended
+from worker.cli.common.options import CliContext
+from worker.cli.views.open_operation import format_waiting
 from worker.cli.watch import choose_main_operation
 from worker.runtime.activity_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
+from worker.service.operations_list import build_operation_rows, choose_operations, format_operation_cells
+from worker.service.record_lookup import find_last_ended
 from worker.state.operation_record import OperationRecord
 
 BEGAN = 1_795_879_800

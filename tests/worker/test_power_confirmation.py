@@ -7,7 +7,7 @@ import pytest
 
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.errors import BadInput
 from quorate.restore.gates import list_restore_gates
 from quorate.runbooks.restore import plan_restore
@@ -62,7 +62,7 @@ def test_unreachable_minority_needs_no_power_confirmation(tmp_path: Path) -> Non
 def test_plan_digest_covers_power_confirmations(tmp_path: Path) -> None:
     whole = inventory(tmp_path)
     said = ("c=seen on the console", "b=its power supply is out")
-    asked = RestoreRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
+    asked = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
     plain, vouching = (
         plan_restore(asked, TWO_NODES_GONE),
         plan_restore(replace(asked, powered_off=said), TWO_NODES_GONE),

@@ -18,9 +18,9 @@ from tests.support.daemon_metrics import (
     UnreachableStores,
     backup_manifest,
 )
-from worker.cli.record_lookup import find_record
-from worker.daemon.operation_history import CHECKED_IN_TURN, OperationHistory
 from worker.daemon.record_removal import RecordRemoval
+from worker.service.operation_history import CHECKED_IN_TURN, OperationHistory
+from worker.service.record_lookup import find_record
 from worker.state.record_names import list_record_names
 
 RETENTION = "records: {keep_routine: 90d}\n"

@@ -8,7 +8,7 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from quorate.backup.catalogue import ManifestMember
-from quorate.engine.operation import RestoreResult, StepRecord
+from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import RecordFile, encode_plan, encode_result
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput
@@ -36,7 +36,7 @@ def wiring(tmp_path: Path) -> Wiring:
 
 def end_operation(wiring: Wiring, plan: Plan, outcome: str, *done: str) -> str:
     """Record the operation as its workflow does, and return the names of the noted members."""
-    result = RestoreResult(plan.operation, outcome, "", 0, steps=tuple(StepRecord(key, "", "done") for key in done))
+    result = OperationResult(plan.operation, outcome, "", 0, steps=tuple(StepRecord(key, "", "done") for key in done))
     record = RecordFile(plan.operation, "demo", wiring.settings.store("demo"), "plan.json", encode_plan(plan))
     ActivityEnvironment().run(wiring.ledger.write, record)
     ActivityEnvironment().run(wiring.ledger.seal, replace(record, name="outcome.json", text=encode_result(result)))

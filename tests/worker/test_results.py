@@ -2,13 +2,13 @@
 
 import pytest
 
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.runbook import Outcome
 from quorate.etcd.key_differences import KINDS_MAX, KeyDifference, compare_keys, limit_differences
 from quorate.restore.outage import format_age_limit
 from quorate.runbooks.prove import ProveResult
 from quorate.runbooks.verify import VerifyResult
-from worker.cli.results import NO_DIFFERENCES, format_differences, render_prove_result, render_verify_result
+from worker.cli.views.results import NO_DIFFERENCES, format_differences, render_prove_result, render_verify_result
 
 HEADING = "  differences  compared with just before the restore:"
 PODS = KeyDifference("pods", 2, 0, 1, ("-/registry/pods/a/x", "</registry/pods/a/y"))
@@ -27,7 +27,7 @@ PODS = KeyDifference("pods", 2, 0, 1, ("-/registry/pods/a/x", "</registry/pods/a
     ],
 )
 def test_restore_result_lists_key_differences_by_kind(message: dict[str, object], lines: list[str]) -> None:
-    result = RestoreResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, **message)  # type: ignore[arg-type]
+    result = OperationResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, **message)  # type: ignore[arg-type]
     assert list(format_differences(result)) == lines
 
 
@@ -39,7 +39,7 @@ def test_verification_without_work_prints_no_zero_counts() -> None:
 
 def print_differences(before: dict[str, int], after: dict[str, int]) -> list[str]:
     differences = limit_differences(compare_keys(before, after))
-    result = RestoreResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, differences=differences)
+    result = OperationResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, differences=differences)
     return [" ".join(line.split()) for line in format_differences(result)][1:]
 
 

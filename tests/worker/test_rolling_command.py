@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from worker.cli.options import CliContext
-from worker.cli.rolling_command import advise_after_refusal
+from worker.cli.common.options import CliContext
+from worker.cli.common.rolling_command import advise_after_refusal
 
 
 @pytest.mark.parametrize(

@@ -52,9 +52,13 @@ from tests.support.demo_cluster import INVENTORY, SSH
 from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
 from tests.support.signing import SIGNING_KEY
-from worker.cli.options import OutputForm
-from worker.cli.rolling_command import RollingCommand
-from worker.daemon.schedule_status import (
+from worker.cli.common.options import OutputForm
+from worker.cli.common.rolling_command import RollingCommand
+from worker.daemon.schedules import ORPHANED_NOTE, reconcile_schedule, reconcile_schedules
+from worker.inventory_file import Settings
+from worker.runtime.temporal_connection import read_search_attributes
+from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
+from worker.service.schedule_status import (
     ScheduleRun,
     ScheduleStatus,
     describe_schedule,
@@ -63,11 +67,7 @@ from worker.daemon.schedule_status import (
     read_schedule_run,
     read_schedule_status,
 )
-from worker.daemon.schedules import ORPHANED_NOTE, reconcile_schedule, reconcile_schedules
-from worker.daemon.wanted_schedules import CATCHUP_MAX, DUE_ADAPTER, WantedSchedule, list_wanted_schedules
-from worker.inventory_file import Settings
-from worker.runtime.temporal_connection import read_search_attributes
-from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
+from worker.service.wanted_schedules import CATCHUP_MAX, DUE_ADAPTER, WantedSchedule, list_wanted_schedules
 
 STATE = ScheduleState()
 

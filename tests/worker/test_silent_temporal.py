@@ -19,8 +19,8 @@ pytestmark = pytest.mark.slow
 @pytest.fixture
 def address(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     monkeypatch.setattr("worker.runtime.temporal_connection.CONNECT_S", 0.6)
-    monkeypatch.setattr("worker.cli.server_query.ANSWER_S", 1.0)
-    monkeypatch.setattr("worker.cli.follow.LATE_S", 0.3)
+    monkeypatch.setattr("worker.service.server_query.ANSWER_S", 1.0)
+    monkeypatch.setattr("worker.cli.common.follow.LATE_S", 0.3)
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield f"127.0.0.1:{server.getsockname()[1]}"
 

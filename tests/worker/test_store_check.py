@@ -7,7 +7,7 @@ import pytest
 from quorate.errors import Denied
 from tests.fakes.store import MemoryStore
 from tests.support.manifests import BACKUP_TIME
-from worker.cli.doctor_store import check_store
+from worker.service.doctor.store import check_store
 
 
 def test_store_check_removes_its_object() -> None:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from worker.cli.format import TextColours
-from worker.cli.tables import format_terminal_table
-from worker.cli.terminal import measure_text, prepare_for_terminal
+from worker.cli.views.format import TextColours
+from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.terminal import measure_text, prepare_for_terminal
 
 STATUS = [
     ["CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING"],

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.diagnosis.finding import Finding
-from quorate.engine.operation import AwaitedApproval, Hold, RestoreResult
+from quorate.engine.operation import AwaitedApproval, Hold, OperationResult
 from quorate.engine.plan import Gate
 from quorate.engine.runbook import Outcome
 from quorate.errors import Failed
@@ -17,14 +17,14 @@ from quorate.etcd.key_differences import compare_keys
 from tests.support.demo_plans import plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from worker.__main__ import report_error
-from worker.cli.format import TextColours, format_table
-from worker.cli.open_operation import format_approval, format_waiting
-from worker.cli.options import CliContext, print_document, print_json, print_text, print_warning
-from worker.cli.plan_view import render_plan
-from worker.cli.results import render_restore_result
+from worker.cli.common.options import CliContext, print_document, print_json, print_text, print_warning
 from worker.cli.snapshots import render_bundle_files
 from worker.cli.status import render_finding
-from worker.cli.tables import format_terminal_table
+from worker.cli.views.format import TextColours, format_table
+from worker.cli.views.open_operation import format_approval, format_waiting
+from worker.cli.views.plan import render_plan
+from worker.cli.views.results import render_restore_result
+from worker.cli.views.tables import format_terminal_table
 from worker.daemon.logging_setup import show_controls
 from worker.runtime.operations_client import OperationRun, OperationStatus
 
@@ -63,7 +63,9 @@ def test_reason_adds_no_line_to_a_request_for_approval() -> None:
 
 def test_key_and_decision_add_no_line_to_a_result() -> None:
     differences = compare_keys({f"/a/{HOSTILE}": 1}, {})
-    result = RestoreResult("restore-1", Outcome.RESTORED, "demo/x", 41, differences=differences, decisions=(HOSTILE,))
+    result = OperationResult(
+        "restore-1", Outcome.RESTORED, "demo/x", 41, differences=differences, decisions=(HOSTILE,)
+    )
     lines = render_restore_result(result, CliContext()).split("\n")
     assert [line.endswith(SHOWN) for line in lines if "nothing was lost" in line] == [True, True]
 

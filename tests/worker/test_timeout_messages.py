@@ -24,11 +24,11 @@ from quorate.inventory.remedy_policy import FaultKind
 from quorate.remote.command import Command, build_node
 from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import etcd_node, observe, settings
-from worker.cli.doctor_node import format_reach_command
-from worker.cli.options import CliContext
+from worker.cli.common.options import CliContext
 from worker.cli.schedule import format_schedule_notes
 from worker.cli.status import render_remedy
 from worker.runtime.activity_status import read_activity
+from worker.service.doctor.node import format_reach_command
 from worker.state.remedy_waits import FRESH_S, read_remedy_waits, write_remedy_waits
 from workflows.child_operations import format_error
 
@@ -38,7 +38,7 @@ OWN_FAILURE = Failure(message="a is slow", application_failure_info=ApplicationF
 @pytest.mark.parametrize("command", ["quorate doctor demo", "quorate --timeout 60s doctor demo"])
 def test_next_commands_wait_as_long_as_this_one(command: str) -> None:
     here = CliContext(Path("/etc/q.yaml"), timeout_s=60)
-    assert here.command(here.command(command)) == "quorate --config /etc/q.yaml --timeout 60s doctor demo"
+    assert here.format_advice(here.format_advice(command)) == "quorate --config /etc/q.yaml --timeout 60s doctor demo"
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import diagnose_backups
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.runbooks.restore import plan_restore
 from quorate.ssh_signatures import format_fingerprint
 from tests.support.demo_cluster import inventory
@@ -23,7 +23,7 @@ from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import manifest
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
 from tests.support.surveyed_cluster import SurveyedCluster
-from worker.cli.doctor_keys import check_other_signers
+from worker.service.doctor.keys import check_other_signers
 
 TRUST = (SIGNING_KEY.public_key,)
 BOTH_KEYS = {"trust": [*TRUST, FOREIGN_KEY.public_key]}
@@ -62,7 +62,7 @@ def test_way_to_recover_names_newer_backup_and_offers_the_trusted_one(case: Diag
 def test_plan_names_newer_backup_and_keeps_its_digest(case: DiagnosisContext, tmp_path: Path) -> None:
     own, newer = case.seen.manifests
     for snapshot in ("latest", own.id):
-        request = RestoreRequest(
+        request = OperationRequest(
             "restore-1", "demo", case.settings, inventory(tmp_path).stores["here"], snapshot, "ann"
         )
         plan, plain = plan_restore(request, case.seen), plan_restore(request, with_backups(case.seen, own))

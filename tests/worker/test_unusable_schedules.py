@@ -9,8 +9,8 @@ from temporalio.client import ScheduleState
 
 from quorate.inventory.parser import parse_with_warnings
 from tests.support.edited_inventory import format_inventory, merge_fields
-from worker.daemon.wanted_schedules import list_wanted_schedules
 from worker.inventory_file import Settings
+from worker.service.wanted_schedules import list_wanted_schedules
 
 DAILY = {"schedule": {"every": "1d"}}
 THREE_SCHEDULES = {

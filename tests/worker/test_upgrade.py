@@ -6,7 +6,7 @@ import pytest
 from temporalio import workflow
 from temporalio.testing import WorkflowEnvironment
 
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.errors import OtherVersion
 from tests.support.demo_cluster import inventory
 from tests.support.restore_on_fakes import RestoreOnFakes, wait_for_hold, wait_for_phase
@@ -23,11 +23,11 @@ class Doctored:
     """A restore as another version might have it: it does something else first."""
 
     @workflow.init
-    def __init__(self, request: RestoreRequest) -> None:
+    def __init__(self, request: OperationRequest) -> None:
         self.request = request
 
     @workflow.run
-    async def run(self, request: RestoreRequest) -> None:
+    async def run(self, request: OperationRequest) -> None:
         await workflow.sleep(60)
 
 

@@ -16,13 +16,13 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.obstacles import BackupObstacle
 from tests.support.demo_cluster import INVENTORY
-from worker.cli.cluster_health import ClusterHealth
-from worker.cli.daemon_obstacles import add_daemon_obstacles
+from worker.cli.views.daemon_obstacles import add_daemon_obstacles
 from worker.daemon.health import DaemonReadiness, watch_health
 from worker.daemon.log_rotation import LOG_MAX_BYTES
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.daemon_status import lock_state_directory
 from worker.runtime.health_file import open_health_file, read_daemon_obstacles
+from worker.service.cluster_health import ClusterHealth
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from temporalio.exceptions import ApplicationError
 from temporalio.testing import WorkflowEnvironment
 
 from activities.cluster.claim_scan import ClaimScan
-from quorate.engine.operation import AdoptedOperation, GivenApproval, RestoreRequest, RestoreResult
+from quorate.engine.operation import AdoptedOperation, GivenApproval, OperationRequest, OperationResult
 from quorate.engine.plan import HoldChoice
 from quorate.inventory.parser import parse_inventory
 from quorate.schedule.temporal_names import ServerNames
@@ -33,7 +33,7 @@ from workflows.restore import Restore
 
 pytestmark = pytest.mark.server
 SCHEDULED = EventType.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED
-Handle = WorkflowHandle[Restore, RestoreResult]
+Handle = WorkflowHandle[Restore, OperationResult]
 
 
 @dataclass
@@ -58,7 +58,7 @@ class AdmittingDaemon:
     async def request(self, copy: dict[str, Any], **choices: Any) -> Handle:
         """Ask for a restore from a copy of the inventory with other fields."""
         inventory, fakes = parse_inventory(format_inventory(**copy), "copy.yaml"), self.fakes
-        asked = RestoreRequest(
+        asked = OperationRequest(
             fakes.operation, "demo", inventory.cluster("demo"), inventory.stores["here"], "", "ann"
         )
         asked = replace(asked, approved=fakes.plan.chosen.digest(), **choices)

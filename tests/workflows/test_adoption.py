@@ -10,7 +10,7 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.client import WorkflowHandle, WorkflowUpdateFailedError
 from temporalio.testing import WorkflowEnvironment
 
-from quorate.engine.operation import AdoptedOperation, RestoreResult
+from quorate.engine.operation import AdoptedOperation, OperationResult
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import HoldChoice
 from quorate.engine.runbook import Outcome
@@ -167,7 +167,7 @@ async def orphaned_in_its_undo(fakes: RestoreOnFakes, part: str, *, started: boo
     await handle.terminate("everything of ours is gone")
 
 
-async def noticed(handle: "WorkflowHandle[Restore, RestoreResult]") -> None:
+async def noticed(handle: "WorkflowHandle[Restore, OperationResult]") -> None:
     """By the workflow: an Update that came with the cancel in one task would be heard before it."""
     asked, heard = (
         EventType.EVENT_TYPE_WORKFLOW_EXECUTION_CANCEL_REQUESTED,
@@ -181,7 +181,7 @@ async def noticed(handle: "WorkflowHandle[Restore, RestoreResult]") -> None:
             await asyncio.sleep(0.05)
 
 
-async def adopt(fakes: RestoreOnFakes, choice: HoldChoice) -> RestoreResult:
+async def adopt(fakes: RestoreOnFakes, choice: HoldChoice) -> OperationResult:
     """The hung command wakes up behind it."""
     handle = await adopt_restore(fakes)
     fakes.machines["b"].thaw.set()

@@ -7,7 +7,7 @@ import pytest
 from temporalio.testing import WorkflowEnvironment
 from temporalio.worker import Worker
 
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.plan import HoldChoice
 from quorate.runbooks import get_exit_code
 from tests.support.maintenance_on_fakes import MaintenanceOnFakes, backup_request
@@ -83,7 +83,7 @@ async def test_data_that_fills_the_quota_ends_it_and_releases_the_nodes(world: M
 async def test_scheduled_maintenance_is_approved_by_its_schedule(world: MaintenanceOnFakes) -> None:
     async with world.worker():
         due = await (await world.start_due()).result()
-        result = await world.client.get_workflow_handle("quorate/demo/op", result_type=RestoreResult).result()
+        result = await world.client.get_workflow_handle("quorate/demo/op", result_type=OperationResult).result()
     assert (due.outcome, due.operation, due.reason) == ("maintained", result.operation, "")
     assert result.decisions == ("approved by schedule",)
     assert world.cluster.asked == ASKED

@@ -3,7 +3,15 @@
 import typer
 
 from quorate.errors import BadInput, Failed
-from worker.cli.options import OperationId, OutputForm, OutputOption, cli_context, json_errors, print_json, print_text
+from worker.cli.common.options import (
+    OperationId,
+    OutputForm,
+    OutputOption,
+    cli_context,
+    json_errors,
+    print_json,
+    print_text,
+)
 
 FIELDS = ("operation", "accepted")
 

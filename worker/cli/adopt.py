@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from quorate.text.step_titles import reword_step_title
-from worker.cli.dry_run import DryRunOption, end_dry_run
-from worker.cli.follow import HOUR, OperationFollower
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption, end_dry_run
+from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.options import (
     ActorOption,
     CliContext,
     ClusterName,
@@ -20,10 +20,10 @@ from worker.cli.options import (
     parse_duration_option,
     print_text,
 )
+from worker.cli.common.planned_command import has_free_daemon
 from worker.cli.plan import plan_json
-from worker.cli.plan_view import render_plan
-from worker.cli.planned_command import has_free_daemon
-from worker.cli.results import print_result
+from worker.cli.views.plan import render_plan
+from worker.cli.views.results import print_result
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AdoptedOperation
@@ -44,7 +44,7 @@ def adopt(
     retry`, `quorate rollback` or `quorate abort`.
     """
     from quorate.backup.request import build_backup_request
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from quorate.runbooks.adopt import find_adoption_point
     from worker.runtime.operations_client import build_no_daemon_error
 
@@ -63,7 +63,7 @@ def adopt(
             print_text(
                 f"{operation} is at {format_stopped_step(found)}; only this adoption can continue it from now on"
             )
-        request = RestoreRequest(
+        request = OperationRequest(
             operation=operation,
             cluster=cluster,
             settings=settings.cluster(cluster),

@@ -48,9 +48,9 @@ from worker.cli import (
     version,
     watch,
 )
+from worker.cli.common.options import OutputForm, OutputOption, cli_context, parse_duration_option
 from worker.cli.help import show_help
-from worker.cli.help_screen import install_help_screens
-from worker.cli.options import OutputForm, OutputOption, cli_context, parse_duration_option
+from worker.cli.views.help_screen import install_help_screens
 
 app = typer.Typer(
     name="quorate",

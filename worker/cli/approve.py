@@ -7,13 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput, Refusal
-from worker.cli.dry_run import DryRunOption, end_dry_run
-from worker.cli.open_operation import (
-    approval_json,
-    format_approval,
-    format_approval_command,
-)
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption, end_dry_run
+from worker.cli.common.options import (
     ActorOption,
     CliContext,
     OperationId,
@@ -27,12 +22,17 @@ from worker.cli.options import (
     print_text,
     print_warning,
 )
+from worker.cli.views.open_operation import (
+    approval_json,
+    format_approval,
+    format_approval_command,
+)
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval
     from worker.runtime.operations_client import OperationRun, OperationsClient
 
-from worker.cli.operation_query import run_steering_command, send_to_operation
+from worker.cli.common.operation_query import run_steering_command, send_to_operation
 from worker.cli.operations import render_operation
 
 DIGEST_MIN = 12
@@ -98,7 +98,7 @@ def approve(
 
 def show_awaited_approval(here: CliContext, operation: str, digest: str, output: OutputForm, *, dry_run: bool) -> int:
     """Show the awaited approval. Unless that was all that was asked for, fail: nothing has been approved."""
-    from worker.cli.record_lookup import find_record
+    from worker.service.record_lookup import find_record
 
     with json_errors(here, output, {"operation": operation, "done": None}) as fields:
         found, awaiting = send_to_operation(here.settings(), operation, find_awaited_approval)
@@ -109,7 +109,7 @@ def show_awaited_approval(here: CliContext, operation: str, digest: str, output:
             print_text(render_operation(find_record(here.wiring(), operation), here))
             print_text(f"{found.operation} {format_approval(awaiting, operation, here)}")
         if dry_run:
-            following = here.command(format_approval_command(awaiting, operation))
+            following = here.format_advice(format_approval_command(awaiting, operation))
             return end_dry_run(here, output, fields, fields["approval"], following=following)
         raise BadInput(
             "nothing was approved: add --digest with the digest of the plan that you have read",
@@ -139,7 +139,7 @@ def print_approval_message(here: CliContext, operation: str, digest: str, output
 
     with json_errors(here, output, {"operation": operation, "message": None}):
         text = send_to_operation(here.settings(), operation, ask)
-    hand_in = here.command(f"quorate approve {operation} --digest {digest} --signature message.sig")
+    hand_in = here.format_advice(f"quorate approve {operation} --digest {digest} --signature message.sig")
     if output is OutputForm.JSON:
         print_json({"operation": operation, "message": text, "next": hand_in})
     else:
@@ -168,7 +168,7 @@ def sign_approval(
 ) -> str:
     """Return the signature if one is required. A digest of another plan than the awaited one is never signed."""
     from quorate.engine.approval import format_approval_message
-    from worker.cli.approval_signature import sign_with_agent, sign_with_key
+    from worker.cli.common.approval_signature import sign_with_agent, sign_with_key
 
     if not awaiting.signers and (key or signature):
         raise BadInput(

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from quorate.errors import BadInput, Corrupt
-from worker.cli.options import (
+from worker.cli.common.options import (
     OperationId,
     OutputForm,
     OutputOption,
@@ -34,7 +34,7 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
 
     Each action has its time, its node, its exit code and its duration.
     """
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     record = find_trail(ctx, operation)
     records = sorted(parse_audit_records(record), key=lambda each: (each["time"], each["chain"], each["seq"]))
@@ -52,7 +52,7 @@ def verify(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
     The exit code is 7 if a record is changed, missing or in the wrong place.
     """
     from quorate.audit import find_broken_records, is_chain_sealed
-    from worker.cli.record_lookup import add_stored_chains
+    from worker.service.record_lookup import add_stored_chains
 
     with json_errors(
         cli_context(ctx), output, {"operation": operation, "sealed": None, "records": None, "broken": []}
@@ -86,7 +86,7 @@ def format_seal(fields: dict[str, Any]) -> str:
 
 
 def find_trail(ctx: typer.Context, operation: str) -> "OperationRecord":
-    from worker.cli.record_lookup import find_record
+    from worker.service.record_lookup import find_record
 
     found = find_record(cli_context(ctx).wiring(), operation)
     if not found.chains:
@@ -110,7 +110,7 @@ def parse_audit_records(record: "OperationRecord") -> list[dict[str, Any]]:
 
 def build_audit_rows(records: list[dict[str, Any]]) -> list[list[str]]:
     """Build one row for each action and its outcome, in the order in which they began."""
-    from worker.cli.format import format_seconds
+    from worker.cli.views.format import format_seconds
 
     outcomes = {(each["chain"], each.get("of")): each for each in records if each.get("event") == "outcome"}
     out = [["TIME", "ACTOR", "PLACE", "STEP", "EXIT", "TOOK", "WHAT"]]
@@ -144,7 +144,7 @@ def format_exit(record: dict[str, Any], end: dict[str, Any]) -> str:
 
 
 def format_action_time(record: dict[str, Any], end: dict[str, Any]) -> str:
-    from worker.cli.format import format_seconds
+    from worker.cli.views.format import format_seconds
 
     if not end:
         return ""

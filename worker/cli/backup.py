@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import Detached, Failed, OtherInventory, QuorateError, StillRunning
-from worker.cli.follow import HOUR, OperationFollower
-from worker.cli.options import (
+from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -18,10 +18,10 @@ from worker.cli.options import (
     make_operation_id,
     parse_duration_option,
 )
-from worker.cli.results import print_result
+from worker.cli.views.results import print_result
 
 if TYPE_CHECKING:
-    from quorate.engine.runbook import OperationResult
+    from quorate.engine.runbook import RunbookResult
     from worker.inventory_file import Settings
 
 UNFINISHED_ERRORS = (StillRunning, Detached)
@@ -68,7 +68,7 @@ def backup(
 
 def take_backup(
     waiting: OperationFollower, settings: "Settings", cluster: str, who: str, *, accepted: str, member: str
-) -> "OperationResult":
+) -> "RunbookResult":
     """Run the backup. Any error after its start is a failed backup, exit 10; the error's kind says more."""
     from quorate.backup.request import build_backup_request
 

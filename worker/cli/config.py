@@ -6,7 +6,7 @@ from typing import Any
 
 import typer
 
-from worker.cli.options import OutputForm, OutputOption, cli_context, print_json, print_text, print_warning
+from worker.cli.common.options import OutputForm, OutputOption, cli_context, print_json, print_text, print_warning
 
 app = typer.Typer(help="Check and show the inventory file.", no_args_is_help=True, rich_markup_mode=None)
 

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from worker.cli.dry_run import DryRunOption, end_dry_run
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption, end_dry_run
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -20,7 +20,7 @@ from worker.cli.options import (
     print_text,
     to_json_value,
 )
-from worker.cli.planned_command import ConfirmOption, ask_for_name, check_confirmation, has_free_daemon
+from worker.cli.common.planned_command import ConfirmOption, ask_for_name, check_confirmation, has_free_daemon
 
 if TYPE_CHECKING:
     from activities.cluster.database_space import DatabaseSpace
@@ -52,7 +52,7 @@ def defrag(
     The exit code is 3 if the data itself nearly fills the quota.
     """
     from quorate.remote.command import Ticket
-    from worker.cli.record_lookup import record_outcome
+    from worker.service.record_lookup import record_outcome
 
     here = cli_context(ctx)
     with json_errors(here, output, dict.fromkeys(FIELDS), after_refusal=f"quorate inspect {cluster}") as fields:
@@ -114,7 +114,7 @@ def render_database_space(cluster: str, seen: "dict[str, EtcdStatus]") -> str:
     from quorate.diagnosis.versions import is_outdated_patch
     from quorate.etcd.defragmentation import list_nospace_members
     from quorate.etcd.membership import order_leader_last
-    from worker.cli.format import format_size
+    from worker.cli.views.format import format_size
 
     rows = [
         f"  {name}: {format_size(seen[name].db_bytes)}, {format_size(seen[name].db_in_use_bytes)} in use"
@@ -139,7 +139,7 @@ def render_database_space(cluster: str, seen: "dict[str, EtcdStatus]") -> str:
 
 
 def render_defrag_result(result: "SpaceResult") -> str:
-    from worker.cli.format import format_size
+    from worker.cli.views.format import format_size
 
     lines = [f"{get_colours().state('done')}  compacted to revision {result.revision}"]
     lines += [

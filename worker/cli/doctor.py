@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from worker.cli import completion
-from worker.cli.doctor_check import (
+from worker.cli.common import completion
+from worker.cli.common.options import CliContext, cli_context, get_colours, print_json, print_text, to_json_value
+from worker.service.doctor.check import (
     UNREACHABLE,
     DoctorCheck,
     InventoryLine,
@@ -19,10 +20,9 @@ from worker.cli.doctor_check import (
     run_check,
     run_checks,
 )
-from worker.cli.doctor_credentials import check_certificates
-from worker.cli.doctor_machine import check_own_machine
-from worker.cli.doctor_node import check_etcd, check_jump_host, check_node
-from worker.cli.options import CliContext, cli_context, get_colours, print_json, print_text, to_json_value
+from worker.service.doctor.credentials import check_certificates
+from worker.service.doctor.machine import check_own_machine
+from worker.service.doctor.node import check_etcd, check_jump_host, check_node
 
 if TYPE_CHECKING:
     from quorate.inventory.machines import Member
@@ -78,9 +78,9 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     ]
     checks += check_inventory(wiring.settings, cluster_ids)
     if output is DoctorOutput.JUNIT:
-        from worker.cli.doctor_junit import render_junit
+        from worker.cli.views.doctor_junit import render_junit
 
-        print_text(render_junit(checks, here.command))
+        print_text(render_junit(checks, here.format_advice))
     elif output is DoctorOutput.JSON:
         print_json({"ok": all(each.ok for each in checks), "checks": [check_json(each, here) for each in checks]})
     else:
@@ -96,12 +96,12 @@ def get_doctor_exit_code(checks: list[DoctorCheck]) -> int:
 
 
 def check_json(check: DoctorCheck, here: CliContext) -> dict[str, Any]:
-    return {**to_json_value(check), "next": here.command(check.next)}
+    return {**to_json_value(check), "next": here.format_advice(check.next)}
 
 
 def render_doctor_checks(checks: list[DoctorCheck], here: CliContext) -> str:
-    from worker.cli.format import format_table
     from worker.cli.page import format_page_hint
+    from worker.cli.views.format import format_table
 
     colour = get_colours()
     lines = format_table([[colour.state(each.state), each.id, each.about, each.said] for each in checks])
@@ -118,7 +118,7 @@ def render_doctor_checks(checks: list[DoctorCheck], here: CliContext) -> str:
         )
         additions = ["", heading, *additions, ""]
     # The remedies for failures come last, where the reader looks first.
-    remedies = dict.fromkeys(f"next: {here.command(each.next)}" for each in (*warnings, *failed) if each.next)
+    remedies = dict.fromkeys(f"next: {here.format_advice(each.next)}" for each in (*warnings, *failed) if each.next)
     hints = [format_page_hint("check", each.id) for each in (*failed, *warnings)[:1]]
     return "\n".join([lines, "", summary, *hints, *additions, *remedies]).rstrip()
 
@@ -139,7 +139,7 @@ def check_inventory(settings: "Settings", cluster_ids: Mapping[str, str]) -> Ite
 
 def check_cluster(wiring: "Wiring", name: str, cluster_ids: dict[str, str]) -> list[DoctorCheck]:
     """Run all checks of one cluster at the same time, and return them in a fixed order. Add its id to the others."""
-    from worker.cli.doctor_protection import check_protection
+    from worker.service.doctor.protection import check_protection
 
     cluster = wiring.settings.cluster(name)
     return run_checks(
@@ -152,11 +152,11 @@ def check_cluster(wiring: "Wiring", name: str, cluster_ids: dict[str, str]) -> l
 
 def check_backups(wiring: "Wiring", name: str, cluster: "Cluster") -> Iterator[DoctorCheck]:
     """Check the store, and the keys with which backups are encrypted and signed."""
-    from worker.cli.doctor_keys import check_key_files
-    from worker.cli.doctor_object_lock import check_object_lock
-    from worker.cli.doctor_protection import warn_of_no_encryption
-    from worker.cli.doctor_store import check_store
     from worker.key_checks import check_encryption
+    from worker.service.doctor.keys import check_key_files
+    from worker.service.doctor.object_lock import check_object_lock
+    from worker.service.doctor.protection import warn_of_no_encryption
+    from worker.service.doctor.store import check_store
 
     store = wiring.settings.store(name)
     yield run_check(
@@ -199,9 +199,9 @@ def check_machines(
     """Check jump hosts, nodes and members from one survey, and the sandbox."""
     from activities.cluster.survey import get_running_version
     from quorate.remote.command import JUMP_HOST_PREFIX, build_node, list_machines
-    from worker.cli.doctor_keys import check_other_signers
-    from worker.cli.doctor_kubernetes import check_api_machine
-    from worker.cli.doctor_sandbox import check_sandbox
+    from worker.service.doctor.keys import check_other_signers
+    from worker.service.doctor.kubernetes import check_api_machine
+    from worker.service.doctor.sandbox import check_sandbox
 
     jump = [
         check_jump_host(wiring, name, each)

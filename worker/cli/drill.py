@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from quorate.runbooks import get_runbook
-from worker.cli.drill_plan_view import render_drill_plan
-from worker.cli.dry_run import DryRunOption, end_dry_run
-from worker.cli.follow import OperationFollower
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption, end_dry_run
+from worker.cli.common.follow import OperationFollower
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -25,8 +24,9 @@ from worker.cli.options import (
     print_json,
     print_text,
 )
-from worker.cli.planned_command import check_confirmed_name
-from worker.cli.results import FINDINGS, print_result
+from worker.cli.common.planned_command import check_confirmed_name
+from worker.cli.views.drill_plan import render_drill_plan
+from worker.cli.views.results import FINDINGS, print_result
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -117,7 +117,7 @@ def ls(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
     For each cluster, the list shows when a scenario last ran and how it ended. The command needs no daemon.
     """
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
     from worker.scenarios import list_shipped_scenarios, read_scenario
 
     here = cli_context(ctx)
@@ -153,7 +153,7 @@ def due(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
             return FINDINGS if rows else 0
     for each in rows:
         print_text(f"{get_colours().state('WARN')} {each.cluster}: the drill {each.scenario} is due: {each.why_due}")
-        print_text(f"   next: {here.command(f'quorate drill start {each.scenario} {each.cluster}')}")
+        print_text(f"   next: {here.format_advice(f'quorate drill start {each.scenario} {each.cluster}')}")
     if not rows:
         print_text("nothing is due")
     return FINDINGS if rows else 0
@@ -185,13 +185,13 @@ def validate(
 def read_coverage(settings: "Settings") -> tuple["DrillCoverage", ...]:
     from datetime import UTC, datetime
 
-    from worker.daemon.operation_history import read_drill_coverage
+    from worker.service.operation_history import read_drill_coverage
 
     return read_drill_coverage(settings.inventory, settings.operations, datetime.now(UTC))
 
 
 def render_coverage(rows: tuple["DrillCoverage", ...]) -> str:
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     if not rows:
         return "no drill was ever held, and the inventory requires none"
@@ -211,7 +211,7 @@ def render_coverage(rows: tuple["DrillCoverage", ...]) -> str:
 
 
 def format_drill_age(at: "datetime | None", now: "datetime") -> str:
-    from worker.cli.format import format_seconds
+    from worker.cli.views.format import format_seconds
 
     return format_seconds((now - at).total_seconds()) if at else "-"
 

@@ -4,24 +4,24 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
     OutputOption,
     WaitTimeoutOption,
 )
-from worker.cli.plan import OverrideGateOption, ReasonOption, advise_inspection, check_gates
-from worker.cli.planned_command import (
+from worker.cli.common.planned_command import (
     ConfirmOption,
     build_cluster_request,
     run_planned_command,
 )
+from worker.cli.plan import OverrideGateOption, ReasonOption, advise_inspection, check_gates
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from worker.inventory_file import Settings
 
 
@@ -83,7 +83,7 @@ def thaw(
 
 def build_freeze_request(
     settings: "Settings", cluster: str, gates: list[str], reason: str, who: str
-) -> "RestoreRequest":
+) -> "OperationRequest":
     """Build the request. BadInput for a gate that a freeze does not have, or an override without a reason."""
     from dataclasses import replace
 

@@ -5,8 +5,8 @@ from typing import Annotated, Any
 import typer
 
 from quorate.errors import BadInput
-from worker.cli import completion
-from worker.cli.options import print_text
+from worker.cli.common import completion
+from worker.cli.common.options import print_text
 
 CommandWords = Annotated[
     list[str] | None,

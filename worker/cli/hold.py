@@ -7,8 +7,8 @@ import typer
 
 from quorate.errors import Refusal, StillRunning
 from quorate.runbooks import get_runbook
-from worker.cli.follow import HOUR, OperationFollower
-from worker.cli.options import (
+from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.options import (
     ActorOption,
     OperationId,
     OutputForm,
@@ -19,13 +19,13 @@ from worker.cli.options import (
     json_errors,
     parse_duration_option,
 )
-from worker.cli.results import print_result
+from worker.cli.views.results import print_result
 
 if TYPE_CHECKING:
-    from quorate.engine.runbook import OperationResult
+    from quorate.engine.runbook import RunbookResult
     from worker.runtime.operations_client import OperationRun, OperationsClient
 
-from worker.cli.operation_query import run_steering_command, send_to_operation
+from worker.cli.common.operation_query import run_steering_command, send_to_operation
 
 RECORDED_S = 30.0
 
@@ -94,7 +94,7 @@ def abort(
     The exit code is 10.
     """
 
-    async def send(client: "OperationsClient", found: "OperationRun") -> "OperationResult":
+    async def send(client: "OperationsClient", found: "OperationRun") -> "RunbookResult":
         await resolve_hold(client, found, "abort", get_actor(who))
         return await wait_for_recorded_result(client, found)
 
@@ -141,7 +141,7 @@ async def resolve_hold(client: "OperationsClient", found: "OperationRun", choice
     return f"{choice} at step {hold.step} by {who}"
 
 
-async def wait_for_recorded_result(client: "OperationsClient", found: "OperationRun") -> "OperationResult":
+async def wait_for_recorded_result(client: "OperationsClient", found: "OperationRun") -> "RunbookResult":
     """Wait until the outcome is recorded, and return it; an unavailable store delays that."""
     try:
         return await asyncio.wait_for(client.result(found), RECORDED_S)

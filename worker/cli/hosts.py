@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from quorate.errors import BadInput
-from worker.cli import completion
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.options import (
     ActorOption,
     CliContext,
     OutputForm,
@@ -108,7 +108,7 @@ def trust(
     The key is pinned only if it has the fingerprint that you give. The change is recorded.
     """
     from quorate.remote.command import Ticket
-    from worker.cli.record_lookup import record_outcome
+    from worker.service.record_lookup import record_outcome
 
     here, wanted = cli_context(ctx), fingerprint.rstrip("=")
     with json_errors(here, output, {**dict.fromkeys(TRUST_FIELDS), "node": node}) as fields:
@@ -199,7 +199,7 @@ def format_pinned_key(node: "Node", pinned: "PinnedHostKeys", said: dict[str, An
     lines = [f"{node.name}: {pinned.key} is now pinned in {node.ssh.known_hosts}", f"  before     {was}"]
     if pinned.kept:
         lines.append(f"  kept       {pinned.kept}")
-    return "\n".join([*lines, f"  on record  {here.command('quorate audit show ' + str(said['operation']))}"])
+    return "\n".join([*lines, f"  on record  {here.format_advice('quorate audit show ' + str(said['operation']))}"])
 
 
 def host_keys_json(each: "HostKeyComparison") -> dict[str, Any]:
@@ -220,7 +220,7 @@ def host_keys_json(each: "HostKeyComparison") -> dict[str, Any]:
 
 def render_host_keys(found: "list[HostKeyComparison]", here: CliContext) -> str:
     from quorate.remote.command import get_node_argument
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     colour = get_colours()
     rows = [["", "CLUSTER", "NODE", "HOST", "TYPE", "PINNED", "SHOWN", ""]]
@@ -238,7 +238,9 @@ def render_host_keys(found: "list[HostKeyComparison]", here: CliContext) -> str:
             first = [""] * len(first)
     differing = [each.node for each in found if not each.equal and not each.said]
     commands = [f"quorate hosts trust {get_node_argument(node)} --fingerprint SHA256:…" for node in differing]
-    remedies = [f"next: {here.command(command)}  # with the fingerprint from its console" for command in commands]
+    remedies = [
+        f"next: {here.format_advice(command)}  # with the fingerprint from its console" for command in commands
+    ]
     return "\n".join([format_table(rows), *(["", *remedies] if remedies else [])])
 
 

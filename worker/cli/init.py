@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from quorate.advice import decode_advice
 from quorate.errors import BadInput, HostKeyChanged, QuorateError, Unreachable
-from worker.cli.command_line import is_given
-from worker.cli.options import (
+from worker.cli.common.command_line import is_given
+from worker.cli.common.options import (
     ActorOption,
     CliContext,
     OutputForm,
@@ -22,8 +23,8 @@ from worker.cli.options import (
 )
 
 if TYPE_CHECKING:
-    from worker.cli.init_destinations import Destinations
-    from worker.cli.init_discovery import InitOptions
+    from worker.service.setup.destinations import Destinations
+    from worker.service.setup.discovery import InitOptions
 
 FINDINGS = 3
 AGENT_IDENTITY = "agent"
@@ -225,11 +226,11 @@ def init(
     With --store, backups are scheduled, encrypted, signed and pruned as soon as the daemon runs. Nothing is changed
     on the nodes. The exit code is 0, or 3 with findings.
     """
-    from worker.cli.init_destinations import Destinations, SshFlags
-    from worker.cli.init_discovery import create_inventory
-    from worker.cli.init_setup import InitFlags, settle_options
-    from worker.cli.init_store import StoreFlags
-    from worker.cli.init_view import init_result_json, list_findings, render_init_result
+    from worker.cli.views.init import init_result_json, list_findings, render_init_result
+    from worker.service.setup.destinations import Destinations, SshFlags
+    from worker.service.setup.discovery import create_inventory
+    from worker.service.setup.options import InitFlags, settle_options
+    from worker.service.setup.store import StoreFlags
 
     here, operation, actor = cli_context(ctx), make_operation_id("init"), get_actor(who)
     if not 0 < port < 65536:
@@ -268,8 +269,8 @@ def init(
         result = create_inventory(options, destinations, operation, actor)
     except QuorateError as error:
         if options:
-            error.next = advise_on_node_error(error, destinations, options)
-        error.next = complete_init_command(error.next, here)
+            error.advice = decode_advice(advise_on_node_error(error, destinations, options))
+        error.advice = decode_advice(complete_init_command(error.next, here))
         raise
     if output is OutputForm.JSON:
         print_json(init_result_json(options, result))

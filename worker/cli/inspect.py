@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.options import (
+from worker.cli.common.options import (
     CliContext,
     ClusterName,
     OutputForm,
@@ -21,11 +21,11 @@ from worker.cli.options import (
     print_text,
     print_warning,
 )
-from worker.cli.terminal import CLEAR_SCREEN
+from worker.cli.views.terminal import CLEAR_SCREEN
 
 if TYPE_CHECKING:
-    from worker.cli.cluster_health import ClusterHealth
     from worker.runtime.wiring import Wiring
+    from worker.service.cluster_health import ClusterHealth
 
 FINDINGS = 3
 EVERY_S = 5.0
@@ -99,8 +99,8 @@ def show_cluster(
     wait: bool = False,
 ) -> int:
     """Survey the cluster once and print it. `between` separates it from the previous output, if there is one."""
-    from worker.cli.cluster_health import await_starting_processes, read_detailed_health
-    from worker.cli.inspect_view import cluster_health_json, render_cluster
+    from worker.cli.views.inspect import cluster_health_json, render_cluster
+    from worker.service.cluster_health import await_starting_processes, read_detailed_health
 
     if wait:
         await_starting_processes(wiring, cluster, print_warning)

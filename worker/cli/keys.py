@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from quorate.errors import BadInput, QuorateError
-from worker.cli.options import (
+from worker.cli.common.options import (
     ClusterName,
     OutputForm,
     OutputOption,
@@ -81,7 +81,7 @@ def ls(ctx: typer.Context, cluster: ClusterName, output: OutputOption = OutputFo
     else:
         print_text(render_recipients(rows, newest, former, policy))
         if following := format_key_remedy(rows, newest, wiring.settings.path, cluster):
-            print_text(f"next: {here.command(following)}")
+            print_text(f"next: {here.format_advice(following)}")
     opens = any(each.opened_by for each in rows)
     return 0 if opens and all(each.newest or newest is None for each in rows) else FINDINGS
 
@@ -109,7 +109,7 @@ def try_identity(
     """
     from activities.streams.checksums import drain_stream
     from activities.streams.snapshot_reader import read_snapshot
-    from worker.cli.snapshot_lookup import find_snapshot
+    from worker.service.snapshot_lookup import find_snapshot
 
     here = cli_context(ctx)
     reference = f"file:{identity.absolute()}"
@@ -161,18 +161,20 @@ def make_key(ctx: typer.Context, cluster: str, to: Path, output: OutputForm, *, 
         write_key_file(to.absolute(), f"# public key: {pair.recipient}\n{pair.identity}\n")
         following = f"quorate backup {cluster}"
         fields.update(cluster=cluster, recipient=pair.recipient, file=str(to.absolute()))
-        fields.update(needed_for=needed, next=here.command(following))
+        fields.update(needed_for=needed, next=here.format_advice(following))
     if output is OutputForm.JSON:
         print_json({**fields, "error": None})
     else:
         place = " instead of the old one" if instead else ""
-        print_text(render_new_key(cluster, pair.recipient, to.absolute(), needed, here.command(following), place))
+        print_text(
+            render_new_key(cluster, pair.recipient, to.absolute(), needed, here.format_advice(following), place)
+        )
     return 0
 
 
 def list_counted_manifests(wiring: "Wiring", cluster: str) -> "list[Manifest]":
     """List manifests of backups that count, the oldest first."""
-    from worker.cli.snapshot_lookup import find_discounted_snapshots, read_backup_index
+    from worker.service.snapshot_lookup import find_discounted_snapshots, read_backup_index
 
     shelf = read_backup_index(wiring, cluster, "")
     out = find_discounted_snapshots(wiring, cluster, shelf)
@@ -234,7 +236,7 @@ def recipient_json(each: RecipientRow) -> dict[str, Any]:
 def render_recipients(
     rows: list[RecipientRow], newest: "Manifest | None", former: dict[str, int], policy: "Backup"
 ) -> str:
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     if not policy.recipients:
         return (

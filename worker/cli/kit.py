@@ -6,7 +6,14 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.options import OutputForm, OutputOption, cli_context, parse_duration_option, print_json, print_text
+from worker.cli.common.options import (
+    OutputForm,
+    OutputOption,
+    cli_context,
+    parse_duration_option,
+    print_json,
+    print_text,
+)
 
 FINDINGS = 3
 
@@ -28,9 +35,9 @@ def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = Out
     The kit has the inventory, the host keys, the restore tools, the runbooks, and Quorate with its libraries. It has
     no private key and no password.
     """
-    from worker.cli.format import format_size
-    from worker.cli.kit_archive import export_kit as exported
-    from worker.cli.kit_archive import sum_sizes
+    from worker.cli.views.format import format_size
+    from worker.service.kit_archive import export_kit as exported
+    from worker.service.kit_archive import sum_sizes
 
     wiring = cli_context(ctx).wiring()
     made = exported(wiring, file, datetime.now(UTC))
@@ -63,7 +70,7 @@ def check(
     is damaged.
     """
     from quorate.backup.recovery_kit import compare_kit
-    from worker.cli.kit_archive import open_kit, read_current_contents
+    from worker.service.kit_archive import open_kit, read_current_contents
 
     old_s = parse_duration_option(older_than)
     kit = open_kit(file)

@@ -4,25 +4,25 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from worker.cli import completion
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
     OutputOption,
     WaitTimeoutOption,
 )
-from worker.cli.plan import SnapshotOption, advise_inspection
-from worker.cli.planned_command import (
+from worker.cli.common.planned_command import (
     ConfirmOption,
     build_cluster_request,
     run_planned_command,
 )
+from worker.cli.plan import SnapshotOption, advise_inspection
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from worker.inventory_file import Settings
 
 NodeOption = Annotated[
@@ -65,7 +65,7 @@ def lay(
     )
 
 
-def build_lay_request(settings: "Settings", cluster: str, node: str, snapshot: str, who: str) -> "RestoreRequest":
+def build_lay_request(settings: "Settings", cluster: str, node: str, snapshot: str, who: str) -> "OperationRequest":
     """Build the request. BadInput for an unknown node."""
     from dataclasses import replace
 

@@ -9,11 +9,7 @@ import typer
 from quorate.errors import QuorateError
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.step_titles import reword_step_title
-from worker.cli.open_operation import (
-    format_waiting,
-    open_operation_json,
-)
-from worker.cli.options import (
+from worker.cli.common.options import (
     CliContext,
     OperationId,
     OutputForm,
@@ -23,10 +19,14 @@ from worker.cli.options import (
     print_json,
     print_text,
 )
-from worker.cli.recorded_outcome import format_recorded_outcome, read_recorded_result
-from worker.cli.results import find_following_command
-from worker.cli.server_query import ask_server, ask_server_or_none
-from worker.cli.terminal import format_error_lines
+from worker.cli.views.open_operation import (
+    format_waiting,
+    open_operation_json,
+)
+from worker.cli.views.recorded_outcome import format_recorded_outcome, read_recorded_result
+from worker.cli.views.results import find_following_command
+from worker.cli.views.terminal import format_error_lines
+from worker.service.server_query import ask_server, ask_server_or_none
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
@@ -68,15 +68,15 @@ def ls(
 
     The newest operation is first.
     """
-    from worker.cli.format import format_table
-    from worker.cli.operations_list import (
+    from worker.cli.views.format import format_table
+    from worker.service.operations_list import (
         HEADING,
         build_operation_rows,
         choose_operations,
         format_operation_cells,
         read_recent_operations,
     )
-    from worker.cli.record_lookup import read_local_record
+    from worker.service.record_lookup import read_local_record
     from worker.state.record_names import list_record_names
 
     settings = (here := cli_context(ctx)).settings()
@@ -117,7 +117,7 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
 
     The path of its audit trail is shown too. The exit code is 0 whatever the outcome was.
     """
-    from worker.cli.record_lookup import find_record
+    from worker.service.record_lookup import find_record
 
     here = cli_context(ctx)
     found = find_record(here.wiring(), operation)
@@ -159,9 +159,9 @@ def compute_plan_digest(record: "OperationRecord") -> str | None:
 
 
 def render_operation(found: "OperationRecord", here: CliContext) -> str:
-    from worker.cli.format import format_seconds, format_table
-    from worker.cli.plan_view import render_plan
-    from worker.cli.results import render_restore_result
+    from worker.cli.views.format import format_seconds, format_table
+    from worker.cli.views.plan import render_plan
+    from worker.cli.views.results import render_restore_result
     from worker.state.operation_record import read_plan
 
     lines = [f"{get_colours()(found.operation, 'bold')}  {found.where}"]
@@ -187,14 +187,14 @@ def render_operation(found: "OperationRecord", here: CliContext) -> str:
         ]
         lines.append(format_table([["STEP", "HOST", "STATE", "TOOK", "WHAT"], *rows], "  "))
         if result.error:
-            following = here.command(result.error.next or find_following_command(result))
+            following = here.format_advice(result.error.next or find_following_command(result))
             lines.append(indent(format_error_lines(result.error.message, following), "  "))
     elif found.outcome and "note" not in found.outcome:
         lines.append(format_recorded_outcome(found.outcome, here))
     elif not found.outcome:
         lines.append(
-            f"no outcome is on record: it still runs, or was lost; {here.command(f'quorate watch {found.operation}')}"
+            f"no outcome is on record: it still runs, or was lost; {here.format_advice(f'quorate watch {found.operation}')}"
         )
     count = sum(map(len, found.chains.values()))
-    lines.append(f"audit: {count} records; {here.command(f'quorate audit verify {found.operation}')}")
+    lines.append(f"audit: {count} records; {here.format_advice(f'quorate audit verify {found.operation}')}")
     return "\n".join(lines)

@@ -4,10 +4,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from worker.cli.options import OutputForm, OutputOption, print_json, print_text
+from worker.cli.common.options import OutputForm, OutputOption, print_json, print_text
 
 if TYPE_CHECKING:
-    from worker.cli.page_index import PageIndex
+    from worker.service.page_index import PageIndex
 
 PageName = Annotated[
     str,
@@ -38,8 +38,8 @@ def page(name: PageName = "", output: OutputOption = OutputForm.TABLE) -> int:
 
     An explanation says what it means, what to check and what to do. The command needs no inventory.
     """
-    from worker.cli.kit_wheels import list_pages
-    from worker.cli.page_index import get_page_name, read_page_index
+    from worker.service.kit_wheels import list_pages
+    from worker.service.page_index import get_page_name, read_page_index
 
     index = read_page_index(list_pages())
     if name and output is OutputForm.JSON:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from quorate.errors import BadInput
-from worker.cli import completion
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.options import (
     CliContext,
     ClusterName,
     OutputForm,
@@ -20,12 +20,12 @@ from worker.cli.options import (
     print_json,
     print_text,
 )
-from worker.cli.plan_view import list_step_hosts, render_plan
+from worker.cli.views.plan import list_step_hosts, render_plan
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Gate, Plan, RecoveryOption
     from worker.inventory_file import Settings
 
@@ -162,7 +162,7 @@ def restore(
             following = here.typed(
                 *list_source_options(plan), verb="restore", without=(*SOURCE_PARAMETERS, "dry_run", "output")
             )
-            print_text(f"\nnext: {here.command(following)}")
+            print_text(f"\nnext: {here.format_advice(following)}")
         else:
             print_text(f"\nnext: {choose_next_command(plan, here, advise_after_refused_restore)}")
     return REFUSED_EXIT if plan.refusals else 0
@@ -176,7 +176,7 @@ def choose_next_command(plan: "Plan", here: CliContext, advise: "Callable[[Plan,
     if retry := format_patient_retry(plan, here):
         return retry
     if plan.ways and plan.ways[0].lossless and plan.ways[0].id != plan.chosen.runbook:
-        return here.command(plan.ways[0].command)
+        return here.format_advice(plan.ways[0].command)
     return advise(plan, here)
 
 
@@ -201,7 +201,7 @@ def format_gate_page_command(plan: "Plan") -> str:
 
 
 def format_inspect_command(plan: "Plan", here: CliContext) -> str:
-    return here.command(f"quorate inspect {plan.chosen.cluster}")
+    return here.format_advice(f"quorate inspect {plan.chosen.cluster}")
 
 
 def format_patient_retry(plan: "Plan", here: CliContext) -> str:
@@ -211,7 +211,7 @@ def format_patient_retry(plan: "Plan", here: CliContext) -> str:
 
     if not plan.ways or plan.ways[0].id != LONGER_LOOK_OPTION:
         return ""
-    return here.command(format_longer_look(here.typed().removeprefix("quorate ")))
+    return here.format_advice(format_longer_look(here.typed().removeprefix("quorate ")))
 
 
 def build_restore_request(
@@ -227,9 +227,9 @@ def build_restore_request(
     powered_off: list[str],
     without: list[str],
     store: str,
-) -> "RestoreRequest":
+) -> "OperationRequest":
     """Build the request. BadInput for an unknown gate or node, or an override or a claim without a reason."""
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from quorate.restore.gates import RESTORE_GATE_IDS
 
     settings.cluster(cluster).check_managed(cluster)
@@ -244,7 +244,7 @@ def build_restore_request(
     check_powered_off(powered_off, members)
     if unknown := sorted(set(without) - set(members)):
         raise BadInput(f"--without {', '.join(unknown)}: there is no such node; nodes: {', '.join(members)}")
-    return RestoreRequest(
+    return OperationRequest(
         operation=make_operation_id("restore"),
         cluster=cluster,
         settings=settings.cluster(cluster),
@@ -309,7 +309,7 @@ def plan_json(plan: "Plan", here: CliContext) -> dict[str, Any]:
         ],
         "losses": list(plan.losses),
         "ways": [
-            {"id": way.id, "what": way.what, "loses": way.loses, "command": here.command(way.command)}
+            {"id": way.id, "what": way.what, "loses": way.loses, "command": here.format_advice(way.command)}
             for way in plan.ways
         ],
         "seen": list(plan.seen),

@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput, Refusal
-from worker.cli import completion
-from worker.cli.dry_run import DryRunOption, end_dry_run
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.dry_run import DryRunOption, end_dry_run
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -82,7 +82,7 @@ def preflight(
     from quorate.remote.command import Ticket
     from quorate.rolling.preflight import PREFLIGHT_GATES
     from quorate.rolling.rolling_gates import list_gate_ids
-    from worker.cli.record_lookup import record_outcome
+    from worker.service.record_lookup import record_outcome
 
     here = cli_context(ctx)
     with json_errors(here, output, dict.fromkeys(FIELDS)) as fields:
@@ -147,7 +147,7 @@ def list_advice(figures: "tuple[SpeedFigure, ...]") -> list[str]:
 
 def render_figures(figures: "tuple[SpeedFigure, ...]") -> str:
     from quorate.rolling.speed_limits import format_ms
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     rows = [
         (

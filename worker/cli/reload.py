@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from quorate.errors import BadInput, NoDaemon, StillRunning
-from worker.cli.options import (
+from worker.cli.common.options import (
     ActorOption,
     OutputForm,
     OutputOption,

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli import completion
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -19,6 +19,14 @@ from worker.cli.options import (
     json_errors,
     print_json,
     print_text,
+)
+from worker.cli.common.planned_command import (
+    BreakGlassOption,
+    ConfirmOption,
+    IncidentOption,
+    build_cluster_request,
+    check_break_glass,
+    run_planned_command,
 )
 from worker.cli.plan import (
     REFUSED_EXIT,
@@ -30,18 +38,10 @@ from worker.cli.plan import (
     choose_next_command,
 )
 from worker.cli.plan import plan_json as plan_object
-from worker.cli.plan_view import format_way_forward, get_replaced_member, render_plan
-from worker.cli.planned_command import (
-    BreakGlassOption,
-    ConfirmOption,
-    IncidentOption,
-    build_cluster_request,
-    check_break_glass,
-    run_planned_command,
-)
+from worker.cli.views.plan import format_way_forward, get_replaced_member, render_plan
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from worker.inventory_file import Settings
 
 VERB = "replace-member"
@@ -129,13 +129,13 @@ def show_replace_plan(
         if plan.refusals:
             print_text(f"\nnext: {choose_next_command(plan, here, format_way_forward)}")
         else:
-            print_text(f"\nnext: {here.command(here.typed(verb=VERB, without=('dry_run', 'output')))}")
+            print_text(f"\nnext: {here.format_advice(here.typed(verb=VERB, without=('dry_run', 'output')))}")
     return REFUSED_EXIT if plan.refusals else 0
 
 
 def build_replace_request(
     settings: "Settings", cluster: str, member: str, odd_one_out: bool, gates: list[str], reason: str, who: str
-) -> "RestoreRequest":
+) -> "OperationRequest":
     """Build the request. BadInput for an unknown gate or member, or an override without a reason."""
     from quorate.restore.replace_gates import REPLACE_GATE_IDS
 

@@ -9,9 +9,8 @@ import typer
 
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Corrupt, QuorateError
-from worker.cli import completion
-from worker.cli.help_screen import HelpGroup
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.options import (
     ActorOption,
     CliContext,
     ClusterName,
@@ -25,6 +24,7 @@ from worker.cli.options import (
     print_json,
     print_text,
 )
+from worker.cli.views.help_screen import HelpGroup
 
 if TYPE_CHECKING:
     from typer._click import Context
@@ -141,9 +141,9 @@ def build_operation_report(here: CliContext, operation: str, who: str) -> "Repor
 
     from quorate.report.builder import build_report
     from quorate.ssh_signatures import format_fingerprint
-    from worker.cli.record_lookup import LATEST_OPERATION, find_record
-    from worker.cli.report_input import collect_report_input
     from worker.runtime.operations_client import get_version
+    from worker.service.record_lookup import LATEST_OPERATION, find_record
+    from worker.service.report_input import collect_report_input
 
     wiring = here.wiring()
     report = build_report(
@@ -243,7 +243,7 @@ def trend(ctx: typer.Context, cluster: ClusterName, output: OutputOption = Outpu
     duration. Medians are given for all of them and for the last five.
     """
     from quorate.report.trends import build_trends
-    from worker.cli.report_input import list_trend_rows
+    from worker.service.report_input import list_trend_rows
     from worker.state.removed_records import read_removed_counts
 
     wiring = cli_context(ctx).wiring()
@@ -280,7 +280,7 @@ ROWS_SHOWN = 20  # for people; scripts get all rows
 
 def render_trend(each: "OperationTrend") -> str:
     from quorate.report.time_format import format_elapsed, format_interval, format_time
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     lines = [["WHEN", "VERDICT", "RTO", "RPO", "TOOK", "OPERATION"]]
     for row in each.rows[:ROWS_SHOWN]:

@@ -5,15 +5,22 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
     OutputOption,
     StoreName,
     WaitTimeoutOption,
+)
+from worker.cli.common.planned_command import (
+    BreakGlassOption,
+    ConfirmOption,
+    IncidentOption,
+    check_break_glass,
+    run_planned_command,
 )
 from worker.cli.plan import (
     FromKeptOption,
@@ -26,16 +33,9 @@ from worker.cli.plan import (
     advise_after_refused_restore,
     build_restore_request,
 )
-from worker.cli.planned_command import (
-    BreakGlassOption,
-    ConfirmOption,
-    IncidentOption,
-    check_break_glass,
-    run_planned_command,
-)
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from worker.inventory_file import Settings
 
 VERB = "restore"
@@ -67,7 +67,7 @@ def restore(
     before etcd starts, everything is undone.
     """
 
-    def build_request(settings: "Settings") -> "RestoreRequest":
+    def build_request(settings: "Settings") -> "OperationRequest":
         request = build_restore_request(
             settings,
             cluster,

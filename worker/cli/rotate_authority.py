@@ -2,18 +2,18 @@
 
 import typer
 
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
     OutputOption,
     WaitTimeoutOption,
 )
+from worker.cli.common.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
+from worker.cli.common.rolling_command import RollingCommand
 from worker.cli.plan import OverrideGateOption, ReasonOption
-from worker.cli.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
-from worker.cli.rolling_command import RollingCommand
 from worker.cli.rotate_certificates import AuthorityCertOption, AuthorityKeyOption, add_authority
 
 

@@ -5,25 +5,25 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
     OutputOption,
     WaitTimeoutOption,
 )
-from worker.cli.plan import OverrideGateOption, ReasonOption
-from worker.cli.planned_command import (
+from worker.cli.common.planned_command import (
     BreakGlassOption,
     ConfirmOption,
     IncidentOption,
 )
-from worker.cli.rolling_command import RollingCommand
+from worker.cli.common.rolling_command import RollingCommand
+from worker.cli.plan import OverrideGateOption, ReasonOption
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
 
 
 AuthorityCertOption = Annotated[
@@ -70,7 +70,7 @@ def rotate_certificates(
     return typed.run("rotate-certificates", lambda request: add_authority(request, authority_cert, authority_key))
 
 
-def add_authority(request: "RestoreRequest", cert: str, key: str) -> "RestoreRequest":
+def add_authority(request: "OperationRequest", cert: str, key: str) -> "OperationRequest":
     """Take the authority from the options instead of the inventory. BadInput if one is missing or no reference."""
     from pydantic import ValidationError
 

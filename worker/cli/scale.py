@@ -5,19 +5,19 @@ from typing import Annotated
 
 import typer
 
-from worker.cli import completion
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
     OutputOption,
     WaitTimeoutOption,
 )
+from worker.cli.common.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
+from worker.cli.common.rolling_command import RollingCommand
 from worker.cli.plan import OverrideGateOption, ReasonOption
-from worker.cli.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
-from worker.cli.rolling_command import RollingCommand
 
 RemoveOption = Annotated[
     list[str] | None,

@@ -9,9 +9,9 @@ import typer
 
 from quorate.errors import BadInput, Busy, Refusal, StillRunning
 from quorate.text.control_characters import show_on_one_line
-from worker.cli import completion
-from worker.cli.follow import open_operations
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.follow import open_operations
+from worker.cli.common.options import (
     ActorOption,
     CliContext,
     ClusterName,
@@ -30,9 +30,9 @@ from worker.cli.options import (
 if TYPE_CHECKING:
     from temporalio.client import Client
 
-    from worker.daemon.schedule_status import ScheduleRun, ScheduleStatus
-    from worker.daemon.wanted_schedules import WantedSchedule
     from worker.inventory_file import Settings
+    from worker.service.schedule_status import ScheduleRun, ScheduleStatus
+    from worker.service.wanted_schedules import WantedSchedule
 
 FINDINGS = 3
 BEGINS_S, POLL_S = 20.0, 0.2
@@ -87,7 +87,7 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
 
     The list also shows what is paused, and why. The exit code is 3 if there are findings.
     """
-    from worker.daemon import schedule_status
+    from worker.service import schedule_status
 
     here = cli_context(ctx)
     settings = here.settings()
@@ -125,7 +125,7 @@ def run_now(
         "cluster": cluster,
         "schedule": id_,
         **run_json(began),
-        "next": here.command(format_run_command(began, id_)),
+        "next": here.format_advice(format_run_command(began, id_)),
     }
     if output is OutputForm.JSON:
         print_json(fields)
@@ -192,8 +192,8 @@ def history(
 
     The newest run is first. The list goes back as far as the Temporal server keeps the runs.
     """
-    from worker.daemon import schedule_status
     from worker.runtime.namespace_ownership import read_ownership
+    from worker.service import schedule_status
 
     here = cli_context(ctx)
     with json_errors(here, output, {**dict.fromkeys(HISTORY_FIELDS), "cluster": cluster}):
@@ -257,7 +257,7 @@ def find_schedule_id(settings: "Settings", cluster: str, task: str) -> str:
 
 def build_schedule_row(id_: str, want: "WantedSchedule | None", now: "ScheduleStatus | None") -> dict[str, Any]:
     from quorate.schedule.temporal_names import parse_schedule_cluster
-    from worker.daemon.schedule_status import find_schedule_findings, format_iso_time
+    from worker.service.schedule_status import find_schedule_findings, format_iso_time
 
     cluster = parse_schedule_cluster(id_)
     return {
@@ -276,8 +276,8 @@ def build_schedule_row(id_: str, want: "WantedSchedule | None", now: "ScheduleSt
 
 async def start_scheduled_run(client: "Client", settings: "Settings", id_: str) -> "ScheduleRun":
     """Trigger the run, and wait until it has an operation or a reason for having none."""
-    from worker.daemon import schedule_status
     from worker.runtime.operations_client import OperationsClient
+    from worker.service import schedule_status
 
     await OperationsClient(settings, client).ready()
     now = await schedule_status.read_schedule_status(client, id_)
@@ -301,7 +301,7 @@ async def start_scheduled_run(client: "Client", settings: "Settings", id_: str) 
 
 
 def build_missing_schedule_error(id_: str) -> Refusal:
-    from worker.daemon.schedule_status import format_schedule_owner
+    from worker.service.schedule_status import format_schedule_owner
 
     return Refusal(
         f"the server has no schedule for {format_schedule_owner(id_)}: the daemon has not put the present "
@@ -311,7 +311,7 @@ def build_missing_schedule_error(id_: str) -> Refusal:
 
 
 def format_run_command(run: "ScheduleRun", id_: str) -> str:
-    from worker.daemon.schedule_status import format_schedule_flags
+    from worker.service.schedule_status import format_schedule_flags
 
     return (
         f"quorate watch {run.operation}"
@@ -325,8 +325,8 @@ def switch_schedule(
 ) -> int:
     """Pause or resume on the server and record it, because auditors ask who has stopped the backups."""
     from quorate.remote.command import Ticket
-    from worker.cli.record_lookup import record_outcome
-    from worker.daemon import schedule_status
+    from worker.service import schedule_status
+    from worker.service.record_lookup import record_outcome
 
     cluster, task = whose
     with json_errors(here, output, {**dict.fromkeys(SWITCH_FIELDS), "cluster": cluster}) as fields:
@@ -340,7 +340,7 @@ def switch_schedule(
             argv = ("schedule", verb, id_, "--note", note)
             wiring.record(ticket, cluster, argv, lambda: send_switch(wiring.settings, id_, verb, note))
             fields["paused"] = verb == "pause"
-    record = here.command(f"quorate audit show {ticket.operation}")
+    record = here.format_advice(f"quorate audit show {ticket.operation}")
     if output is OutputForm.JSON:
         print_json(fields)
     else:
@@ -351,7 +351,7 @@ def switch_schedule(
 def check_switch(verb: str, id_: str, now: "ScheduleStatus | None") -> None:
     """Refuse a second pause: its reason would replace the first."""
     from quorate.schedule.temporal_names import parse_schedule_cluster
-    from worker.daemon.schedule_status import format_schedule_owner
+    from worker.service.schedule_status import format_schedule_owner
 
     if now is None:
         raise build_missing_schedule_error(id_)
@@ -373,7 +373,7 @@ def send_switch(settings: "Settings", id_: str, verb: str, note: str) -> str:
 
 
 def run_json(run: "ScheduleRun") -> dict[str, Any]:
-    from worker.daemon.schedule_status import format_iso_time
+    from worker.service.schedule_status import format_iso_time
 
     result = to_json_value(run.result) if run.result else {}
     return {
@@ -387,7 +387,7 @@ def run_json(run: "ScheduleRun") -> dict[str, Any]:
 
 
 def render_schedules(rows: list[dict[str, Any]], here: CliContext) -> str:
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     if not rows:
         return "nothing is scheduled: no backup, drill or maintenance in the inventory has a schedule"
@@ -414,7 +414,8 @@ def render_schedules(rows: list[dict[str, Any]], here: CliContext) -> str:
 def format_schedule_notes(row: dict[str, Any], here: CliContext) -> list[str]:
     """Return the notes about a schedule, and the command that changes it."""
     said = [
-        f"{each['message']}: {each['evidence']}\n  next: {here.command(each['next'])}" for each in row["findings"]
+        f"{each['message']}: {each['evidence']}\n  next: {here.format_advice(each['next'])}"
+        for each in row["findings"]
     ]
     if not said and row["paused"]:
         return [show_on_one_line(f"{row['cluster']}: {row['note'] or 'paused'}")]
@@ -424,7 +425,7 @@ def format_schedule_notes(row: dict[str, Any], here: CliContext) -> list[str]:
 
 
 def render_runs(runs: "tuple[ScheduleRun, ...]") -> str:
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     if not runs:
         return "no run is on record"

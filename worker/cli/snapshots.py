@@ -4,16 +4,16 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from worker.cli import completion
-from worker.cli.options import OutputForm, OutputOption, StoreName, cli_context, print_json, print_text
-from worker.cli.snapshot_lookup import SnapshotId, find_snapshot, read_backup_index
+from worker.cli.common import completion
+from worker.cli.common.options import OutputForm, OutputOption, StoreName, cli_context, print_json, print_text
 from worker.cli.snapshots_browse import browse
 from worker.cli.snapshots_extract import extract
 from worker.cli.snapshots_import import import_snapshot
 from worker.cli.snapshots_protect import protect, unprotect
 from worker.cli.snapshots_prune import prune
 from worker.cli.snapshots_verify import pull, verify
-from worker.cli.terminal import join_lines
+from worker.cli.views.terminal import join_lines
+from worker.service.snapshot_lookup import SnapshotId, find_snapshot, read_backup_index
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -63,7 +63,7 @@ def ls(
     Only backups with a trusted manifest count. The table has the newest 100 backups, and the JSON output has all of
     them.
     """
-    from worker.cli.backup_list import BackupLists, ReadMode, format_list_notes
+    from worker.service.backup_list import BackupLists, ReadMode, format_list_notes
 
     how = ReadMode.REBUILT if rebuild else ReadMode.COMPARED if fresh else ReadMode.REMEMBERED
     there = BackupLists(cli_context(ctx).settings(), how)
@@ -165,7 +165,7 @@ def marks_json(marks: "MarkState") -> dict[str, Any]:
 
 def format_proof(each: "Manifest", marks: "MarkState", now: "datetime") -> str:
     """Say how the backup was verified last, and when. Every backup was read back before it was published."""
-    from worker.cli.format import format_seconds
+    from worker.cli.views.format import format_seconds
 
     known = {"restored": marks.restored, "verified": marks.verified, "read back": each.created_at}
     if marks.restored == marks.verified:
@@ -179,7 +179,7 @@ def render_snapshots(
 ) -> str:
     from datetime import UTC, datetime
 
-    from worker.cli.format import format_seconds, format_size, format_table
+    from worker.cli.views.format import format_seconds, format_size, format_table
 
     now = datetime.now(UTC)
     rows = [["SNAPSHOT", "AGE", "REVISION", "SIZE", "STORED", "ETCD", "CLUSTER ID", "OUTCOME", "PROVED"]]
@@ -203,7 +203,7 @@ def render_snapshots(
 def render_snapshot(each: "Manifest", marks: "MarkState") -> str:
     from datetime import UTC, datetime
 
-    from worker.cli.format import format_table
+    from worker.cli.views.format import format_table
 
     flat = {
         **snapshot_json(each),

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.interrupts import cleanup_on_interrupt, ctrl_c_for_child
-from worker.cli.options import ActorOption, StoreName, cli_context, get_actor, make_operation_id, print_warning
-from worker.cli.snapshot_lookup import SnapshotId
+from worker.cli.common.interrupts import cleanup_on_interrupt, ctrl_c_for_child
+from worker.cli.common.options import ActorOption, StoreName, cli_context, get_actor, make_operation_id, print_warning
 from worker.cli.snapshots_extract import REMOVING_NOTICE, build_session_request
+from worker.service.snapshot_lookup import SnapshotId
 
 if TYPE_CHECKING:
     from activities.drill.sandbox_session import ServedBackup
@@ -49,7 +49,7 @@ def browse(
     import shutil
 
     from activities.drill.sandbox_session import ignore_progress
-    from worker.cli.record_lookup import record_outcome
+    from worker.service.record_lookup import record_outcome
 
     here = cli_context(ctx)
     typed = command or find_shell()
@@ -95,7 +95,7 @@ def run_with_kubeconfig(command: list[str], backup: "ServedBackup") -> int:
     """
     import yaml
 
-    from worker.cli.read_only_api import serve_read_only_api
+    from worker.cli.common.read_only_api import serve_read_only_api
 
     def get(path: str, accept: str) -> "ApiAnswer":
         answer = backup.get(path, accept)

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.interrupts import cleanup_on_interrupt
-from worker.cli.options import (
+from worker.cli.common.interrupts import cleanup_on_interrupt
+from worker.cli.common.options import (
     ActorOption,
     CliContext,
     OutputForm,
@@ -28,8 +28,8 @@ from worker.cli.options import (
     print_text,
     to_json_value,
 )
-from worker.cli.snapshot_lookup import SnapshotId
 from worker.cli.snapshots_verify import map_file_errors
+from worker.service.snapshot_lookup import SnapshotId
 
 if TYPE_CHECKING:
     from quorate.backup.catalogue import BackupIndex
@@ -93,9 +93,9 @@ def extract(
     """
     from activities.drill.sandbox_objects import NamespaceObjects
     from quorate.runbooks import extract as extraction
-    from worker.cli.local_progress import open_local_progress
-    from worker.cli.record_lookup import record_outcome
-    from worker.cli.snapshot_lookup import read_backup_index
+    from worker.cli.views.local_progress import open_local_progress
+    from worker.service.record_lookup import record_outcome
+    from worker.service.snapshot_lookup import read_backup_index
 
     here = cli_context(ctx)
     with json_errors(here, output, dict.fromkeys(FIELDS)) as fields:
@@ -155,7 +155,7 @@ def list_step_titles() -> dict[str, str]:
 def build_session_request(wiring: "Wiring", snapshot: str, store: str, operation: str, who: str) -> "ProveRequest":
     """Look up the snapshot, and return the request for a session in the sandbox."""
     from quorate.runbooks.extract import build_extract_request as requested
-    from worker.cli.snapshot_lookup import find_snapshot
+    from worker.service.snapshot_lookup import find_snapshot
 
     cluster = snapshot.partition("/")[0]
     asked = requested(wiring.settings.inventory, cluster, operation, who)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.options import (
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -19,7 +19,7 @@ from worker.cli.options import (
     make_operation_id,
     to_json_value,
 )
-from worker.cli.results import print_result
+from worker.cli.views.results import print_result
 
 if TYPE_CHECKING:
     from quorate.cluster.state import ClusterState
@@ -78,8 +78,8 @@ def import_snapshot(
     from quorate.backup.request import build_backup_request
     from quorate.remote.command import Ticket
     from quorate.runbooks.backup import ImportedSnapshot, build_backup_result, build_import_input
-    from worker.cli.local_progress import open_local_progress
-    from worker.cli.record_lookup import record_outcome
+    from worker.cli.views.local_progress import open_local_progress
+    from worker.service.record_lookup import record_outcome
 
     here = cli_context(ctx)
     with json_errors(here, output, {}, runbook="backup") as fields:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.options import (
+from worker.cli.common.options import (
     ActorOption,
     OutputForm,
     OutputOption,
@@ -18,7 +18,7 @@ from worker.cli.options import (
     print_json,
     print_text,
 )
-from worker.cli.snapshot_lookup import SnapshotId
+from worker.service.snapshot_lookup import SnapshotId
 
 if TYPE_CHECKING:
     from quorate.backup.marks import MarkKind
@@ -73,8 +73,8 @@ def mark_snapshot(
     """Write the mark in this process, without a daemon, and record it in the state directory and in the store."""
     from quorate.backup.marks import Mark, write_mark
     from quorate.remote.command import Ticket
-    from worker.cli.record_lookup import record_outcome
-    from worker.cli.snapshot_lookup import find_snapshot, read_backup_index
+    from worker.service.record_lookup import record_outcome
+    from worker.service.snapshot_lookup import find_snapshot, read_backup_index
 
     here = cli_context(ctx)
     with json_errors(here, output, dict.fromkeys(FIELDS)) as fields:

@@ -10,9 +10,9 @@ import typer
 from quorate.errors import BadInput
 from quorate.runbooks import get_runbook
 from quorate.text.control_characters import show_on_one_line
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR, OperationFollower
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -27,8 +27,8 @@ from worker.cli.options import (
     print_json,
     print_text,
 )
-from worker.cli.planned_command import ConfirmOption
-from worker.cli.results import FINDINGS, print_result
+from worker.cli.common.planned_command import ConfirmOption
+from worker.cli.views.results import FINDINGS, print_result
 
 if TYPE_CHECKING:
     from quorate.backup.retention import RetentionDecision
@@ -77,7 +77,7 @@ def prune(
                 print_json({**fields, "findings": list(findings), "error": None})
             elif goes or any(not each.stays for each in strays):
                 following = here.typed("--confirm", cluster, without=("confirm", "dry_run", "output"))
-                print_text(f"\nnext: {here.command(following)}")
+                print_text(f"\nnext: {here.format_advice(following)}")
             return FINDINGS if findings or any(each.alarming for each in strays) else 0
         shown = replace(asked, shown=goes)
         result = OperationFollower(here, output, parse_duration_option(wait_timeout), fields).begin(
@@ -109,7 +109,7 @@ def stray_json(each: "StrayDirectory") -> dict[str, Any]:
 def render_prunable_backups(
     rows: "tuple[RetentionDecision, ...]", strays: "tuple[StrayDirectory, ...]", findings: tuple[str, ...]
 ) -> str:
-    from worker.cli.format import format_size, format_table
+    from worker.cli.views.format import format_size, format_table
 
     cells = [
         [row.manifest.id, format_size(row.manifest.stored_bytes), "; ".join(row.stays) or "can be removed"]

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from quorate.errors import BadInput, Corrupt, Failed, Refusal
-from worker.cli import completion
-from worker.cli.follow import HOUR, OperationFollower
-from worker.cli.options import (
+from worker.cli.common import completion
+from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.options import (
     ActorOption,
     OutputForm,
     OutputOption,
@@ -27,7 +27,7 @@ from worker.cli.options import (
     print_json,
     print_text,
 )
-from worker.cli.snapshot_lookup import SnapshotId, find_snapshot
+from worker.service.snapshot_lookup import SnapshotId, find_snapshot
 
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest
@@ -133,7 +133,7 @@ def fetch_files(
     found: "TrustedSnapshot", targets: dict[str, Path], output: OutputForm, fields: dict[str, Any]
 ) -> None:
     """Write the bundle, the snapshot or both, and show the progress. `targets` has the keys of `PULL_TITLES`."""
-    from worker.cli.local_progress import open_local_progress
+    from worker.cli.views.local_progress import open_local_progress
 
     for path in targets.values():
         require_new_file(path)
@@ -153,7 +153,7 @@ def verify_cluster(
     ctx: typer.Context, cluster: str, store: str, output: OutputForm, who: str, patience_s: float, *, everything: bool
 ) -> int:
     from quorate.runbooks.verify import build_verify_request
-    from worker.cli.results import print_result
+    from worker.cli.views.results import print_result
 
     here = cli_context(ctx)
     with json_errors(here, output, {}, runbook="verify") as fields:
@@ -173,7 +173,7 @@ def prove_snapshot(
 ) -> int:
     """Resolve the name first, so that the operation concerns one fixed snapshot."""
     from quorate.runbooks.prove import build_prove_request
-    from worker.cli.results import print_result
+    from worker.cli.views.results import print_result
 
     here = cli_context(ctx)
     with json_errors(here, output, {}, runbook="prove") as fields:
@@ -248,7 +248,7 @@ class TrustedSnapshot:
 def verify_and_mark(wiring: "Wiring", found: "Manifest", store: str, who: str, fields: dict[str, Any]) -> None:
     """Verify the snapshot, and mark it as verified or as quarantined; `latest` ignores a quarantined one."""
     from quorate.remote.command import Ticket
-    from worker.cli.record_lookup import record_outcome
+    from worker.service.record_lookup import record_outcome
 
     ticket = Ticket(make_operation_id("verify"), 1, 1, "verify", who)
     identities = wiring.settings.cluster(found.cluster).backup.identities
@@ -267,7 +267,7 @@ def verify_and_mark(wiring: "Wiring", found: "Manifest", store: str, who: str, f
 
 
 def format_sound_snapshot(found: "Manifest", file: Path | None) -> str:
-    from worker.cli.format import format_size
+    from worker.cli.views.format import format_size
 
     sound = f"{found.id} is sound: {format_size(found.size_bytes)}, revision {found.revision}, sha256 {found.sha256}"
     if file is None:

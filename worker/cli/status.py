@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from quorate.errors import NoDaemon, QuorateError, StillRunning
-from worker.cli.open_operation import format_waiting, open_operation_json
-from worker.cli.options import (
+from worker.cli.common.options import (
     CliContext,
     OutputForm,
     OutputOption,
@@ -20,7 +19,8 @@ from worker.cli.options import (
     to_json_value,
 )
 from worker.cli.page import format_page_hint
-from worker.cli.terminal import mark_further_lines
+from worker.cli.views.open_operation import format_waiting, open_operation_json
+from worker.cli.views.terminal import mark_further_lines
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest
     from quorate.diagnosis.finding import Finding, Remedy
     from quorate.engine.plan import RecoveryOption
-    from worker.cli.cluster_health import ClusterHealth
-    from worker.cli.format import TextColours
+    from worker.cli.views.format import TextColours
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationStatus
+    from worker.service.cluster_health import ClusterHealth
 
 FINDINGS = 3
 
@@ -49,10 +49,10 @@ def status(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 def show_status(ctx: typer.Context, output: OutputForm) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
-    from worker.cli.cluster_health import read_all_clusters, read_server_state
-    from worker.cli.daemon_obstacles import add_daemon_obstacles
+    from worker.cli.views.daemon_obstacles import add_daemon_obstacles
     from worker.runtime.daemon_status import is_daemon_running
     from worker.runtime.inventory_status import find_inventory_findings
+    from worker.service.cluster_health import read_all_clusters, read_server_state
 
     wiring = (here := cli_context(ctx)).wiring()
     with ThreadPoolExecutor(1) as pool:  # query nodes and server at the same time
@@ -90,7 +90,7 @@ def running_operation_json(
 def find_disk_findings(settings: "Settings") -> "tuple[Finding, ...]":
     """Return findings about Quorate's own machine: without space for its records no backup starts."""
     from quorate.diagnosis.finding import Finding
-    from worker.cli.format import format_size
+    from worker.cli.views.format import format_size
     from worker.state import state_disk
 
     if (free := state_disk.get_free_bytes(settings.state)) >= state_disk.LOW_BYTES:
@@ -113,7 +113,7 @@ def render_overview(
     trouble: QuorateError | None = None,
 ) -> str:
     """Render all clusters. `runs` is None if no server answered, and `trouble` says why."""
-    from worker.cli.tables import format_terminal_table
+    from worker.cli.views.tables import format_terminal_table
 
     unknown = "unknown: no daemon" if isinstance(trouble, NoDaemon) else "unknown"
     rows = [["CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING"]]
@@ -149,7 +149,7 @@ def render_overview(
             text += f"\n\n{each.case.name}: backups as of the comparison with the store {ago} ago"
     if trouble and not isinstance(trouble, StillRunning):
         text += f"\n\n{trouble}: no backup and no restore can start\n  next: "
-        return text + here.command(trouble.next)
+        return text + here.format_advice(trouble.next)
     if trouble:
         text += f"\n\n{trouble}"
     text += render_first_command([finding for each in looked for finding in each.findings], here, colour)
@@ -168,7 +168,7 @@ def render_degraded_backup(
     lines = [wrap_quoted_lines(line, columns) for line in lines]
     lines.append("  what that means: quorate page degraded")
     if can_back_up:
-        lines.append(f"  next: {colour(here.command(f'quorate backup {name}'), 'bold')}")
+        lines.append(f"  next: {colour(here.format_advice(f'quorate backup {name}'), 'bold')}")
     return "\n\n" + "\n".join(lines)
 
 
@@ -181,18 +181,18 @@ def render_first_command(findings: "Sequence[Finding]", here: CliContext, colour
     first = min(findings, key=lambda each: each.level != "FAIL", default=None)
     if first is None or first.level == "NOTE" or first.next == findings[-1].next:
         return ""
-    return f"\n\nstart with {first.id}:\n  next: {colour(here.command(first.next), 'bold')}"
+    return f"\n\nstart with {first.id}:\n  next: {colour(here.format_advice(first.next), 'bold')}"
 
 
 def render_remedy(finding: "Finding", here: CliContext, columns: int) -> list[str]:
     """Show a finding's remedy, and its command unless that is the next one."""
-    from worker.cli.format import wrap_text
+    from worker.cli.views.format import wrap_text
 
     if (remedy := finding.remedy) is None:
         return []
     who = describe_remedy_start(remedy) if remedy.mode == "act" else "it asks first"
     words, _, condition = remedy.command.partition("  # ")
-    command = [] if remedy.command == finding.next else [f"     {here.command(words)}"]
+    command = [] if remedy.command == finding.next else [f"     {here.format_advice(words)}"]
     title = f"remedy, {condition}" if condition else "remedy"
     return [wrap_text(f"   {title}: {remedy.runbook}, {len(remedy.steps)} steps; {who}", columns), *command]
 
@@ -230,14 +230,14 @@ def render_finding(
                 else []
             ),
             *render_remedy(finding, here, columns),
-            f"   next: {colour(here.command(finding.next), 'bold')}",
+            f"   next: {colour(here.format_advice(finding.next), 'bold')}",
         ]
     )
 
 
 def wrap_quoted_lines(text: str, columns: int) -> str:
     """Wrap a text that may have several lines, such as an error of a node or the mistakes of an inventory."""
-    from worker.cli.format import wrap_text
+    from worker.cli.views.format import wrap_text
 
     first, *further = mark_further_lines(text).split("\n")
     return "\n".join((wrap_text(first, columns), *(wrap_text(line, columns, "   | ") for line in further)))
@@ -247,7 +247,7 @@ def render_recovery_options(
     found: tuple["RecoveryOption", ...], here: CliContext, indent: str, columns: int = 0
 ) -> str:
     """Render each option: what it does, each loss on a line of its own, and the command."""
-    from worker.cli.format import wrap_text
+    from worker.cli.views.format import wrap_text
 
     lines: list[str] = []
     for way in found:
@@ -255,7 +255,7 @@ def render_recovery_options(
         lines += [
             wrap_text(f"{indent}  loses {loss}", columns, f"{indent}        ") for loss in way.loses.split("; ")
         ]
-        lines.append(f"{indent}  {here.command(way.command)}")
+        lines.append(f"{indent}  {here.format_advice(way.command)}")
     return "\n".join(lines)
 
 
@@ -312,7 +312,7 @@ def format_backup_age(looked: "ClusterHealth", manifest: "Manifest") -> str:
 
 
 def format_time_span(seconds: float) -> str:
-    from worker.cli.format import format_seconds
+    from worker.cli.views.format import format_seconds
 
     return format_seconds(seconds)
 
@@ -355,6 +355,6 @@ def backup_json(looked: "ClusterHealth", manifest: "Manifest") -> dict[str, Any]
 
 
 def finding_json(finding: "Finding", here: CliContext) -> dict[str, Any]:
-    ways = [{**to_json_value(way), "command": here.command(way.command)} for way in finding.ways]
-    remedy = finding.remedy and replace(finding.remedy, command=here.command(finding.remedy.command))
-    return {**to_json_value(replace(finding, remedy=remedy)), "next": here.command(finding.next), "ways": ways}
+    ways = [{**to_json_value(way), "command": here.format_advice(way.command)} for way in finding.ways]
+    remedy = finding.remedy and replace(finding.remedy, command=here.format_advice(finding.remedy.command))
+    return {**to_json_value(replace(finding, remedy=remedy)), "next": here.format_advice(finding.next), "ways": ways}

@@ -6,9 +6,9 @@ import typer
 
 from quorate.errors import BadInput
 from quorate.runbooks import get_runbook
-from worker.cli.dry_run import DryRunOption, end_dry_run, format_real_command
-from worker.cli.follow import HOUR, OperationFollower
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption, end_dry_run, format_real_command
+from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -20,18 +20,18 @@ from worker.cli.options import (
     print_json,
     print_text,
 )
-from worker.cli.plan import plan_json
-from worker.cli.planned_command import (
+from worker.cli.common.planned_command import (
     ConfirmOption,
     approve_shown_plan,
     build_cluster_request,
     check_confirmed_name,
     has_free_daemon,
 )
-from worker.cli.results import print_result
+from worker.cli.plan import plan_json
+from worker.cli.views.results import print_result
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
     from quorate.runbooks.tidy import LeftoverDecision
     from worker.inventory_file import Settings
 
@@ -99,7 +99,7 @@ def tidy(
     return print_result(result, here, output)
 
 
-def build_tidy_request(settings: "Settings", cluster: str, older_than: str, who: str) -> "RestoreRequest":
+def build_tidy_request(settings: "Settings", cluster: str, older_than: str, who: str) -> "OperationRequest":
     from dataclasses import replace
 
     older_than_s = parse_duration_option(older_than) if older_than else 0.0
@@ -126,7 +126,7 @@ def kept_data_json(row: "LeftoverDecision") -> dict[str, Any]:
 
 
 def render_kept_data(rows: "tuple[LeftoverDecision, ...]") -> str:
-    from worker.cli.format import format_seconds, format_size, format_table
+    from worker.cli.views.format import format_seconds, format_size, format_table
 
     if not rows:
         return "the nodes that answer have no kept data"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput, NoDaemon, QuorateError, StillRunning, list_error_kinds
-from worker.cli.options import (
+from worker.cli.common.options import (
     CliContext,
     OutputForm,
     OutputOption,
@@ -84,8 +84,8 @@ def up(
 
 def report_running_daemon(here: CliContext, settings: "Settings", output: OutputForm, state: str) -> int:
     """Print the daemon's state, a warning if its key is not trusted, and the results of first backups."""
-    from worker.cli.first_backup_wait import describe_first_backup, wait_for_first_backups
     from worker.key_checks import list_trust_warnings
+    from worker.service.first_backup_wait import describe_first_backup, wait_for_first_backups
 
     warnings = list_trust_warnings(settings)
     if output is OutputForm.JSON:
@@ -98,11 +98,11 @@ def report_running_daemon(here: CliContext, settings: "Settings", output: Output
     first_backups = wait_for_first_backups(settings, print_text)
     for backup in first_backups:
         sentence, command = describe_first_backup(backup)
-        print_text(f"{sentence}\nnext: {here.command(command)}")
+        print_text(f"{sentence}\nnext: {here.format_advice(command)}")
     if not first_backups:
         names = list(settings.inventory.clusters)
-        take = here.command(f"quorate backup {names[0] if len(names) == 1 else 'CLUSTER'}")
-        print_text(f"next: {here.command('quorate status')}  # or, to take a backup now: {take}")
+        take = here.format_advice(f"quorate backup {names[0] if len(names) == 1 else 'CLUSTER'}")
+        print_text(f"next: {here.format_advice('quorate status')}  # or, to take a backup now: {take}")
     return 0
 
 
@@ -273,7 +273,7 @@ def has_ended(settings: "Settings", within_s: float) -> bool:
 
 def estimate_stop_time(settings: "Settings") -> tuple[float, str]:
     """Return how long to wait, and which steps end first, or which server does not answer."""
-    from worker.cli.server_query import ask_server
+    from worker.service.server_query import ask_server
 
     try:
         found = ask_server(settings, lambda client: client.open())

@@ -2,9 +2,9 @@
 
 import typer
 
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     MemberName,
@@ -12,9 +12,9 @@ from worker.cli.options import (
     OutputOption,
     WaitTimeoutOption,
 )
+from worker.cli.common.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
+from worker.cli.common.rolling_command import RollingCommand, name_member
 from worker.cli.plan import OverrideGateOption, ReasonOption
-from worker.cli.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
-from worker.cli.rolling_command import RollingCommand, name_member
 
 
 def update_member(

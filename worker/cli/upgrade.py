@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.dry_run import DryRunOption
-from worker.cli.follow import HOUR
-from worker.cli.options import (
+from worker.cli.common.dry_run import DryRunOption
+from worker.cli.common.follow import HOUR
+from worker.cli.common.options import (
     ActorOption,
     ClusterName,
     OutputForm,
@@ -18,12 +18,12 @@ from worker.cli.options import (
     WaitTimeoutOption,
     parse_duration_option,
 )
+from worker.cli.common.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
+from worker.cli.common.rolling_command import RollingCommand
 from worker.cli.plan import OverrideGateOption, ReasonOption
-from worker.cli.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
-from worker.cli.rolling_command import RollingCommand
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import RestoreRequest
+    from quorate.engine.operation import OperationRequest
 
 VersionArgument = Annotated[
     str,
@@ -88,7 +88,9 @@ def upgrade(
     return typed.run("upgrade", lambda request: add_target(request, version, release=release, image=image, soak=soak))
 
 
-def add_target(request: "RestoreRequest", version: str, *, release: str, image: str, soak: str) -> "RestoreRequest":
+def add_target(
+    request: "OperationRequest", version: str, *, release: str, image: str, soak: str
+) -> "OperationRequest":
     """Add the version and its source to the request; BadInput if they do not fit the cluster."""
     from quorate.engine.operation import UpgradeTarget
 

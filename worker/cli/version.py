@@ -4,7 +4,7 @@ import json
 
 import typer
 
-from worker.cli.options import OutputForm, OutputOption, print_json, print_text
+from worker.cli.common.options import OutputForm, OutputOption, print_json, print_text
 
 FIELDS = ("version", "commit")
 

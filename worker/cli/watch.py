@@ -7,9 +7,8 @@ import typer
 
 from quorate.errors import NoDaemon
 from quorate.runbooks import get_runbook
-from worker.cli.changed_members import complete_watched_change
-from worker.cli.follow import HOUR, OperationFollower
-from worker.cli.options import (
+from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.options import (
     OutputForm,
     OutputOption,
     WaitTimeoutOption,
@@ -17,9 +16,10 @@ from worker.cli.options import (
     json_errors,
     parse_duration_option,
 )
-from worker.cli.recorded_outcome import is_done_by_command, read_recorded_result
-from worker.cli.results import print_result
-from worker.cli.server_query import ask_server, ask_server_or_none
+from worker.cli.views.recorded_outcome import is_done_by_command, read_recorded_result
+from worker.cli.views.results import print_result
+from worker.service.changed_members import complete_watched_change
+from worker.service.server_query import ask_server, ask_server_or_none
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
@@ -46,7 +46,7 @@ def watch(
 
     Ctrl-C ends only the display, and the operation continues. The exit code is that of the operation.
     """
-    from worker.cli.record_lookup import LATEST_OPERATION, read_local_record
+    from worker.service.record_lookup import LATEST_OPERATION, read_local_record
 
     here = cli_context(ctx)
     settings = here.settings()
@@ -70,7 +70,7 @@ def watch(
 
 def find_latest_operation(settings: "Settings") -> str:
     """Return the running operation, else the last that ended. Unreachable if no server answers."""
-    from worker.cli.record_lookup import find_last_ended
+    from worker.service.record_lookup import find_last_ended
 
     try:
         open_now = ask_server(settings, lambda client: client.open())

@@ -10,13 +10,13 @@ from temporalio.common import RawValue
 
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.admission.requests import (
-    OperationRequest,
+    AnyRequest,
     admit_adoption,
     admit_request,
     admit_restore,
     check_request_names,
 )
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.errors import OtherInventory, Refusal
 from quorate.inventory.models import Cluster
 from quorate.runbooks.adopt import NodeTraces, find_adoption_point
@@ -27,7 +27,7 @@ from worker.inventory_file import Settings
 from worker.state.removed_members import RemovedMemberNotes
 from workflows.admission import ADMIT_ACTIVITY
 
-REQUEST_TYPES = {each.__name__: each for each in (*get_args(OperationRequest), *get_args(DueRun))}
+REQUEST_TYPES = {each.__name__: each for each in (*get_args(AnyRequest), *get_args(DueRun))}
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -51,7 +51,7 @@ class AdmissionActivity:
             log.warning("request refused", workflow=workflow_id, reason=str(error))
             raise
 
-    def admit_operation(self, kind: str, request: OperationRequest) -> OperationRequest:
+    def admit_operation(self, kind: str, request: AnyRequest) -> AnyRequest:
         """Read the file first: a person may have saved it a moment before they typed the command."""
         self.inventory.reload("request")
         settings = self.inventory.settings
@@ -59,11 +59,11 @@ class AdmissionActivity:
             check_request_names(request, settings.inventory)
             if not request.operation.startswith(f"{kind}-"):  # the id decides how long the record is kept
                 raise Refusal(f"{request.operation} is not the id of a {kind}; nothing was started")
-            if isinstance(request, RestoreRequest) and request.adopted:
+            if isinstance(request, OperationRequest) and request.adopted:
                 return self.admit_adoption(kind, request, settings)
             if (settings.operations / request.operation).exists():
                 raise Refusal(f"an earlier operation has the id {request.operation}; nothing was started")
-            if kind == "restore" and isinstance(request, RestoreRequest):
+            if kind == "restore" and isinstance(request, OperationRequest):
                 return admit_restore(
                     request, settings.inventory, RemovedMemberNotes(settings.state).read(request.cluster)
                 )
@@ -71,7 +71,7 @@ class AdmissionActivity:
         except OtherInventory as error:
             raise self.explain_difference(error) from None
 
-    def admit_adoption(self, kind: str, request: RestoreRequest, settings: Settings) -> RestoreRequest:
+    def admit_adoption(self, kind: str, request: OperationRequest, settings: Settings) -> OperationRequest:
         """Take the plan from the nodes, not from the request, since an adopted plan is not approved again."""
         traces = self.read_traces(request.cluster, settings.cluster(request.cluster))
         found = find_adoption_point(traces, request.cluster)

@@ -15,13 +15,13 @@ from activities.engine.store_wrappers import TimeLimitedStore
 from quorate.backup.catalogue import select_manifests
 from quorate.backup.cluster_listing import list_cluster_objects
 from quorate.errors import QuorateError, Unreachable
-from worker.daemon.schedule_status import ScheduleRun, ScheduleStatus, read_schedule_status
 from worker.runtime.concurrent_queries import AT_ONCE
 from worker.runtime.first_backup_status import NOT_STARTED, RUNNING, FirstBackup, write_first_backups
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import ANSWER_TIMEOUT
 from worker.runtime.wiring import Wiring
+from worker.service.schedule_status import ScheduleRun, ScheduleStatus, read_schedule_status
 
 RETRY_S = 30.0
 POLL_S = 1.0

@@ -45,17 +45,17 @@ from worker.daemon.late_start_watch import LateStartWatch
 from worker.daemon.left_out_watch import LeftOutWatch
 from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard
 from worker.daemon.obstacle_watch import ObstacleWatch
-from worker.daemon.operation_history import FinishedOperation, OperationHistory, measure_audit
 from worker.daemon.periodic_checks import CheckPool, PeriodicCheck, run_and_describe_failure, start_thread
 from worker.daemon.record_removal import RecordRemoval
 from worker.daemon.remedy_watch import LOOK_S, RemedyWatch, ServerOperations
-from worker.daemon.schedule_status import ScheduleStatus, survey_schedules
-from worker.daemon.wanted_schedules import WantedSchedule
 from worker.daemon.webhook_notifications import GIVEN_UP_S, DeadMansSwitch, NotificationOutbox, WebhookReceiver
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import ask_few_at_once
 from worker.runtime.operations_client import OperationsClient, OperationStatus, get_version
 from worker.runtime.wiring import Wiring
+from worker.service.operation_history import FinishedOperation, OperationHistory, measure_audit
+from worker.service.schedule_status import ScheduleStatus, survey_schedules
+from worker.service.wanted_schedules import WantedSchedule
 from worker.state.removed_records import read_removed_counts
 from worker.state.state_disk import get_free_bytes
 

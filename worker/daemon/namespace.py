@@ -19,13 +19,13 @@ from temporalio.client import ScheduleActionStartWorkflow, ScheduleAlreadyRunnin
 
 from quorate.errors import Busy, Refusal
 from quorate.schedule.temporal_names import ServerNames, parse_schedule_cluster, parse_schedule_task
-from worker.daemon.schedule_status import describe_schedule, get_next_run, list_schedule_ids, read_schedule_memo
 from worker.daemon.schedules import keep_pause, pause_orphaned
-from worker.daemon.wanted_schedules import list_wanted_schedules
 from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import NamespaceOwnership, write_ownership
 from worker.runtime.operations_client import OperationsClient, format_up_command
 from worker.runtime.temporal_connection import RPC_TIMEOUT
+from worker.service.schedule_status import describe_schedule, get_next_run, list_schedule_ids, read_schedule_memo
+from worker.service.wanted_schedules import list_wanted_schedules
 
 log = structlog.get_logger("quorate.daemon")
 

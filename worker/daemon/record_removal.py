@@ -15,7 +15,7 @@ from quorate.errors import Missing, QuorateError
 from quorate.monitoring.record_retention import find_needed_records, is_routine_before
 from quorate.ports import ObjectStore
 from worker.daemon.cluster_monitor import ClusterMonitor
-from worker.daemon.operation_history import OperationHistory
+from worker.service.operation_history import OperationHistory
 
 REMOVE_EVERY_S = 3600.0
 RECORDS_AT_ONCE = 2000  # then the inventory is looked at again

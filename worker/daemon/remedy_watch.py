@@ -28,7 +28,7 @@ from quorate.diagnosis.remedy_guards import (
     is_confirmed,
 )
 from quorate.diagnosis.remedy_wait import RemedyWait
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from quorate.engine.runbook import Lock
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, build_etcd_target
@@ -41,9 +41,9 @@ from quorate.operation_ids import format_operation_id
 from quorate.remote.command import build_node
 from quorate.rolling.rolling_gates import list_gates
 from quorate.runbooks import get_runbook
-from worker.daemon.schedule_status import survey_schedules
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import OPERATION_TIMEOUTS, Wiring
+from worker.service.schedule_status import survey_schedules
 from worker.state.remedy_waits import write_remedy_waits
 
 LOOK_S = 20.0
@@ -78,7 +78,7 @@ class ServerOperations:
             RemedyRun(each.began, ended.get(each.operation) == get_runbook(each.kind).success) for each in runs
         )
 
-    def start_operation(self, runbook: str, request: RestoreRequest) -> None:
+    def start_operation(self, runbook: str, request: OperationRequest) -> None:
         self.wait(self.client.begin(runbook, request))
 
 
@@ -206,10 +206,10 @@ class RemedyWatch:
         )
         self.proposals = {**self.proposals, remedy: notice}  # another thread reads them
 
-    def _build_request(self, remedy: Remedy) -> RestoreRequest:
+    def _build_request(self, remedy: Remedy) -> OperationRequest:
         """Build the request. Its actor names the rule in every record of the audit trail."""
         settings, actor, removes = self.wiring.settings, f"remedy:{remedy.fault}", remedy.fault is FaultKind.LEARNER
-        return RestoreRequest(
+        return OperationRequest(
             operation=format_operation_id(remedy.runbook, int(1000 * time.time()), secrets.randbits(80)),
             cluster=self.name,
             settings=self.settings,

@@ -8,13 +8,13 @@ import structlog
 from temporalio.client import Client, ScheduleAlreadyRunningError, ScheduleState, ScheduleUpdate, ScheduleUpdateInput
 from temporalio.service import RPCError, RPCStatusCode
 
-from worker.daemon.schedule_status import describe_schedule, get_next_run, list_schedule_ids, read_schedule_memo
-from worker.daemon.wanted_schedules import WantedSchedule, list_wanted_schedules
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import ask_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT
+from worker.service.schedule_status import describe_schedule, get_next_run, list_schedule_ids, read_schedule_memo
+from worker.service.wanted_schedules import WantedSchedule, list_wanted_schedules
 
 FINAL_CODES = (RPCStatusCode.INVALID_ARGUMENT, RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNIMPLEMENTED)
 ORPHANED_NOTE = "paused by Quorate: the inventory has no such schedule any more"

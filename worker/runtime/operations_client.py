@@ -32,7 +32,7 @@ from temporalio.exceptions import ApplicationError, WorkflowAlreadyStartedError
 from temporalio.runtime import Runtime, TelemetryConfig
 from temporalio.service import RPCError, RPCStatusCode
 
-from quorate.engine.runbook import Lock, OperationResult, Runbook, get_lock, moves_backups
+from quorate.engine.runbook import Lock, Runbook, RunbookResult, get_lock, moves_backups
 from quorate.errors import (
     BadInput,
     Busy,
@@ -465,12 +465,12 @@ class OperationsClient:
         except Unreachable:
             return
 
-    async def result(self, found: OperationRun) -> OperationResult:
+    async def result(self, found: OperationRun) -> RunbookResult:
         """Return the result, or raise the failure as an error of Quorate."""
         deadline = time.monotonic() + START_S
         while True:
             try:
-                answer: OperationResult = await self.handle(found).result(rpc_timeout=ANSWER_TIMEOUT)
+                answer: RunbookResult = await self.handle(found).result(rpc_timeout=ANSWER_TIMEOUT)
             except WorkflowFailureError as error:
                 raise build_failure(found, error.cause) from error
             except RPCError:

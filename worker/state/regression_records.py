@@ -11,7 +11,7 @@ from pydantic import ValidationError
 
 from activities.private_directory import make_private_directory
 from quorate.comparison.descriptions import Regression
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import CLUSTER_FILE, get_type_adapter
 from quorate.engine.runbook import Lock, Outcome, get_lock
 
@@ -72,7 +72,7 @@ def read_regressions(home: Path) -> tuple[OpenRegression, ...]:
     if not any(each in text for each in LIST_BEGINNINGS):
         return ()
     try:
-        result = get_type_adapter(RestoreResult).validate_json(text)
+        result = get_type_adapter(OperationResult).validate_json(text)
     except ValidationError:
         return ()
     if result.outcome == Outcome.HELD:

@@ -9,7 +9,7 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from quorate.engine.approved_plan import Step
-from quorate.engine.operation import RestoreResult
+from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
@@ -72,17 +72,17 @@ class RemovedMemberNotes:
                 part.rename(self.state / NOTE_FILE)
 
 
-def read_ended_operation(home: Path) -> tuple[Plan, RestoreResult] | None:
+def read_ended_operation(home: Path) -> tuple[Plan, OperationResult] | None:
     """Read the plan and the last outcome; None if either is missing or unreadable."""
     try:
         outcome = max(home.glob("outcome*.json"), key=lambda path: parse_turn(path.name))
         plan = get_type_adapter(Plan).validate_json((home / "plan.json").read_bytes())
-        return plan, get_type_adapter(RestoreResult).validate_json(outcome.read_bytes())
+        return plan, get_type_adapter(OperationResult).validate_json(outcome.read_bytes())
     except (OSError, ValueError):
         return None
 
 
-def list_done_steps(plan: Plan, result: RestoreResult) -> tuple[Step, ...]:
+def list_done_steps(plan: Plan, result: OperationResult) -> tuple[Step, ...]:
     """List the steps whose effect has stayed. The result of an adopted operation lacks the earlier ones."""
     if result.outcome == get_runbook(plan.chosen.runbook).success:
         return plan.chosen.steps

@@ -11,7 +11,7 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from deploy.lab.cache import get_cache
-from quorate.engine.operation import RestoreRequest
+from quorate.engine.operation import OperationRequest
 from tests.support.e2e.quorate_cli import QuorateCli
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import wait_for_client
@@ -42,5 +42,5 @@ async def fetch_newest(quorate: QuorateCli, runbook: str) -> str:
 def map_digest(history: str) -> dict[str, str]:
     """Return the digest that was approved, and that of the plan with its changed paths."""
     started = json.loads(history)["events"][0]["workflowExecutionStartedEventAttributes"]
-    request = TypeAdapter(RestoreRequest).validate_json(base64.b64decode(started["input"]["payloads"][0]["data"]))
+    request = TypeAdapter(OperationRequest).validate_json(base64.b64decode(started["input"]["payloads"][0]["data"]))
     return {request.approved: request.shown.digest()}

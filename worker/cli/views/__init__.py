@@ -1,0 +1,1 @@
+"""Text for people: screens, tables, plans and results."""

@@ -1,0 +1,304 @@
+"""Outcomes of operations: one object for scripts, a few lines for people, one exit code for both."""
+
+from itertools import groupby
+from typing import TYPE_CHECKING, Any
+
+from quorate.runbooks import get_exit_code, get_result_runbook
+from worker.cli.common.options import (
+    CliContext,
+    OutputForm,
+    get_colours,
+    print_json,
+    print_text,
+    print_warning,
+    to_json_value,
+)
+from worker.cli.views.terminal import format_error_lines, join_lines
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from quorate.engine.operation import OperationResult
+    from quorate.engine.runbook import RunbookResult
+    from quorate.runbooks.backup import BackupResult
+    from quorate.runbooks.drill import DrillResult
+    from quorate.runbooks.prove import ProveResult
+    from quorate.runbooks.prune import PruneResult
+    from quorate.runbooks.verify import VerifyResult
+
+DATA_FIELDS = (
+    "snapshot",
+    "revision",
+    "served_revision",
+    "outage_s",
+    "api_outage_s",
+    "cluster_id",
+    "previous_cluster_id",
+    "previous_id_from_snapshot",
+    "differences",
+    "undiffered",
+)
+FINDINGS = 3  # exit codes
+NOT_APPROVED = 5
+NO_USABLE_BACKUP = "there is no usable backup"
+NO_DIFFERENCES = "none between the restored keys and those of the newest member that answered before"
+SUBJECT_WIDTH_MAX = 28  # one long name of a kind does not push all other lines to the right
+
+
+def print_result(result: "RunbookResult", here: CliContext, output: OutputForm) -> int:
+    """Print the result, and return the exit code."""
+    code, text, data = convert_result(result, here)
+    if output is OutputForm.JSON:
+        print_json(data)
+    else:
+        print_text(text)
+        if data.get("error"):
+            print_warning(format_error_lines(data["error"]["message"], data["error"]["next"]))
+        elif data.get("next"):
+            print_text(f"next: {data['next']}")
+    return code
+
+
+def convert_result(result: Any, here: CliContext) -> tuple[int, str, dict[str, Any]]:
+    """Return exit code, text and object.
+
+    The result is recognized by its class name: an import would load every runbook.
+    """
+    code = get_exit_code(result)
+    match type(result).__name__:
+        case "BackupResult":
+            return code, render_backup_result(result), to_json_value(result)
+        case "PruneResult":
+            return code, render_prune_result(result), to_json_value(result)
+        case "VerifyResult":
+            return code, render_verify_result(result), to_json_value(result)
+        case "ProveResult":
+            return code, render_prove_result(result), to_json_value(result)
+        case "DrillResult":
+            return code, render_drill_result(result, here), to_json_value(result)
+    if result.error and result.error.kind == "not-approved":
+        code = NOT_APPROVED
+    return code, render_restore_result(result, here), restore_json(result, here)
+
+
+def restore_json(result: "OperationResult", here: CliContext) -> dict[str, Any]:
+    """Build the object of any runbook that changes nodes. Fields about data are left out where none is moved."""
+    data: dict[str, Any] = to_json_value(result)
+    if not is_restore(result.operation):
+        promised = get_result_runbook(result).json_fields
+        data = {key: value for key, value in data.items() if key not in DATA_FIELDS or key in promised}
+    if not data["member"]:
+        del data["member"]
+    for each in (*data["worse"], *data["starting"]):
+        each["next"] = here.format_advice(each["next"])
+        del each["detail"]
+    if following := data.pop("next"):
+        data["next"] = here.format_advice(following)
+    if result.error:
+        following = here.format_advice(result.error.next or find_following_command(result))
+        data["error"] = {"kind": result.error.kind, "message": result.error.message, "next": following}
+    return data
+
+
+def get_operation_kind(operation: str) -> str:
+    return operation.rpartition("-")[0]
+
+
+def is_restore(operation: str) -> bool:
+    return get_operation_kind(operation) == "restore"
+
+
+def find_following_command(result: "OperationResult") -> str:
+    """Suggest a next command if the error has none."""
+    cluster = result.snapshot.partition("/")[0]
+    if result.outcome == "held":
+        page = f"quorate page steps/{get_operation_kind(result.operation)}"
+        return f"quorate audit show {result.operation}  # the commands that ran; then by hand: {page}"
+    if result.error and result.error.kind == "not-approved" and cluster:
+        return f"quorate plan restore {cluster}"
+    return f"quorate inspect {cluster}" if "/" in result.snapshot else "quorate"
+
+
+def render_restore_result(result: "OperationResult", here: CliContext) -> str:
+    from worker.cli.views.format import format_seconds
+
+    colour = get_colours()
+    lines = [f"{colour.state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
+    if not is_restore(result.operation):
+        lines = [f"{colour.state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
+    lines += format_regressions(result, here)
+    if result.served_revision is not None:
+        lines.append(
+            f"  revision     {result.revision} restored; the cluster continues from {result.served_revision}"
+        )
+    for label, value in (
+        ("etcd outage", result.outage_s),
+        ("API outage", result.api_outage_s),
+        ("took", result.duration_s),
+    ):
+        if value is not None:
+            lines.append(f"  {label:<12} {format_seconds(value)}")
+    if result.cluster_id:
+        lines.append(f"  cluster id   {result.cluster_id} ({describe_previous_id(result)})")
+    lines += format_differences(result)
+    if result.differences is not None and result.outage_s is None:  # as after a lost quorum
+        lines.append("               Writes that only the lost members held were not compared. They may be lost.")
+    lines += [f"  finding      {each}" for each in result.findings]
+    lines += [f"  starting     {each.message}" for each in result.starting]
+    lines += [f"  not compared {describe_comparison_gap(each)}" for each in result.not_compared]
+    lines += [f"  decided      {each}" for each in result.decisions]
+    lines += [f"  data         {each}" for each in result.where]
+    if is_restore(result.operation) and result.next:
+        lines.append(
+            "  backup       The newest backup is degraded, because one member alone gave it. Take a new one."
+        )
+    lines.append(f"  {explain_outcome(result)}")
+    lines.append(f"  audit trail  {here.format_advice(f'quorate audit show {result.operation}')}")
+    return join_lines(lines)
+
+
+def describe_previous_id(result: "OperationResult") -> str:
+    if not result.previous_cluster_id:
+        return "the id before the restore is unknown"
+    if result.previous_id_from_snapshot:
+        return f"the id before the restore is unknown; the snapshot is from cluster {result.previous_cluster_id}"
+    return f"it was {result.previous_cluster_id}"
+
+
+def describe_comparison_gap(gap: str) -> str:
+    """Turn `before: REASON` and `afterwards: REASON` of the record into a sentence."""
+    when, _, reason = gap.partition(": ")
+    times = {"before": "before the operation", "afterwards": "after the operation"}
+    return f"{reason} ({times[when]})" if when in times else gap
+
+
+def format_regressions(result: "OperationResult", here: CliContext) -> "Iterator[str]":
+    """Yield what is worse than before. Lines that have the same command share it."""
+    colour = get_colours()
+    for command, same in groupby(result.worse, key=lambda each: each.next):
+        yield from (f"  {colour('WORSE', 'red')}        {each.message}" for each in same)
+        yield f"               next: {colour(here.format_advice(command), 'bold')}"
+
+
+def format_differences(result: "OperationResult") -> "Iterator[str]":
+    """Yield what the restore removed, brought back and reverted, by kind; nothing if the restore ended earlier."""
+    from quorate.etcd.difference_text import describe_changed_kinds, summarize_routine_changes
+
+    if result.undiffered:
+        yield f"  differences  unknown: {result.undiffered}"
+    elif result.differences is not None:
+        kinds = describe_changed_kinds(result.differences)
+        yield f"  differences  {'compared with just before the restore:' if result.differences else NO_DIFFERENCES}"
+        width = min(SUBJECT_WIDTH_MAX, max((len(each.subject) for each in kinds), default=0))
+        yield from (f"    {each.subject:<{width}}  {change}" for each in kinds for change in each.changes)
+        if routine := summarize_routine_changes(result.differences):
+            yield f"    {routine}"
+
+
+def explain_outcome(result: "OperationResult") -> str:
+    if result.outcome == "undone" and (result.findings or result.worse):
+        return "Everything was undone, except for what the findings above name."
+    sentence = get_result_runbook(result).ending(result.outcome).sentence
+    return f"{sentence} But see what is WORSE, above." if result.worse and not result.error else sentence
+
+
+def render_backup_result(result: "BackupResult") -> str:
+    from worker.cli.views.format import format_seconds, format_size
+
+    source = "a file" if get_operation_kind(result.operation) == "import" else result.member or "a member"
+    sizes = f"{format_size(result.size_bytes)} from {source}, {format_size(result.stored_bytes)} stored"
+    lines = [
+        f"{get_colours().state(result.outcome)}  {result.snapshot}",
+        f"  revision {result.revision}, {sizes}, took {format_seconds(result.duration_s)}",
+        f"  sha256   {result.sha256}",
+    ]
+    lines += [f"  finding  {each}" for each in result.findings]
+    return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
+
+
+def render_prune_result(result: "PruneResult") -> str:
+    from worker.cli.views.format import format_size
+
+    counted = f"{len(result.removed)} removed, {result.kept} kept, {format_size(result.freed_bytes)} freed"
+    lines = [f"{get_colours().state(result.outcome)}  {result.operation}", f"  backups  {counted}"]
+    lines += [
+        f"  stray    {each} removed: left by a dead attempt or an interrupted removal" for each in result.strays
+    ]
+    lines += [f"  finding  {each}" for each in result.findings]
+    return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
+
+
+def render_verify_result(result: "VerifyResult") -> str:
+    from worker.cli.views.format import format_size
+
+    sound, bad = len(result.verified), len(result.quarantined)
+    counted = f"{sound} sound, {bad} quarantined, {format_size(result.verified_bytes)} read"
+    if not (sound or bad or result.findings):
+        counted = "none was due; `--all` verifies them all again"
+    lines = [f"{get_colours().state(result.outcome)}  {result.operation}", f"  backups  {counted}"]
+    lines += [f"  newest   {result.newest or NO_USABLE_BACKUP}"]
+    lines += [f"  finding  {each}" for each in result.findings]
+    return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
+
+
+def render_prove_result(result: "ProveResult") -> str:
+    from quorate.sandbox.wording import describe_proof_facts
+    from worker.cli.views.format import format_seconds, format_size
+
+    heading = f"{get_colours().state(result.outcome)}  {result.snapshot or result.operation}"
+    rows: list[tuple[str, str]] = []
+    if result.snapshot:
+        rows += [
+            ("restored", f"{format_size(result.restored_bytes)} in the sandbox"),
+            *describe_proof_facts(result.facts),
+            ("took", format_seconds(result.duration_s)),
+        ]
+        if result.newest != result.snapshot:
+            rows.append(("newest backup", result.newest or NO_USABLE_BACKUP))
+    rows += [*(("finding", each) for each in result.findings), *(("note", each) for each in result.notes)]
+    return join_lines([heading, *(f"  {label}: {text}" for label, text in rows)])
+
+
+def render_drill_result(result: "DrillResult", here: CliContext) -> str:
+    """Render the verdict, the recovery times, the results of the checks, and what is left to do."""
+    from worker.cli.views.format import format_seconds, format_table
+
+    colour = get_colours()
+    lines = [f"{colour.state(result.outcome)}  {result.scenario} on {result.cluster}  {result.operation}"]
+    lines += list(format_objectives(result))
+    if result.probed:
+        lines += [
+            f"  {each.surface:<10} {each.made} {each.verb}s, {each.failed} failed, "
+            f"longest gap {format_seconds(result.probed.longest_s(each.surface, each.verb))}"
+            for each in result.probed.tries
+        ]
+    marks = {True: "ok", False: "FAIL", None: "?"}
+    rows = [[colour.state(marks[each.passed]), each.id, each.observed] for each in result.checks]
+    lines += ["", format_table([["", "CHECK", "OBSERVED"], *rows]), ""]
+    lines += [f"  finding  {each}" for each in result.findings]
+    lines += [f"  ran      {each}" for each in result.operations]
+    lines += [f"  took     {format_seconds(result.duration_s)}"]
+    lines += [f"  report   {here.format_advice(f'quorate report {result.operation}')}"]
+    return "\n".join(lines)
+
+
+def format_objectives(result: "DrillResult") -> "Iterator[str]":
+    """Compare the result with the objectives. A drill that failed, or was stopped, proves none."""
+    from quorate.engine.recovery_times import DrillVerdict
+
+    if result.outcome not in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}:
+        yield "  RTO, RPO not counted: the drill did not prove what it was meant to prove"
+        return
+    yield (
+        f"  RTO      {format_optional_duration(result.clock.rto_s)} "
+        f"of {format_optional_duration(result.rto_objective_s)}"
+    )
+    if result.lost.most_s is not None:
+        lost = f"{format_optional_duration(result.lost.least_s)} to {format_optional_duration(result.lost.most_s)}"
+        yield f"  RPO      {lost} of {format_optional_duration(result.rpo_objective_s)}"
+
+
+def format_optional_duration(seconds: float | None) -> str:
+    from worker.cli.views.format import format_seconds
+
+    return "-" if seconds is None else format_seconds(seconds)

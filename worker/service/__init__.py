@@ -1,0 +1,1 @@
+"""What people can ask of Quorate, for every front end. Nothing here reads options, prints or exits."""

@@ -1,0 +1,141 @@
+"""Warn until backups are scheduled, encrypted, off this machine, pruned and proved, and name the lines to add."""
+
+import shlex
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+
+from quorate.inventory.backup_policy import INTERVAL_S_MAX, INTERVAL_S_MIN
+from quorate.inventory.fields import format_setting_duration
+from quorate.inventory.writer import format_scalar
+from quorate.ssh_signatures import parse_public_key
+from worker.inventory_file import Settings
+from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
+from worker.service.doctor.store_location import locate_store
+
+SCHEDULE_LINE = "schedule: on"
+RETENTION_LINE = "retention: {keep_within: 2d, daily: 14, weekly: 8}"
+
+
+def check_protection(settings: Settings, name: str) -> Iterator[DoctorCheck]:
+    """Check everything except encryption, which is checked together with the keys."""
+    yield check_pause(settings, name, check_schedule(settings, name))
+    yield check_offsite_store(settings, name)
+    yield check_retention(settings, name)
+    yield check_proofs(settings, name)
+
+
+def build_backup_lines(name: str, *lines: str) -> tuple[InventoryLine, ...]:
+    return tuple(InventoryLine(f"clusters.{name}.backup", each) for each in lines)
+
+
+def list_schedule_lines(settings: Settings, name: str) -> tuple[InventoryLine, ...]:
+    """Return the lines that give the cluster a schedule that runs; none if it has one."""
+    policy = settings.cluster(name).backup
+    if policy.schedule and policy.schedule.is_usable(policy.expected_s):
+        return ()
+    has_usable_interval = INTERVAL_S_MIN <= policy.every <= INTERVAL_S_MAX
+    return build_backup_lines(name, SCHEDULE_LINE if has_usable_interval else "schedule: {every: 1h}")
+
+
+def check_schedule(settings: Settings, name: str) -> DoctorCheck:
+    policy = settings.cluster(name).backup
+    if lines := list_schedule_lines(settings, name):
+        return build_warning("schedule", name, "backups are not scheduled: none is taken automatically", add=lines)
+    cron = policy.schedule.cron if policy.schedule else None
+    timing = f"by the cron expression {cron}" if cron else f"every {format_setting_duration(policy.expected_s)}"
+    return DoctorCheck("schedule", name, ok=True, said=f"backups are scheduled {timing}")
+
+
+def check_pause(settings: Settings, name: str, scheduled: DoctorCheck) -> DoctorCheck:
+    """Turn a good check into a warning if the schedule is paused. Other checks report a server that is silent."""
+    from worker.runtime.daemon_status import is_daemon_running
+    from worker.service.server_query import ask_server_or_none
+
+    if scheduled.warning or not (settings.inventory.temporal.address or is_daemon_running(settings)):
+        return scheduled
+    from worker.runtime.namespace_ownership import read_ownership
+    from worker.service.schedule_status import describe_schedule
+
+    seen = ask_server_or_none(
+        settings, lambda server: describe_schedule(server.client, read_ownership(settings).names.schedule(name))
+    )
+    if seen is None or not seen.schedule.state.paused:
+        return scheduled
+    message = f"the schedule is paused, so no backup is taken ({seen.schedule.state.note or 'no reason is recorded'})"
+    return replace(build_warning("schedule", name, message), next=f"quorate schedule resume {name}")
+
+
+def warn_of_no_encryption(settings: Settings, name: str) -> DoctorCheck:
+    """Name the lines for a key beside the inventory. The public key is a placeholder until that key exists."""
+    key_file = settings.path.absolute().with_name(f"{name}-backup.key")
+    recipient = read_public_key(key_file.with_name(f"{key_file.name}.pub"))
+    identities = dict.fromkeys((*settings.cluster(name).backup.identities, f"file:{key_file}"))
+    create = f"ssh-keygen -q -t ed25519 -N '' -f {shlex.quote(str(key_file))}"
+    lines = build_backup_lines(
+        name,
+        *(() if recipient else (f"# Create a key, then run doctor again to get PUBLIC_KEY: {create}",)),
+        "# Keep a copy of the key file on another machine. Without it, no backup can be restored.",
+        f"recipients: {format_scalar((recipient or 'PUBLIC_KEY',))}",
+        f"identities: {format_scalar(tuple(identities))}",
+    )
+    if (bundle := settings.cluster(name).backup.bundle) and bundle.unencrypted:  # not allowed with recipients
+        kept = f"ca_keys: {format_scalar(bundle.ca_keys)}, paths: {format_scalar(bundle.paths)}"
+        lines += build_backup_lines(name, f"bundle: {{{kept}}}")
+    message = "backups are not encrypted: everyone who can read the store can read every Secret"
+    return build_warning("encryption", name, message, add=lines)
+
+
+def read_public_key(path: Path) -> str:
+    try:
+        return parse_public_key(path.read_text().strip())
+    except (OSError, ValueError):
+        return ""
+
+
+def check_offsite_store(settings: Settings, name: str) -> DoctorCheck:
+    """Pass if the first store or any copy is on another machine."""
+    policy, stores = settings.cluster(name).backup, settings.inventory.stores
+    locations = {each: locate_store(stores[each]) for each in policy.stores}
+    if remote := next((each for each, location in locations.items() if location.is_remote), None):
+        return DoctorCheck("offsite", name, ok=True, said=f"the store {remote} is {locations[remote].description}")
+    found = " and ".join(f"the store {each} is {location.description}" for each, location in locations.items())
+    verb = "may be" if any(each.is_remote is None for each in locations.values()) else "are"
+    names = ("offsite" if number == 1 else f"offsite-{number}" for number in count(1))
+    new_store = next(each for each in names if each not in stores)
+    lines = (
+        InventoryLine("stores", f"{new_store}: {{s3: {{bucket: BUCKET, region: REGION}}}}"),
+        *build_backup_lines(name, f"copies: {format_scalar((*policy.copies, new_store))}"),
+    )
+    return build_warning("offsite", name, f"if this machine is lost, all backups {verb} lost: {found}", add=lines)
+
+
+def check_retention(settings: Settings, name: str) -> DoctorCheck:
+    retention, schedule_lines = settings.cluster(name).backup.retention, list_schedule_lines(settings, name)
+    if retention is None or retention.why_nothing_is_removed:
+        lines = build_backup_lines(
+            name, "# This removes older backups, also those that exist now. Choose your numbers.", RETENTION_LINE
+        )
+        message = "old backups are never removed, so the store grows without limit"
+        return build_warning("retention", name, message, add=(*schedule_lines, *lines))
+    if schedule_lines:
+        message = "old backups are not removed automatically, because backups are not scheduled"
+        return build_warning("retention", name, message, add=schedule_lines)
+    return DoctorCheck("retention", name, ok=True, said="old backups are removed after each scheduled backup")
+
+
+def check_proofs(settings: Settings, name: str) -> DoctorCheck:
+    cluster, lines = settings.cluster(name), list_schedule_lines(settings, name)
+    within_s = cluster.backup.restore_within
+    if within_s and not lines:
+        interval = format_setting_duration(within_s)
+        message = f"a new backup is restored in the sandbox whenever the last proof is older than {interval}"
+        return DoctorCheck("proof", name, ok=True, said=message)
+    if cluster.sandbox is None:
+        hint = "# SANDBOX_ADDRESS is a machine with SSH and systemd that belongs to no cluster."
+        lines += tuple(InventoryLine(f"clusters.{name}", each) for each in (hint, "sandbox: {host: SANDBOX_ADDRESS}"))
+    if not within_s:
+        lines += build_backup_lines(name, "restore_within: 1d")
+    message = "backups are not restored regularly in a sandbox, so it is unknown whether a restore works"
+    return build_warning("proof", name, message, add=lines)

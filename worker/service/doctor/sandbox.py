@@ -1,0 +1,123 @@
+"""Check whether backups could be restored in the sandbox now; nothing is left there."""
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from activities.backup.image_program_upload import SURVEY_S, survey_images
+from quorate.backup.image_programs import (
+    API_SERVER,
+    ETCD,
+    RESTORE_TOOL,
+    ImageProgram,
+    PodSource,
+    ProgramRecord,
+    WantedProgram,
+    list_pod_sources,
+    read_program_records,
+)
+from quorate.backup.restore_tools import choose_stored_tool
+from quorate.errors import CommandFailed, QuorateError, Refusal
+from quorate.etcd.members import get_minor_version
+from quorate.inventory.machines import Sandbox
+from quorate.node.probe import NodeState, Probe
+from quorate.remote.command import Command, Node
+from quorate.sandbox.api_server import parse_kubernetes_version
+from quorate.sandbox.etcd_server import build_sandbox_node, build_version_command, check_etcd_version
+from quorate.sandbox.wording import name_sandbox
+from worker.cli.views.format import format_size
+from worker.runtime.wiring import Wiring
+from worker.service.doctor.check import WarningText
+
+
+def check_sandbox(wiring: Wiring, name: str, sandbox: Sandbox, version: str) -> str:
+    """Log in, and say where each program for the running etcd `version` comes from."""
+    node = build_sandbox_node(wiring.settings.cluster(name), sandbox)
+    paths = tuple(filter(None, (sandbox.etcd, sandbox.api_server)))
+    seen = wiring.hosts.survey(node, Probe(paths=paths, spaces=(sandbox.data_dir,), tools=(sandbox.restore_tool,)))
+    programs = SandboxProgramCheck(wiring, name, sandbox, node, seen, get_minor_version(version))
+    unknown = WarningText("the cluster's etcd version is unknown, so the programs cannot be compared with it")
+    parts: list[str] = [programs.check_etcd(), programs.check_restore_tool()] if version else [unknown]
+    if sandbox.api_server:
+        parts.append(programs.check_api_server(sandbox.api_server))
+    description = f"{', '.join(parts)}; {format_size(seen.spaces.get(sandbox.data_dir, 0))} free"
+    return WarningText(description) if any(isinstance(each, WarningText) for each in parts) else description
+
+
+@dataclass
+class SandboxProgramCheck:
+    """Looks for each program where a proof does: in the sandbox, in the store, and in the images on the nodes."""
+
+    wiring: Wiring
+    cluster: str
+    sandbox: Sandbox
+    node: Node
+    seen: NodeState
+    minor: str  # of the cluster's etcd
+
+    def check_etcd(self) -> str:
+        path = self.sandbox.etcd
+        output = b"".join(self.wiring.hosts.read(self.node, build_version_command(path))) if self._has(path) else b""
+        try:
+            check_etcd_version(output.decode(errors="replace"), self.minor, path, self.node.name)
+        except Refusal:
+            if found := self._find_in_images(ETCD, self.minor):
+                return found
+            raise
+        return f"etcd {self.minor}"
+
+    def check_restore_tool(self) -> str:
+        version = self.seen.tools.get(self.sandbox.restore_tool, "")
+        if get_minor_version(version) == self.minor:
+            return f"restore tool {version}"
+        own = f"restore tool {version}, which has another version" if version else "no restore tool"
+        store = self.wiring.stores.at(self.wiring.settings.store(self.cluster))
+        try:
+            signers = self.wiring.find_signers(self.cluster)
+            stored = choose_stored_tool(store, self.minor, self.seen.architecture, signers)
+        except QuorateError as error:
+            return WarningText(f"{own}, and it is unknown whether the store has one: {error}")
+        if stored and not stored.unsigned:
+            return f"{own}: the one in the store is uploaded"
+        missing = WarningText(f"{own}, and the store has no trusted restore tool of etcd {self.minor}")
+        return self._find_in_images(RESTORE_TOOL, self.minor) or missing
+
+    def check_api_server(self, path: str) -> str:
+        """Refusal if the program or `openssl` cannot be started, or the program gives no version."""
+        place = name_sandbox(self.node.name)
+        try:
+            b"".join(self.wiring.hosts.read(self.node, Command(("openssl", "version"))))
+            if not self._has(path) and (found := self._find_in_images(API_SERVER)):
+                return found
+            output = b"".join(self.wiring.hosts.read(self.node, build_version_command(path)))
+        except CommandFailed as error:
+            raise Refusal(f"no API server can run in {place}: {error}") from error
+        if not (version := parse_kubernetes_version(output.decode(errors="replace"))):
+            raise Refusal(f"{path} on {place} is not a kube-apiserver")
+        return f"API server {version}"
+
+    def _has(self, path: str) -> bool:
+        return path in self.seen.paths
+
+    def _find_in_images(self, kind: str, *minors: str) -> str:
+        """Describe a program from the cluster's images; "" if neither the store nor a node has one."""
+        if not any(each.supplies(kind) for each in self._sources):
+            return ""
+        wanted = WantedProgram(kind, self.seen.architecture, minors)
+        if records := sorted(filter(wanted.fits, self._records), key=lambda each: each.created_at):
+            return f"{records[-1].program} {records[-1].version} comes from the store"
+        if found := next(filter(wanted.fits, self._images), None):
+            return WarningText(f"{found.program} {found.version} is only on the nodes until a backup stores it")
+        return ""
+
+    @cached_property
+    def _sources(self) -> tuple[PodSource, ...]:
+        return list_pod_sources(self.cluster, self.wiring.settings.cluster(self.cluster))
+
+    @cached_property
+    def _records(self) -> tuple[ProgramRecord, ...]:
+        store = self.wiring.stores.at(self.wiring.settings.store(self.cluster))
+        return tuple(read_program_records(store, self.cluster, self.wiring.find_signers(self.cluster)))
+
+    @cached_property
+    def _images(self) -> tuple[ImageProgram, ...]:
+        return survey_images(self.wiring.hosts, self._sources, SURVEY_S).programs

@@ -1,0 +1,191 @@
+"""Collect, write, read and compare an offline kit."""
+
+import hashlib
+import os
+import zipfile
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from activities.streams.compression import decompress_zstd
+from activities.user_files import read_user_file
+from quorate.backup.recovery_kit import (
+    KIT_CONTENTS_FILE,
+    KIT_FILES_FOLDER,
+    KIT_INVENTORY_FILE,
+    KIT_README_FILE,
+    KIT_RUNBOOKS_FOLDER,
+    KIT_TOOLS_FOLDER,
+    KIT_WHEELS_FOLDER,
+    CurrentKitState,
+    Kit,
+    KitFile,
+    check_no_private_key,
+    format_kit_readme,
+    list_kit_files,
+    list_secret_references,
+    parse_kit,
+)
+from quorate.backup.restore_tools import (
+    MANIFEST_KEY,
+    TOOLS_PREFIX,
+    ToolManifest,
+    list_object_sizes,
+    read_signed_tools,
+)
+from quorate.errors import BadInput, Corrupt, QuorateError
+from worker.runtime.operations_client import get_version
+from worker.service.kit_wheels import build_wheels, describe_python, list_pages, zip_files
+
+if TYPE_CHECKING:
+    from quorate.ports import ObjectStore
+    from worker.runtime.wiring import Wiring
+
+
+@dataclass(frozen=True, slots=True)
+class ExportedKit:
+    kit: Kit
+    findings: tuple[str, ...]
+
+
+def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
+    """Write a new kit; never overwrite a file. If a store is unavailable, the kit has no restore tools."""
+    if target.exists():
+        raise BadInput(f"{target} already exists: nothing was written")
+    contents, findings = collect_local_files(wiring)
+    for name in list_distinct_readers(wiring):
+        try:
+            signed, unsigned = list_kept_tools(wiring, name)
+            contents |= read_tools(wiring.stores.at(wiring.settings.store(name)), signed)
+            findings += [f"{each} is left out: no trusted key has signed it" for each in unsigned]
+        except QuorateError as error:
+            findings.append(f"the tools in the store of {name} are missing: {error}")
+    if not any(name.startswith(f"{KIT_TOOLS_FOLDER}/") for name in contents):
+        findings.append("it contains no restore tool: the next backup copies one to the store")
+    inventory = wiring.settings.inventory
+    kit = Kit(
+        made_at=now.replace(microsecond=0),
+        version=get_version(),
+        python=describe_python(),
+        clusters=tuple(sorted(inventory.clusters)),
+        bring=list_secret_references(inventory),
+        contents={name: describe_content(data) for name, data in contents.items()},
+    )
+    told = format_kit_readme(kit, target.name).encode()
+    kit = kit.model_copy(update={"contents": {**kit.contents, KIT_README_FILE: describe_content(told)}})
+    write_kit(
+        target, zip_files({**contents, KIT_README_FILE: told, KIT_CONTENTS_FILE: kit.encode()}, zipfile.ZIP_DEFLATED)
+    )
+    return ExportedKit(kit, tuple(findings))
+
+
+def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
+    """Collect the files that are available on this machine."""
+    contents = {
+        KIT_INVENTORY_FILE: check_no_private_key(str(wiring.settings.path), read_user_file(wiring.settings.path))
+    }
+    findings = []
+    for path in list_kit_files(wiring.settings.inventory):
+        try:
+            contents[f"{KIT_FILES_FOLDER}{path}"] = check_no_private_key(path, read_user_file(Path(path)))
+        except OSError as error:
+            findings.append(f"{path} is not in the kit: {error.strerror}")
+    contents |= {f"{KIT_WHEELS_FOLDER}/{name}": data for name, data in build_wheels().items()}
+    contents |= {f"{KIT_RUNBOOKS_FOLDER}/{name}": path.read_bytes() for name, path in list_pages().items()}
+    return contents, findings
+
+
+def list_distinct_readers(wiring: "Wiring") -> Iterable[str]:
+    """Name one cluster for each combination of primary store and `trust`."""
+    settings = wiring.settings
+    return {
+        (settings.store(name).place, each.trust): name for name, each in settings.inventory.clusters.items()
+    }.values()
+
+
+def list_kept_tools(wiring: "Wiring", cluster: str) -> tuple[list[ToolManifest], list[str]]:
+    """Return the signed tools in a cluster's store, and the names of the others. People run them as root."""
+    store = wiring.stores.at(wiring.settings.store(cluster))
+    sizes = list_object_sizes(store, f"{TOOLS_PREFIX}/")
+    signed = {each.manifest_key: each for each in read_signed_tools(store, sizes, wiring.find_signers(cluster))}
+    others = [key.removesuffix(".json") for key in sizes if MANIFEST_KEY.fullmatch(key) and key not in signed]
+    return list(signed.values()), others
+
+
+def format_tool_path(tool: ToolManifest) -> str:
+    return f"{KIT_TOOLS_FOLDER}/{tool.version}-{tool.architecture}/{tool.program}"
+
+
+def read_tools(store: "ObjectStore", tools: Iterable[ToolManifest]) -> dict[str, bytes]:
+    found = {}
+    for tool in tools:
+        data = b"".join(decompress_zstd(store.get(tool.key), tool.key))
+        if hashlib.sha256(data).hexdigest() != tool.sha256:
+            raise Corrupt(f"{tool.key} is not the program that {tool.manifest_key} describes")
+        found[format_tool_path(tool)] = data
+    return found
+
+
+def read_current_contents(wiring: "Wiring", now: datetime) -> CurrentKitState:
+    contents, _ = collect_local_files(wiring)
+    known: frozenset[str] | None = frozenset()
+    for name in list_distinct_readers(wiring):
+        try:
+            there = frozenset(map(format_tool_path, list_kept_tools(wiring, name)[0]))
+            known = None if known is None else known | there
+        except QuorateError:
+            known = None
+    return CurrentKitState(
+        now,
+        get_version(),
+        describe_python(),
+        {name: describe_content(data) for name, data in contents.items()},
+        known,
+    )
+
+
+def open_kit(path: Path) -> Kit:
+    """Read a kit. Corrupt unless every file matches the kit's list, and there are no others."""
+    try:
+        with zipfile.ZipFile(path) as archive:
+            kit = parse_kit(archive.read(KIT_CONTENTS_FILE))
+            return check_kit_contents(kit, archive, path)
+    except FileNotFoundError as error:
+        raise BadInput(f"{path} does not exist") from error
+    except (OSError, KeyError, zipfile.BadZipFile, EOFError, ValueError) as error:
+        raise Corrupt(f"{path} is not a kit: {error}", next="quorate kit export FILE") from error
+
+
+def check_kit_contents(kit: Kit, archive: zipfile.ZipFile, path: Path) -> Kit:
+    there = set(archive.namelist()) - {KIT_CONTENTS_FILE}
+    changed = {
+        name for name in there & kit.contents.keys() if describe_content(archive.read(name)) != kit.contents[name]
+    }
+    if wrong := sorted(changed | (there ^ kit.contents.keys())):
+        raise Corrupt(f"{path} was changed after it was written: {', '.join(wrong)}", next="quorate kit export FILE")
+    return kit
+
+
+def describe_content(data: bytes) -> KitFile:
+    return KitFile(size_bytes=len(data), sha256=hashlib.sha256(data).hexdigest())
+
+
+def write_kit(target: Path, data: bytes) -> None:
+    """Write the file completely or not at all; never overwrite another."""
+    part = target.with_name(f".{target.name}.{os.getpid()}.part")
+    try:
+        with part.open("xb") as file:
+            os.fchmod(file.fileno(), 0o600)
+            file.write(data)
+            os.fsync(file.fileno())
+        os.link(part, target)
+    except OSError as error:
+        raise BadInput(f"{target}: {error.strerror}") from error
+    finally:
+        part.unlink(missing_ok=True)
+
+
+def sum_sizes(contents: Mapping[str, KitFile]) -> int:
+    return sum(each.size_bytes for each in contents.values())

@@ -1,0 +1,1 @@
+"""The work of `quorate init`: read a cluster, and write its inventory and keys."""

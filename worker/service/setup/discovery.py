@@ -1,0 +1,235 @@
+"""The work of `quorate init`: read the nodes, draft the inventory, then write keys, certificates and the file."""
+
+import json
+import secrets
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from activities.cluster.discovery import format_node_reference
+from quorate.backup.catalogue import find_newest_backup
+from quorate.discovery.backup_settings import Protection
+from quorate.discovery.credential_files import (
+    KUBECONFIG_FILE,
+    TLS_FILES,
+    DraftValue,
+    build_kubeconfig_value,
+    build_tls_values,
+    lacks_kubeconfig,
+    list_kubeconfig_copies,
+    list_tls_copies,
+)
+from quorate.discovery.earlier_backups import explain_lost_data
+from quorate.discovery.inventory_addition import InventoryContent, add_cluster
+from quorate.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
+from quorate.discovery.node_survey import VisitedNode, find_supervisor
+from quorate.errors import BadInput, Refusal
+from quorate.inventory.machines import Ssh
+from quorate.inventory.parser import parse_inventory
+from quorate.inventory.writer import format_inventory, list_decisions
+from quorate.kubernetes.kubeconfig import find_server_url
+from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.remote.command import Node
+from worker.inventory_file import Settings
+from worker.runtime.wiring import InitWiring
+from worker.service.setup.access import NodeAccess
+from worker.service.setup.destinations import Destinations
+from worker.service.setup.files import SecretFiles, create_file, replace_inventory, write_secret_files
+from worker.service.setup.host_keys import HostKeyPins
+from worker.service.setup.keys import create_signing_key, record_signer
+from worker.service.setup.kubeconfig import ask_for_kubeconfig, read_cluster_authority
+from worker.service.setup.protection import ProtectionPlan
+
+
+@dataclass(frozen=True, slots=True)
+class InitOptions:
+    """The options of `quorate init` and the answers to its questions. Every path is absolute."""
+
+    cluster: DraftValue
+    out: Path
+    state_dir: Path
+    pki: Path
+    known_hosts: Path
+    fetch: bool = False
+    fingerprints: frozenset[str] = frozenset()
+    elsewhere: Mapping[str, str] = field(default_factory=dict)
+    own_tls: tuple[str, str, str] | None = None
+    own_kubeconfig: str = ""
+    etcd: str = ""  # systemd unit or manifest of etcd, if nodes run several
+    existing: bytes | None = None  # the inventory to which the cluster is added
+    plan: ProtectionPlan | None = None  # None without a store
+    may_ask: bool = False
+
+    @property
+    def kubeconfig_copy(self) -> Path:
+        return self.pki / KUBECONFIG_FILE
+
+
+@dataclass(frozen=True, slots=True)
+class InitResult:
+    content: InventoryContent
+    met: tuple[VisitedNode, ...]
+    copied: tuple[Path, ...]  # from a node
+    findings: tuple[str, ...]
+    ssh_notes: tuple[str, ...] = ()
+    protection: Protection | None = None
+    lacks_kubeconfig: bool = False
+    key_advice: str = ""  # what to do so that the copy of the age key names the signer of this machine
+
+
+def check_new_files(out: Path | None, fetch_pki: Path | None) -> None:
+    """Check the paths before any question is asked. An existing file is never overwritten."""
+    if out and out.exists():
+        raise BadInput(
+            f"{out} already exists, and init does not overwrite files; nothing was done",
+            next="quorate init … --add  # to add a cluster to that inventory",
+        )
+    for path in (fetch_pki / name for name in (*TLS_FILES, KUBECONFIG_FILE)) if fetch_pki else ():
+        if path.exists():
+            raise BadInput(f"{path} already exists, and init does not overwrite files; nothing was done")
+    if out and not out.parent.is_dir():
+        raise BadInput(f"{out.parent} is not a directory; nothing was done")
+
+
+def create_inventory(options: InitOptions, destinations: Destinations, operation: str, actor: str) -> InitResult:
+    """Write the inventory. After an error there are at most pinned host keys, a record and the signing key."""
+
+    def build_node(host: str) -> Node:
+        return access.build_node(host)
+
+    wiring = InitWiring(options.state_dir / "operations", operation, actor, build_node, options.own_tls)
+    access: NodeAccess = NodeAccess(
+        destinations, HostKeyPins(wiring, options.known_hosts, options.fingerprints), options.cluster.value
+    )
+    with record_init(wiring, options), write_secret_files() as files:
+        elsewhere = access.locate_named_hosts(options.elsewhere)
+        met = wiring.discovery.walk(access.first_host, elsewhere, access.open_hosts, options.etcd)
+        given = replace(
+            build_draft_input(options, access.shared_ssh, met),
+            own_ssh=access.list_own_ssh(),
+            api_url=find_api_url(options, wiring, met),
+        )
+        draft = draft_inventory(given, met)
+        content = format_content(draft, options)  # what an inventory cannot hold is refused before a key is made
+        is_lacking = lacks_kubeconfig(met) and not options.own_kubeconfig and not options.kubeconfig_copy.exists()
+        if is_lacking and options.may_ask and copy_own_kubeconfig(options, wiring, met, files):
+            copy = DraftValue(given.kubeconfig.value, "Copied from the current context of your kubeconfig.")
+            given, is_lacking = replace(given, kubeconfig=copy), False
+            content = format_content(draft_inventory(given, met), options)
+        if options.plan and given.protection:
+            signing_key = create_signing_key(Settings(options.out, content.inventory))
+            write_keys(options, options.plan, signing_key, files)
+            trust = tuple(dict.fromkeys((signing_key, *given.protection.trust)))
+            given = replace(given, protection=replace(given.protection, trust=trust))
+            content = format_content(draft_inventory(given, met), options)
+            if options.plan.store.settings.directory:
+                options.plan.store.objects.check()  # creates it
+        copied = copy_node_files(options, wiring, met, files) if options.fetch else ()
+        files.keep_with(options.out, content.data)
+        if options.existing is None:
+            create_file(options.out, content.data, 0o644)
+        else:
+            replace_inventory(options.out, options.existing, content.data)
+    result = InitResult(content, met, copied, draft.findings, access.list_notes(), given.protection, is_lacking)
+    if options.plan and given.protection:  # last, so that an init that fails leaves the key file as it was
+        return replace(result, key_advice=record_signer(options.plan.keys[0], given.protection.trust[0]))
+    return result
+
+
+@contextmanager
+def record_init(wiring: InitWiring, options: InitOptions) -> Iterator[None]:
+    """Record the outcome and seal the audit trail, also after a failure, if anything was recorded."""
+    outcome = "failed"
+    try:
+        yield
+        outcome = "written"
+    finally:
+        wiring.hosts.close()
+        if wiring.home.exists():
+            record = {"operation": wiring.operation, "cluster": options.cluster.value, "outcome": outcome}
+            create_file(wiring.home / "outcome.json", json.dumps(record).encode(), 0o644)
+            wiring.journals.at(wiring.operation).seal()
+
+
+def find_api_url(options: InitOptions, wiring: InitWiring, met: tuple[VisitedNode, ...]) -> str:
+    """Return the API server URL of our own kubeconfig, if no API server runs on the nodes."""
+    if not options.own_kubeconfig or any(find_supervisor(each, API_SERVER_PROGRAM) for each in met):
+        return ""
+    return find_server_url(wiring.borrowed.resolve(options.own_kubeconfig))
+
+
+def build_draft_input(options: InitOptions, ssh: Ssh, met: tuple[VisitedNode, ...]) -> DraftInput:
+    folder, own = str(options.pki), options.own_tls
+    kubeconfig = build_kubeconfig_value(met, folder, fetched=options.fetch)
+    return DraftInput(
+        cluster=options.cluster,
+        state_dir=str(options.state_dir),
+        store=str(options.out.parent / "backups"),
+        ssh=ssh,
+        tls=(DraftValue(own[0]), DraftValue(own[1]), DraftValue(own[2]))
+        if own
+        else build_tls_values(met, folder, fetched=options.fetch),
+        kubeconfig=DraftValue(options.own_kubeconfig) if options.own_kubeconfig else kubeconfig,
+        id=f"{options.cluster.value[:50]}-{secrets.token_hex(3)}",
+        protection=build_protection(options.plan, options.pki, met) if options.plan else None,
+    )
+
+
+def build_protection(plan: ProtectionPlan, pki: Path, met: tuple[VisitedNode, ...]) -> Protection:
+    """Build the protection without the signing key of this machine, which may not exist yet."""
+    newest = plan.newest or find_newest_backup(plan.earlier.manifests, ())
+    return Protection(
+        store_name=plan.store.name,
+        store=plan.store.refer_to_key_files(pki)[0],
+        recipient=plan.keys[0].recipients[0],
+        identities=tuple(key.reference for key in plan.keys),
+        trust=tuple(each.key for each in plan.trusted if each.key),
+        checks_signatures=plan.checks_signatures,
+        has_backups=plan.has_backups,
+        why_unscheduled=explain_lost_data(newest, met, plan.store.list_restored_ids(plan.cluster)) if newest else "",
+    )
+
+
+def format_content(draft: InventoryDraft, options: InitOptions) -> InventoryContent:
+    """Format the file, and validate it by the rules of every inventory."""
+    text = format_inventory(draft.entries)
+    try:
+        inventory = parse_inventory(text, options.out.name)
+    except BadInput as error:
+        raise Refusal(f"the nodes cannot be described in an inventory, so none was written:\n{error}") from error
+    if options.existing is None:
+        return InventoryContent(text.encode(), inventory, list_decisions(draft.entries))
+    store = draft.get_only_entry("stores") if options.plan and options.plan.store.is_new else None
+    return add_cluster(options.existing, str(options.out), draft.get_only_entry("clusters"), store)
+
+
+def write_keys(options: InitOptions, plan: ProtectionPlan, signing_key: str, files: SecretFiles) -> None:
+    for key in plan.keys:
+        if key.is_new:
+            files.write(key.path, key.format_file(signing_key))
+    for path, value in plan.store.refer_to_key_files(options.pki)[1].items():
+        files.write(path, f"{value}\n".encode())
+
+
+def copy_own_kubeconfig(
+    options: InitOptions, wiring: InitWiring, met: tuple[VisitedNode, ...], files: SecretFiles
+) -> bool:
+    """Ask for a kubeconfig and copy it. False if the person names none."""
+    if content := ask_for_kubeconfig(read_cluster_authority(met, wiring.borrowed)):
+        files.write(options.kubeconfig_copy, content)
+    return bool(content)
+
+
+def copy_node_files(
+    options: InitOptions, wiring: InitWiring, met: tuple[VisitedNode, ...], files: SecretFiles
+) -> tuple[Path, ...]:
+    """Copy files from a node. They include private keys, so only the owner may read them."""
+    tls = () if options.own_tls else list_tls_copies(met)
+    kubeconfig = () if options.own_kubeconfig else list_kubeconfig_copies(met)
+    paths = {options.pki / each.name: each for each in (*tls, *kubeconfig)}
+    for path, each in paths.items():
+        content = wiring.borrowed.resolve(format_node_reference(each.host, each.path))
+        wiring.record(each.host, ("copy", each.path, str(path)), partial(files.write, path, content))
+    return tuple(paths)

@@ -1,0 +1,112 @@
+"""The keys of `quorate init`: the age key that encrypts backups, and the key of this machine that signs them."""
+
+import os
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from activities.adapters.age import PyrageCipher, list_native_recipients
+from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.signing_key import load_signing_key
+from activities.private_directory import make_private_directory
+from quorate.errors import BadInput, Denied
+from quorate.ssh_signatures import format_fingerprint
+from worker.cli.keys import can_open
+from worker.inventory_file import Settings
+from worker.key_checks import SAMPLE
+from worker.runtime.namespace_ownership import SIGNING_KEY_FILE, prepare_ownership
+from worker.service.setup.files import append_line, map_file_errors
+
+
+@dataclass(frozen=True, slots=True)
+class AgeKey:
+    """A file with a private key, and the recipients that it decrypts for."""
+
+    path: Path
+    recipients: tuple[str, ...]
+    text: str = field(repr=False)
+    is_new: bool = False  # the file has still to be written
+
+    @property
+    def reference(self) -> str:
+        return f"file:{self.path}"
+
+    def format_file(self, signing_key: str) -> bytes:
+        """Format a new file. It names the signing key, so that its copy tells later which signer to trust."""
+        return f"# public key: {self.recipients[0]}\n{format_signer_comment(signing_key)}\n{self.text}\n".encode()
+
+    def add_signer(self, signing_key: str) -> bool:
+        """Append a comment with the signer to a file that exists. False if the file cannot take it."""
+        if self.recipients[0].startswith("ssh-"):  # other programs read that file
+            return False
+        try:
+            append_line(self.path, format_signer_comment(signing_key))
+        except BadInput:
+            return False
+        return True
+
+    def names_signer(self, signing_key: str) -> bool:
+        """Tell whether the file named this signer when it was read."""
+        return format_fingerprint(signing_key) in self.text
+
+
+def format_signer_comment(signing_key: str) -> str:
+    return f"# Quorate signs the backups with: {format_fingerprint(signing_key)}"
+
+
+def record_signer(key: AgeKey, signing_key: str) -> str:
+    """Let a key file that exists name this machine's signer, and say what the person has to do; "" if nothing."""
+    if key.is_new or key.names_signer(signing_key):
+        return ""
+    reason = "After you lose this machine, that tells you that its backups are yours."
+    if key.add_signer(signing_key):
+        return (
+            f"Copy {key.path} to your safe place again now: init has added the signer of this machine to it. {reason}"
+        )
+    return f"Keep the signer of this machine, {format_fingerprint(signing_key)}, with your copy of the key. {reason}"
+
+
+def make_age_key(path: Path) -> AgeKey:
+    """Make a key in memory."""
+    pair = PyrageCipher(LocalSecrets({})).pair()
+    return AgeKey(path, (pair.recipient,), pair.identity, is_new=True)
+
+
+def read_age_key(path: Path, used_recipients: Collection[str]) -> AgeKey:
+    """Read a key. An SSH key is recognised by the recipients of earlier backups that it decrypts for."""
+    secrets, reference = LocalSecrets({}), f"file:{path}"
+    try:
+        content = secrets.resolve(reference)
+    except Denied as error:
+        raise BadInput(f"the key cannot be read: {error}; nothing was done") from error
+    cipher = PyrageCipher(secrets)
+
+    def is_decrypted(recipient: str) -> bool:
+        try:
+            return can_open(cipher, b"".join(cipher.encrypted((SAMPLE,), (recipient,))), reference)
+        except BadInput:
+            return False
+
+    ssh_recipients = (each for each in used_recipients if each.startswith("ssh-"))
+    recipients = (*list_native_recipients(content, reference), *filter(is_decrypted, ssh_recipients))
+    if not recipients:
+        raise BadInput(
+            f"{path} has no line that begins with AGE-SECRET-KEY-1, and it decrypts no backup in the store; nothing "
+            "was done"
+        )
+    return AgeKey(path, recipients, content.decode(errors="replace"))
+
+
+def read_signing_key(state: Path) -> str:
+    """Return the public key of this machine; "" if it has none yet."""
+    path = state / SIGNING_KEY_FILE
+    return load_signing_key(path).public_key if os.access(path, os.F_OK) else ""
+
+
+def create_signing_key(settings: Settings) -> str:
+    """Create the key of this machine if there is none, and return its public half."""
+    with map_file_errors(settings.state):
+        make_private_directory(settings.state)
+        # A daemon takes a signing key without this record for the state of an old version, which had no `id`.
+        prepare_ownership(settings)
+    return load_signing_key(settings.state / SIGNING_KEY_FILE).public_key

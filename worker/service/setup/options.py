@@ -1,0 +1,107 @@
+"""Settle the options of `quorate init` before any node is asked: the files, the store, the name and the keys."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from activities.user_files import read_user_file
+from quorate.discovery.credential_files import DraftValue
+from quorate.discovery.inventory_addition import check_extensible
+from quorate.errors import BadInput
+from quorate.inventory.models import Inventory
+from quorate.inventory.parser import parse_inventory
+from quorate.text.encoding import decode_file_text
+from worker.inventory_file import find_inventory_path
+from worker.service.setup.discovery import InitOptions, check_new_files
+from worker.service.setup.files import map_file_errors
+from worker.service.setup.protection import DEFAULT_NAME, ProtectionQuestions, check_cluster_name
+from worker.service.setup.store import StoreFlags, choose_store
+from worker.state.state_directory import enter_state_directory
+
+NAME_DECISION = "Name the cluster. You type the name to confirm a restore, and it is part of every backup's name."
+
+
+@dataclass(frozen=True, slots=True)
+class InitFlags:
+    """The flags as they were typed, without those about SSH."""
+
+    store: StoreFlags
+    cluster: str
+    add: bool
+    age_keys: tuple[str, ...]
+    trust: tuple[str, ...]
+    config: Path | None
+    out: Path | None
+    state_dir: Path | None
+    known_hosts: Path | None
+    fetch_pki: Path | None
+    fingerprints: frozenset[str]
+    elsewhere: Mapping[str, str]
+    own_tls: tuple[str, str, str] | None
+    own_kubeconfig: str
+    etcd: str
+
+
+def settle_options(flags: InitFlags, *, may_ask: bool) -> InitOptions:
+    """Check the flags, ask for what is missing, and try the store."""
+    out = find_target(flags)
+    check_new_files(None if flags.add else out, flags.fetch_pki)
+    existing, inventory = read_existing_inventory(out) if flags.add else (None, None)
+    taken_names = tuple(inventory.clusters) if inventory else ()
+    if flags.cluster:
+        check_cluster_name(flags.cluster, taken_names)
+    state_dir = choose_state_dir(flags, out, inventory)
+    store = choose_store(flags.store, inventory.stores if inventory else {}, may_ask=may_ask)
+    if store is None and (flags.age_keys or flags.trust):
+        raise BadInput("--age-key and --trust need --store; nothing was done")
+    if existing and store and store.is_new:
+        check_extensible(existing, str(out), "stores")
+    plan = None
+    if store:
+        enter_state_directory(state_dir, out)
+        questions = ProtectionQuestions(store, out.parent, state_dir, taken_names, may_ask)
+        plan = questions.settle(flags.cluster, flags.age_keys, flags.trust)
+    name = plan.cluster if plan else flags.cluster
+    return InitOptions(
+        cluster=DraftValue(name) if name else DraftValue(DEFAULT_NAME, decide=NAME_DECISION),
+        out=out,
+        state_dir=state_dir,
+        pki=(flags.fetch_pki or out.parent / "pki" / (name if flags.add else "")).resolve(),
+        known_hosts=(flags.known_hosts or out.parent / "known_hosts").resolve(),
+        fetch=flags.fetch_pki is not None or plan is not None,
+        fingerprints=flags.fingerprints,
+        elsewhere=flags.elsewhere,
+        own_tls=flags.own_tls,
+        own_kubeconfig=flags.own_kubeconfig,
+        etcd=flags.etcd,
+        existing=existing,
+        plan=plan,
+        may_ask=may_ask,
+    )
+
+
+def find_target(flags: InitFlags) -> Path:
+    """Return the file to write. With --add it is found as for every other command."""
+    if flags.add and flags.config and flags.out:
+        raise BadInput("name the inventory with --config or with --out, not with both")
+    if flags.add:
+        return find_inventory_path(flags.out or flags.config).resolve()
+    if flags.config:
+        raise BadInput("init writes a new inventory: set its path with --out, not with --config; or use --add")
+    return (flags.out or Path("quorate.yaml")).resolve()
+
+
+def read_existing_inventory(path: Path) -> tuple[bytes, Inventory]:
+    with map_file_errors(path):
+        data = read_user_file(path)
+    inventory = parse_inventory(decode_file_text(data, str(path)), str(path))
+    check_extensible(data, str(path), "clusters")
+    return data, inventory
+
+
+def choose_state_dir(flags: InitFlags, out: Path, inventory: Inventory | None) -> Path:
+    if inventory is None:
+        return (flags.state_dir or out.parent / "state").resolve()
+    if flags.state_dir and flags.state_dir.resolve() != Path(inventory.state_dir).resolve():
+        raise BadInput(f"--state-dir differs from {inventory.state_dir}, which {out} names; nothing was done")
+    return Path(inventory.state_dir)

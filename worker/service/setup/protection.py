@@ -1,0 +1,246 @@
+"""Settle how `quorate init` protects a cluster: its name, its age key, and the earlier signers to trust."""
+
+import time
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from pydantic import TypeAdapter, ValidationError
+
+from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
+from quorate.backup.signers import describe_unlisted_signer
+from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
+from quorate.discovery.earlier_backups import Signer, list_signers
+from quorate.errors import BadInput, QuorateError
+from quorate.inventory.fields import ResourceName
+from quorate.ssh_signatures import format_fingerprint
+from worker.cli.common.init_questions import ask_value, ask_yes
+from worker.cli.common.options import print_warning
+from worker.runtime.wiring import build_signatures
+from worker.service.setup.files import expand_path
+from worker.service.setup.keys import AgeKey, make_age_key, read_age_key, read_signing_key
+from worker.service.setup.store import ChosenStore
+
+DEFAULT_NAME = "main"
+TRUST_NOBODY = "none"
+NEW_KEY = "new"
+SIGNER_PLACEHOLDER = "SIGNER"
+
+
+@dataclass(frozen=True, slots=True)
+class ProtectionPlan:
+    """All that was settled before a node is asked. The first of `keys` encrypts new backups."""
+
+    cluster: str
+    store: ChosenStore
+    keys: tuple[AgeKey, ...]
+    earlier: BackupIndex
+    signers: tuple[Signer, ...]
+    trusted: tuple[Signer, ...]
+
+    @property
+    def has_backups(self) -> bool:
+        return bool(self.earlier.manifests or self.earlier.damaged or self.earlier.archived)
+
+    @property
+    def checks_signatures(self) -> bool:
+        return all(each.key for each in self.trusted)
+
+    @property
+    def counted(self) -> tuple[Manifest, ...]:
+        """The earlier backups whose signatures are accepted."""
+        if not self.checks_signatures:
+            return self.earlier.manifests
+        return tuple(backup for signer in self.trusted for backup in signer.backups)
+
+    @property
+    def newest(self) -> Manifest | None:
+        """The backup that a restore would choose."""
+        return find_newest_backup((each for each in self.counted if each.id not in self.earlier.quarantined), ())
+
+
+@dataclass(slots=True)
+class ProtectionQuestions:
+    """Takes each answer from its flag or from the terminal. Otherwise one error names all missing flags."""
+
+    store: ChosenStore
+    folder: Path  # of the inventory
+    state_dir: Path
+    taken_names: Collection[str]  # of the clusters that the inventory has
+    may_ask: bool
+    missing: list[tuple[str, str]] = field(default_factory=list)  # each with its explanation and its flags
+
+    def settle(self, cluster: str, age_keys: tuple[str, ...], trust: tuple[str, ...]) -> ProtectionPlan:
+        try:
+            stored_names = [name for name in self.store.list_cluster_names() if name not in self.taken_names]
+        except QuorateError as error:
+            raise self.store.explain_error(error) from error
+        cluster = cluster or self._choose_name(stored_names)
+        try:
+            self.store.check_writable(cluster)
+            earlier = self.store.read_backups(cluster)
+        except QuorateError as error:
+            raise self.store.explain_error(error) from error
+        keys = self._choose_keys(cluster, earlier, age_keys)
+        signers = list_signers(earlier.manifests, build_signatures())
+        trusted = self._choose_signers(cluster, signers, keys, trust)
+        if self.missing:
+            explanations, flags = zip(*self.missing, strict=True)
+            raise BadInput(
+                "\n".join(("the store has backups, and there is no terminal to ask about them on", *explanations)),
+                next=f"quorate init … {' '.join(flags)}  # after you checked these values",
+            )
+        plan = ProtectionPlan(cluster, self.store, keys, earlier, signers, trusted)
+        if plan.newest:
+            check_decryptable(plan.newest, keys)
+        return plan
+
+    def _choose_name(self, stored_names: list[str]) -> str:
+        """Never choose a name silently if the store has backups: they may be this cluster's, or another one's."""
+        default = stored_names[0] if len(stored_names) == 1 else "" if stored_names else DEFAULT_NAME
+        explanation = (
+            f"The store has backups of: {', '.join(stored_names)}. To restore or continue them, use the same name. "
+            "Give any other cluster a new name."
+        )
+        if self.may_ask:
+            if stored_names:
+                print_warning(explanation)
+            default = "" if default in self.taken_names else default
+            question = f"Name of the cluster [{default}]:" if default else "Name of the cluster:"
+            return ask_value(question, lambda answer: check_cluster_name(answer or default, self.taken_names))
+        if not default:
+            raise BadInput(f"name the cluster with --cluster\n{explanation}", next="quorate init … --cluster NAME")
+        if stored_names:
+            self.missing.append((explanation, f"--cluster {default}"))
+        return check_cluster_name(default, self.taken_names)
+
+    def _choose_keys(self, cluster: str, earlier: BackupIndex, given: tuple[str, ...]) -> tuple[AgeKey, ...]:
+        usual = self.folder / f"{cluster}-age.key"
+        used = dict.fromkeys(recipient for each in earlier.manifests for recipient in each.recipients)
+        newest = next((each for each in reversed(earlier.manifests) if each.encryption), None)
+
+        def read_keys(words: tuple[str, ...]) -> tuple[AgeKey, ...]:
+            if NEW_KEY in words and usual.exists():
+                raise BadInput(f"{usual} exists, and init does not overwrite a key: move it away; nothing was done")
+            keys = tuple(
+                make_age_key(usual) if each == NEW_KEY else read_age_key(expand_path(each), used) for each in words
+            )
+            # The newest backup may be a stranger's, so a key for any backup is enough until the signers are chosen.
+            if newest and not any(recipient in used for key in keys for recipient in key.recipients):
+                check_decryptable(newest, keys)
+            return keys
+
+        if given:
+            return read_keys(tuple(dict.fromkeys(given)))
+        if usual.exists():
+            return read_keys((str(usual),))
+        if newest is None:
+            return (make_age_key(usual),)
+        explanation = f"The backups of {cluster} are encrypted for {', '.join(newest.recipients)}."
+        if not self.may_ask:
+            advice = "Name your copy of the key with --age-key FILE. With --age-key new, they cannot be restored."
+            self.missing.append((f"{explanation} {advice}", "--age-key FILE"))
+            return ()
+        print_warning(f"{explanation} If the key is lost, type `new`; then they cannot be restored.")
+        return ask_value("Path of your copy of the key:", lambda answer: read_keys((answer,)))
+
+    def _choose_signers(
+        self, cluster: str, signers: tuple[Signer, ...], keys: tuple[AgeKey, ...], given: tuple[str, ...]
+    ) -> tuple[Signer, ...]:
+        own_key = read_signing_key(self.state_dir)
+        own = tuple(each for each in signers if own_key and each.key == own_key)
+        others = tuple(each for each in signers if each not in own)
+        listed = "\n".join(describe_signers(cluster, others, keys))
+        if given:
+            check_trust_flags(given, signers, cluster)
+            return (*own, *(each for each in others if each.name in given))
+        if not others:
+            return own
+        if self.may_ask:
+            print_warning(listed)
+            return (*own, *(each for each in others if ask_yes(format_trust_question(each))))
+        # Whoever can write to the store can add a signer, so only the key file can put one into the command.
+        names = [each.name for each in others if is_named_by_key_file(each, keys)]
+        names = names or [TRUST_NOBODY if own else SIGNER_PLACEHOLDER]
+        advice = (
+            "Name each key of your own machines with --trust, or use --trust none. With --trust unsigned, no "
+            "signature is checked."
+        )
+        suggested = [backup for each in signers if each in own or each.name in names for backup in each.backups]
+        if suggested:
+            advice += "".join(
+                f"\nThe command below leaves out a NEWER backup: {each.describe(time.time())}."
+                + (
+                    f" If this was your machine, add --trust {format_fingerprint(each.signer_key)}"
+                    if each.signer_key
+                    else ""
+                )
+                for each in list_newer_backups(others, suggested)
+            )
+        self.missing.append((f"{listed}\n{advice}", " ".join(f"--trust {name}" for name in names)))
+        return own
+
+
+def list_newer_backups(signers: tuple[Signer, ...], counted: Collection[Manifest]) -> tuple[UntrustedBackup, ...]:
+    """List the backups of these signers that are newer than all that count."""
+    reasons = {
+        backup.id: f"its manifest {describe_unlisted_signer(each.key) if each.key else 'is not signed'}"
+        for each in signers
+        for backup in each.backups
+    }
+    return list_untrusted_backups((backup for each in signers for backup in each.backups), reasons, counted)
+
+
+def check_cluster_name(name: str, taken_names: Collection[str]) -> str:
+    try:
+        TypeAdapter(ResourceName).validate_python(name)
+    except ValidationError:
+        raise BadInput(
+            f"{name!r} is not a valid name for a cluster: use up to 63 lower-case letters, digits, dots and hyphens, "
+            "with a letter or a digit at both ends; nothing was done"
+        ) from None
+    if name in taken_names:
+        raise BadInput(
+            f"the inventory has a cluster {name} already; nothing was done", next="quorate init … --cluster NAME"
+        )
+    return name
+
+
+def check_trust_flags(given: tuple[str, ...], signers: tuple[Signer, ...], cluster: str) -> None:
+    if TRUST_NOBODY in given and len(set(given)) > 1:
+        raise BadInput("--trust none cannot be combined with another --trust; nothing was done")
+    if unknown := sorted(set(given) - {TRUST_NOBODY, *(each.name for each in signers)}):
+        known = "".join(f"\n  {each}" for each in signers) or " none"
+        raise BadInput(
+            f"--trust {unknown[0]} matches no backup of {cluster}; nothing was done. The store has:{known}"
+        )
+
+
+def describe_signers(cluster: str, signers: tuple[Signer, ...], keys: tuple[AgeKey, ...]) -> Iterator[str]:
+    yield f"The backups of {cluster} have these signers. A backup counts only if you trust its signer."
+    for each in signers:
+        yield f"  {each}" + ("; your key file names this signer" if is_named_by_key_file(each, keys) else "")
+
+
+def is_named_by_key_file(signer: Signer, keys: tuple[AgeKey, ...]) -> bool:
+    return bool(signer.key) and any(key.names_signer(signer.key) for key in keys)
+
+
+def format_trust_question(signer: Signer) -> str:
+    if signer.key:
+        return f"Is {signer.name} the key of one of your machines?"
+    return "Let the unsigned backups count? Then no signature is checked until you add `trust`."
+
+
+def check_decryptable(backup: Manifest, keys: tuple[AgeKey, ...]) -> None:
+    """Raise BadInput unless a key decrypts the backup. Who asks for a new key has accepted that none does."""
+    if not any(key.is_new for key in keys) and not is_decryptable(backup, keys):
+        raise BadInput(
+            f"{', '.join(str(key.path) for key in keys)} does not decrypt {backup.id}, which is encrypted for "
+            f"{', '.join(backup.recipients)}; nothing was done",
+            next="quorate init … --age-key FILE  # with the right key; if it is lost: --age-key new",
+        )
+
+
+def is_decryptable(backup: Manifest, keys: tuple[AgeKey, ...]) -> bool:
+    return not backup.encryption or any(set(key.recipients) & set(backup.recipients) for key in keys)

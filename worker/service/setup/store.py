@@ -1,0 +1,203 @@
+"""The store of `quorate init`: find its settings and credentials, try it, and read the backups that it has."""
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+
+from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.local_secrets import LocalSecrets
+from activities.cluster.cached_backup_index import read_manifests
+from quorate.backup.catalogue import BackupIndex, build_backup_index, select_manifests
+from quorate.discovery.earlier_backups import list_cluster_names
+from quorate.discovery.store_address import (
+    choose_store_name,
+    find_same_store,
+    is_s3_address,
+    parse_directory_address,
+    parse_s3_address,
+)
+from quorate.engine.operation_records import load_lineages
+from quorate.errors import BadInput, Denied, QuorateError
+from quorate.inventory.stores import Store
+from quorate.ports import ObjectStore, StoredObject
+from worker.cli.common.init_questions import ask_value
+from worker.cli.common.options import print_warning
+from worker.service.doctor.store import check_store
+from worker.service.setup.files import expand_path
+
+KEY_VARIABLES = {"access_key": "AWS_ACCESS_KEY_ID", "secret_key": "AWS_SECRET_ACCESS_KEY"}
+CREDENTIAL_VARIABLES = (
+    "AWS_PROFILE",
+    "AWS_DEFAULT_PROFILE",
+    "AWS_SHARED_CREDENTIALS_FILE",
+    "AWS_CONFIG_FILE",
+    "AWS_ROLE_ARN",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class StoreFlags:
+    """`--store`, `--s3-endpoint` and `--s3-region`; each is "" if it was not given."""
+
+    address: str = ""
+    endpoint: str = ""
+    region: str = ""
+
+
+@dataclass(frozen=True)
+class ChosenStore:
+    """The store for the backups of the new cluster."""
+
+    name: str
+    settings: Store
+    is_new: bool  # the inventory does not have it yet
+    keys: Mapping[str, str] = field(default_factory=dict, repr=False)  # lasting keys of the environment, by field
+    note: str = ""  # what the daemon needs to use the store, beside the inventory
+    finding: str = ""  # why the daemon cannot use the store for long
+
+    @cached_property
+    def objects(self) -> ObjectStore:
+        if self.settings.s3 is None:
+            return DirectoryStore(str(self.settings.directory))
+        from activities.adapters.s3_store import S3Stores
+
+        return S3Stores(LocalSecrets(os.environ)).at(self.settings.s3)
+
+    @cached_property
+    def listing(self) -> tuple[StoredObject, ...]:
+        if self.settings.s3:
+            self.objects.check()  # names a missing bucket more clearly than a listing does
+        return self.objects.ls("")
+
+    def list_cluster_names(self) -> tuple[str, ...]:
+        return list_cluster_names(each.key for each in self.listing)
+
+    def read_backups(self, cluster: str) -> BackupIndex:
+        listing = [each for each in self.listing if each.key.startswith(f"{cluster}/")]
+        found = read_manifests(self.objects, select_manifests(listing))
+        return build_backup_index(listing, {each.stored.key: each.manifest for each in found if each.manifest})
+
+    def list_restored_ids(self, cluster: str) -> frozenset[str]:
+        """List the cluster ids that restores have made."""
+        return frozenset(link.after for link in load_lineages(self.objects, cluster))
+
+    def check_writable(self, cluster: str) -> None:
+        """Store, read and remove a test object. A directory that does not exist is not created yet."""
+        path = Path(self.settings.directory or "/")
+        if self.settings.s3 or os.access(path, os.F_OK):
+            check_store(self.objects, cluster)
+            return
+        parent = next(each for each in path.parents if os.access(each, os.F_OK))
+        if not parent.is_dir() or not os.access(parent, os.W_OK | os.X_OK):
+            raise Denied(f"{path} cannot be created, because this account cannot write to {parent}")
+
+    def refer_to_key_files(self, folder: Path) -> tuple[Store, Mapping[Path, str]]:
+        """Return settings that read the keys from files, and those files. A daemon then needs no variables."""
+        paths = {name: folder / f"s3-{name.replace('_', '-')}" for name in self.keys}
+        if self.settings.s3 is None or not paths:
+            return self.settings, {}
+        s3 = self.settings.s3.model_copy(update={name: f"file:{path}" for name, path in paths.items()})
+        return Store(s3=s3), {paths[name]: key for name, key in self.keys.items()}
+
+    def explain_error(self, error: QuorateError) -> QuorateError:
+        """Name the store in an error of its first use, and say what to change."""
+        remedy = "quorate init …  # after you corrected the store"
+        if self.settings.s3 and self.is_new:
+            remedy = (
+                "quorate init …  # after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or "
+                "AWS_PROFILE, --s3-region and --s3-endpoint"
+            )
+        message = f"the store {self.settings.place} cannot be used, so nothing was written: {error}"
+        return type(error)(message, next=error.next or remedy)
+
+
+def choose_store(flags: StoreFlags, known: Mapping[str, Store], *, may_ask: bool) -> ChosenStore | None:
+    """Choose the store by the flag, or ask. `known` are the stores of the inventory to which a cluster is added."""
+    if flags.address:
+        return build_store(flags, known)
+    if len(known) == 1 and not (flags.endpoint or flags.region):
+        return build_store(StoreFlags(next(iter(known))), known)
+    if may_ask:
+        return ask_for_store(flags, known)
+    if known:
+        raise BadInput(
+            f"name the store with --store; the inventory has: {', '.join(known)}; nothing was done",
+            next=f"quorate init … --store {next(iter(known))}  # or another one",
+        )
+    if flags.endpoint or flags.region:
+        raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
+    return None
+
+
+def ask_for_store(flags: StoreFlags, known: Mapping[str, Store]) -> ChosenStore | None:
+    def parse_answer(answer: str) -> ChosenStore | None:
+        if not answer and not known:
+            return None
+        if answer not in known and not set(answer) & set("/:"):  # a stray word must not become a directory
+            raise BadInput("type s3://BUCKET/PREFIX, or the path of a directory such as /mnt/backups")
+        return build_store(StoreFlags(answer, flags.endpoint, flags.region), known)
+
+    otherwise = f"The inventory has these stores: {', '.join(known)}." if known else "Press Enter to decide later."
+    print_warning(f"Where do the backups go? Type s3://BUCKET/PREFIX or the path of a directory. {otherwise}")
+    return ask_value("Store:", parse_answer)
+
+
+def build_store(flags: StoreFlags, known: Mapping[str, Store]) -> ChosenStore:
+    if (flags.endpoint or flags.region) and not is_s3_address(flags.address):
+        raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
+    if flags.address in known:
+        return ChosenStore(flags.address, known[flags.address], is_new=False)
+    if known and not set(flags.address) & set("/:"):
+        raise BadInput(f"the inventory has no store {flags.address!r}; it has: {', '.join(known)}; nothing was done")
+    settings = build_s3_settings(flags) if is_s3_address(flags.address) else build_directory_settings(flags.address)
+    if name := find_same_store(settings, known):
+        return ChosenStore(name, known[name], is_new=False)
+    if settings.s3 is None:
+        note = "If this directory is on a disk of this machine, the backups are lost together with the machine."
+        return ChosenStore(choose_store_name(known), settings, is_new=True, note=note)
+    if finding := explain_expiring_credentials():
+        return ChosenStore(choose_store_name(known), settings, is_new=True, finding=finding)
+    keys = {name: os.environ.get(variable, "") for name, variable in KEY_VARIABLES.items()}
+    if all(keys.values()):
+        return ChosenStore(choose_store_name(known), settings, is_new=True, keys=keys)
+    return ChosenStore(choose_store_name(known), settings, is_new=True, note=describe_credentials(os.environ))
+
+
+def build_directory_settings(address: str) -> Store:
+    return Store(directory=str(expand_path(parse_directory_address(address))))
+
+
+def build_s3_settings(flags: StoreFlags) -> Store:
+    """Build settings that name endpoint, region and authority themselves, wherever these were found."""
+    from activities.adapters.s3_environment import read_aws_defaults
+
+    defaults = read_aws_defaults(os.environ)
+    endpoint = flags.endpoint or defaults.endpoint
+    found = {
+        "endpoint": endpoint,
+        "path_style": bool(endpoint),
+        "region": flags.region or defaults.region,
+        "ca": defaults.ca and str(expand_path(defaults.ca)),
+    }
+    return parse_s3_address(flags.address, {name: value for name, value in found.items() if value})
+
+
+def explain_expiring_credentials() -> str:
+    """Say that the credentials of this command will expire; "" if nothing shows that."""
+    from activities.adapters.s3_environment import read_aws_defaults
+
+    setting = read_aws_defaults(os.environ).expiring_setting
+    return setting and (
+        f"Your S3 credentials are temporary, because {setting} is set. Backups fail when they expire. Give the "
+        "daemon lasting keys or a role; see `quorate page stores`."
+    )
+
+
+def describe_credentials(environment: Mapping[str, str]) -> str:
+    """Say what the daemon needs to find the same credentials as this command."""
+    if named := [f"{name}={environment[name]}" for name in CREDENTIAL_VARIABLES if environment.get(name)]:
+        return f"To find the S3 credentials, the daemon needs this in its environment: {' '.join(named)}"
+    return "The S3 credentials come from ~/.aws or from the role of this machine. Run the daemon under this account."
