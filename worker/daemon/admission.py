@@ -22,8 +22,8 @@ from quorate.inventory.models import Cluster
 from quorate.runbooks.adopt import NodeTraces, find_adoption_point
 from quorate.schedule.temporal_names import get_run_workflow_id
 from worker.daemon.inventory_reload import InventoryInForce
-from worker.daemon.wanted_schedules import DueRun, list_wanted_schedules
 from worker.inventory_file import Settings
+from worker.service.wanted_schedules import DueRun, list_wanted_schedules
 from worker.state.removed_members import RemovedMemberNotes
 from workflows.admission import ADMIT_ACTIVITY
 
