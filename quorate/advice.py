@@ -1,6 +1,7 @@
 """Advice: the command that a person should run next. It is a value until it is printed or stored."""
 
 import shlex
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 PROGRAM = "quorate"
@@ -58,6 +59,7 @@ class Advice:
 
 
 NO_ADVICE = Advice()
+AdviceFormat = Callable[[Advice], str]  # how a front end writes advice; `str` writes it without root options
 
 
 def advise(command: str, *arguments: str, comment: str = "", then: Advice | None = None) -> Advice:
