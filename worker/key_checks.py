@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from activities.adapters.signing_key import load_signing_key
 from activities.streams.encryption import decrypt_stream
 from quorate.backup.untrusted_backups import format_trust_line
-from quorate.errors import Denied, Refusal
+from quorate.errors import Denied, QuorateError, Refusal
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 
 if TYPE_CHECKING:
@@ -31,6 +31,14 @@ def check_encryption(cipher: "Cipher", policy: "Backup") -> str:
     assert b"".join(decrypt_stream(cipher, sealed, policy.recipients, policy.identities, "a test text")) == SAMPLE
     count = len(policy.recipients)
     return f"backups are encrypted for {count} key{'s' if count > 1 else ''}, and this machine can decrypt them"
+
+
+def can_decrypt_sample(cipher: "Cipher", ciphertext: bytes, identity: str) -> bool:
+    """Tell whether the identity decrypts `ciphertext` to `SAMPLE`."""
+    try:
+        return b"".join(cipher.decrypted((ciphertext,), (identity,), "a test text")) == SAMPLE
+    except QuorateError:
+        return False
 
 
 def check_signing_key(signing: "KeySigner", trust: tuple[str, ...]) -> str:
