@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from activities.user_files import read_user_file
+from quorate.advice import Advice, advise
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.parser import parse_with_warnings
@@ -18,6 +19,8 @@ STATE_DIR_LINE = re.compile(r"""^state_dir:[ \t]*(["']?)(/.*?)\1[ \t]*(?:[ \t]#.
 
 @dataclass(frozen=True, slots=True)
 class Settings:
+    """An inventory, and the file that it was read from."""
+
     path: Path
     inventory: Inventory
     warnings: tuple[str, ...] = ()  # what is valid but probably not meant, each as `FILE:LINE: field: what`
@@ -34,8 +37,8 @@ class Settings:
     def cluster(self, name: str) -> Cluster:
         """Return a cluster. BadInput lists the existing ones."""
         if name not in self.inventory.clusters:
-            known = ", ".join(sorted(self.inventory.clusters))
-            raise BadInput(f"there is no cluster {name!r} in {self.path}; clusters: {known}")
+            names = ", ".join(sorted(self.inventory.clusters))
+            raise BadInput(f"there is no cluster {name!r} in {self.path}; clusters: {names}")
         return self.inventory.clusters[name]
 
     def store(self, cluster: str, name: str = "") -> Store:
@@ -45,22 +48,26 @@ class Settings:
             raise BadInput(f"{cluster} has no store {name!r}; its stores: {', '.join(stores)}")
         return self.inventory.stores[name or stores[0]]
 
+    def advise(self, command: str, *, comment: str = "") -> Advice:
+        """Advise a command of Quorate that names this inventory with `--config`."""
+        return advise(f"--config {self.path} {command}", comment=comment)
 
-def find_inventory_path(option: Path | None) -> Path:
+
+def find_inventory_path(config_option: Path | None) -> Path:
     """Return the first that exists of --config, QUORATE_CONFIG, ./quorate.yaml and /etc/quorate/quorate.yaml."""
-    named = option or (Path(value) if (value := os.environ.get("QUORATE_CONFIG")) else None)
-    path = named or next((Path(place) for place in CONFIG_PLACES if Path(place).is_file()), None)
+    given_path = config_option or (Path(value) if (value := os.environ.get("QUORATE_CONFIG")) else None)
+    path = given_path or next((Path(place) for place in CONFIG_PLACES if Path(place).is_file()), None)
     if path is None:
         raise BadInput(
             f"no inventory found: neither {' nor '.join(CONFIG_PLACES)} exists. If you have one in another place, "
             "name it with --config FILE or QUORATE_CONFIG",
-            next="quorate init USER@HOST --store s3://BUCKET/PREFIX  # or a directory as the store",
+            next=advise("init", "USER@HOST", "--store", "s3://BUCKET/PREFIX", comment="or a directory as the store"),
         )
     return path
 
 
-def load_settings(option: Path | None) -> Settings:
-    path = find_inventory_path(option)
+def load_settings(config_option: Path | None) -> Settings:
+    path = find_inventory_path(config_option)
     try:
         data = read_user_file(path)
     except OSError as error:
@@ -73,10 +80,10 @@ def load_settings(option: Path | None) -> Settings:
 def salvage_settings(path: Path) -> Settings | None:
     """Read only `state_dir` from an invalid inventory, to find its daemon. None unless a daemon has run there."""
     try:
-        found = STATE_DIR_LINE.search(read_user_file(path).decode(errors="replace"))
+        match = STATE_DIR_LINE.search(read_user_file(path).decode(errors="replace"))
     except OSError:
         return None
-    if not found or not os.path.lexists(f"{found[2]}/daemon.lock"):
+    if not match or not os.path.lexists(f"{match[2]}/daemon.lock"):
         return None
-    inventory = Inventory.model_construct(apiVersion="quorate/v1", state_dir=found[2], stores={}, clusters={})
+    inventory = Inventory.model_construct(apiVersion="quorate/v1", state_dir=match[2], stores={}, clusters={})
     return Settings(path.resolve(), inventory)

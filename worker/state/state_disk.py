@@ -3,14 +3,16 @@
 import shutil
 from pathlib import Path
 
+from quorate.advice import Advice
+
 FULL_BYTES = 1 << 20
 LOW_BYTES = 256 << 20  # enough for a month of operations and the server's own files
 
 
 def get_free_bytes(state: Path) -> int:
     """Return the free space where the directory is, or will be."""
-    there = next(each for each in (state, *state.parents) if each.exists())
-    return shutil.disk_usage(there).free
+    existing = next(each for each in (state, *state.parents) if each.exists())
+    return shutil.disk_usage(existing).free
 
 
 def explain_full_disk(state: Path) -> str:
@@ -20,5 +22,9 @@ def explain_full_disk(state: Path) -> str:
     return f"the disk of {state} is full, so neither the audit trail nor the embedded Temporal server can write"
 
 
+def advise_freeing_disk(state: Path) -> Advice:
+    return Advice(f"df -h {state}", comment="free space; then the daemon continues by itself")
+
+
 def format_disk_remedy(state: Path) -> str:
-    return f"df -h {state}  # free space; then the daemon continues by itself"
+    return str(advise_freeing_disk(state))
