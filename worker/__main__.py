@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from quorate.errors import BadInput, Detached, QuorateError, Unreachable
 
 if TYPE_CHECKING:
-    from worker.cli.common.options import CliContext
+    from worker.cli.common.context import CliContext
 
 # pydantic asks every installed distribution whether it is a plugin. None is, and that costs a tenth of a command's
 # start time.
@@ -49,7 +49,7 @@ def answer(words: list[str]) -> int:
 
     The codes are those of quorate/errors.py, 1 for a defect of Quorate, and 130 for an interrupt.
     """
-    from worker.cli.common.options import CliContext
+    from worker.cli.common.context import CliContext
 
     here = CliContext()
     try:
@@ -74,7 +74,7 @@ def run_app(words: list[str], here: "CliContext") -> int:
     import typer
 
     from worker.cli.app import app
-    from worker.cli.common.options import print_warning
+    from worker.cli.common.output import print_warning
 
     try:
         return int(app(words, standalone_mode=False, obj=here, prog_name="quorate") or 0)
@@ -99,11 +99,12 @@ def wants_json(words: list[str]) -> bool:
 
 def report_error(error: QuorateError, here: "CliContext", *, json: bool) -> None:
     """Print the error: one JSON object for scripts; the message and the next command for people."""
-    from worker.cli.common.options import error_json, print_json, print_warning
+    from worker.cli.common.output import print_json, print_warning
     from worker.cli.views.terminal import format_error_lines
+    from worker.service.json.values import error_json
 
     if json:
-        print_json({"error": error_json(error, here)})
+        print_json({"error": error_json(error, here.format_advice)})
         return
     lines = format_error_lines(str(error), here.format_advice(error.next) if error.next else "")
     print_warning(lines.removeprefix("error: ") if isinstance(error, Detached) else lines)

@@ -23,11 +23,11 @@ from tests.support.e2e.rolling_work import on_node
 from tests.support.full_etcd import fill
 from tests.support.waiting import wait_until
 from tests.support.webhook_server import run_webhook_server
-from worker.cli.common.options import make_operation_id
 from worker.daemon.remedy_watch import RemedyWatch, ServerOperations
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import OperationsClient, connect_client
 from worker.runtime.wiring import Wiring
+from worker.service.inputs import make_operation_id
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 QUOTA_MIB = 64

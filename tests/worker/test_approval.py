@@ -15,7 +15,7 @@ from quorate.ssh_signatures import Signer, SshSignature, parse_public_key
 from tests.support.demo_cluster import INVENTORY
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.views.open_operation import approval_json, format_approval
 
 BOB = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIsQmMWxMv0pPNGx7PaSZuBqMZ0eeXWm2yRQhzNlDkmz"

@@ -13,7 +13,7 @@ from quorate.engine.plan import Plan
 from quorate.rolling.membership_context import MembershipContext
 from quorate.runbooks.scale import plan_scale
 from tests.support.rolling_states import observe, request, settings
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.service.changed_members import complete_watched_change
 
 

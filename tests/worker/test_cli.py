@@ -30,12 +30,12 @@ from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.signing import SIGNING_KEY
 from worker.__main__ import answer
-from worker.cli.common.options import make_operation_id
 from worker.cli.plan import FIELDS as PLAN_FIELDS
 from worker.cli.replace_member import PLAN_FIELDS as REPLACE_PLAN_FIELDS
 from worker.cli.schedule import HISTORY_FIELDS, RUN_FIELDS, SWITCH_FIELDS
 from worker.runtime.operations_client import OperationRun
 from worker.service.cluster_health import choose_shown_operations
+from worker.service.inputs import make_operation_id
 
 pytestmark = pytest.mark.slow
 

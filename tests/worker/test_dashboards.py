@@ -26,9 +26,9 @@ from tests.support.prometheus_rules import run_promtool
 from tests.support.prometheus_server import run_prometheus
 from tests.support.repository import ROOT
 from tests.support.signing import SIGNING_KEY
-from worker.cli.common.options import make_operation_id
 from worker.daemon.health import DaemonReadiness
 from worker.daemon.metrics_server import serve_metrics
+from worker.service.inputs import make_operation_id
 
 NAMES = sorted(DASHBOARDS)
 

@@ -12,7 +12,8 @@ from tests.support.documented_commands import root
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.interface import commands
 from worker.cli.adopt import show_adoption
-from worker.cli.common.options import CliContext, OutputForm
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import OutputForm
 from worker.cli.views.drill_plan import render_drill_plan
 from worker.scenarios import list_shipped_scenarios, read_scenario
 

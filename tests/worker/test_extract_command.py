@@ -7,7 +7,7 @@ import typer
 
 from quorate.backup.catalogue import BackupIndex
 from tests.support.manifests import manifest
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.snapshots_extract import extract, format_older_backup_command
 
 OLD, NEW = manifest(800), manifest(900)

@@ -12,7 +12,7 @@ from quorate.errors import Refusal
 from quorate.runbooks.drill import DrillResult
 from tests.support.demo_cluster import INVENTORY
 from worker.__main__ import answer
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.service.record_lookup import record_outcome
 
 pytestmark = pytest.mark.slow

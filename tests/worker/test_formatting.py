@@ -1,16 +1,9 @@
 import pytest
 
 from quorate.engine.operation import OperationProgress, StepRecord
-from worker.cli.views.format import (
-    OperationView,
-    PlaceActivity,
-    TextColours,
-    format_seconds,
-    format_size,
-    format_table,
-    parse_byte_count,
-    render_step_tree,
-)
+from quorate.text.quantities import format_seconds, format_size
+from worker.cli.views.format import TextColours, format_table
+from worker.cli.views.step_tree import OperationView, PlaceActivity, parse_byte_count, render_step_tree
 from worker.cli.views.terminal import prepare_for_terminal
 
 TITLES = {"claim": "Claim every node", "stage": "Stage", "start": "Start etcd"}

@@ -21,7 +21,8 @@ from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from worker.__main__ import answer
-from worker.cli.common.options import CliContext, OutputForm
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import OutputForm
 from worker.cli.status import render_overview, render_recovery_options
 from worker.cli.views.format import TextColours
 from worker.cli.views.results import print_result, render_restore_result

@@ -15,12 +15,13 @@ from quorate.etcd.members import ListedMember
 from quorate.monitoring.metrics import estimate_snapshot_loss
 from quorate.node.certificates import Certificate
 from quorate.node.probe import NodeState, UnitState
+from quorate.text.quantities import format_short_duration
 from tests.support.command_lines import API_SERVER_UNIT, cluster_with_api_servers, node_with_flags
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.status import render_overview
-from worker.cli.views.format import TextColours, format_short_duration, wrap_text
+from worker.cli.views.format import TextColours, wrap_text
 from worker.cli.views.inspect import cluster_health_json, render_cluster
 from worker.cli.views.terminal import measure_text, prepare_for_terminal
 from worker.service.cluster_health import ClusterHealth

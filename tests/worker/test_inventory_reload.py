@@ -11,7 +11,7 @@ from quorate.errors import BadInput
 from quorate.restore.removed_members import RemovedMember
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, RECIPIENT, format_inventory
 from tests.support.rolling_states import entry, url
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.daemon import inventory_reload
 from worker.daemon.inventory_reload import QUIET_POLLS, InventoryInForce, InventoryWatch
 from worker.daemon.registry import WORKFLOWS

@@ -55,13 +55,13 @@ from tests.support.etcd_processes import run_etcd
 from tests.support.manifests import BACKUP_TIME
 from tests.support.signing import SIGNING_KEY
 from tests.support.webhook_server import WebhookServer, run_webhook_server
-from worker.cli.common.options import make_operation_id
 from worker.daemon.health import DaemonReadiness
 from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard, serve_metrics
 from worker.daemon.monitor import measure_schedules
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.daemon_status import read_status_file
 from worker.runtime.wiring import Wiring
+from worker.service.inputs import make_operation_id
 from worker.state.operation_record import parse_start_time
 
 pytestmark = pytest.mark.slow

@@ -30,9 +30,9 @@ from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster
 from tests.support.demo_cluster import INVENTORY
 from tests.support.sample_reports import drill_result
 from tests.support.webhook_server import WebhookServer, run_webhook_server
-from worker.cli.common.options import make_operation_id
 from worker.daemon.webhook_notifications import GIVEN_UP_S, DeadMansSwitch, NotificationOutbox
 from worker.runtime.proxies import find_proxy
+from worker.service.inputs import make_operation_id
 
 SECRET = "T000-B000-hush"
 

@@ -12,7 +12,7 @@ from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress, S
 from quorate.engine.plan import HoldChoice
 from quorate.operation_ids import format_operation_id
 from quorate.ssh_signatures import Signer
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.watch import choose_main_operation
 from worker.runtime.activity_status import ActivityStatus

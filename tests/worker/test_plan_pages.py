@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.operations_on_fakes import OperationsOnFakes
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.views.plan import render_plan
 
 STOPPED_FOR_GOOD = "cannot start until `quorate thaw`"

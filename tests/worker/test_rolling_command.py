@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.common.rolling_command import advise_after_refusal
 
 

@@ -52,7 +52,7 @@ from tests.support.demo_cluster import INVENTORY, SSH
 from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
 from tests.support.signing import SIGNING_KEY
-from worker.cli.common.options import OutputForm
+from worker.cli.common.output import OutputForm
 from worker.cli.common.rolling_command import RollingCommand
 from worker.daemon.schedules import ORPHANED_NOTE, reconcile_schedule, reconcile_schedules
 from worker.inventory_file import Settings

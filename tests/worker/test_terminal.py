@@ -17,7 +17,8 @@ from quorate.etcd.key_differences import compare_keys
 from tests.support.demo_plans import plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from worker.__main__ import report_error
-from worker.cli.common.options import CliContext, print_document, print_json, print_text, print_warning
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import print_document, print_json, print_text, print_warning
 from worker.cli.snapshots import render_bundle_files
 from worker.cli.status import render_finding
 from worker.cli.views.format import TextColours, format_table

@@ -24,7 +24,7 @@ from quorate.inventory.remedy_policy import FaultKind
 from quorate.remote.command import Command, build_node
 from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import etcd_node, observe, settings
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.schedule import format_schedule_notes
 from worker.cli.status import render_remedy
 from worker.runtime.activity_status import read_activity

@@ -3,15 +3,9 @@
 import typer
 
 from quorate.errors import BadInput, Failed
-from worker.cli.common.options import (
-    OperationId,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    json_errors,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.options import OperationId, OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text
 
 FIELDS = ("operation", "accepted")
 

@@ -5,25 +5,16 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from quorate.text.step_titles import reword_step_title
+from worker.cli.common.context import CliContext, cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.follow import HOUR, OperationFollower
-from worker.cli.common.options import (
-    ActorOption,
-    CliContext,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-    cli_context,
-    get_actor,
-    json_errors,
-    parse_duration_option,
-    print_text,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm, print_text
 from worker.cli.common.planned_command import has_free_daemon
 from worker.cli.plan import plan_json
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import print_result
+from worker.service.inputs import get_actor, parse_duration_option
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AdoptedOperation

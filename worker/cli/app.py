@@ -48,9 +48,12 @@ from worker.cli import (
     version,
     watch,
 )
-from worker.cli.common.options import OutputForm, OutputOption, cli_context, parse_duration_option
+from worker.cli.common.context import cli_context
+from worker.cli.common.options import OutputOption
+from worker.cli.common.output import OutputForm
 from worker.cli.help import show_help
 from worker.cli.views.help_screen import install_help_screens
+from worker.service.inputs import parse_duration_option
 
 app = typer.Typer(
     name="quorate",

@@ -7,26 +7,16 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput, Refusal
+from worker.cli.common.context import CliContext, cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
-from worker.cli.common.options import (
-    ActorOption,
-    CliContext,
-    OperationId,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    json_errors,
-    print_document,
-    print_json,
-    print_text,
-    print_warning,
-)
+from worker.cli.common.options import ActorOption, OperationId, OutputOption
+from worker.cli.common.output import OutputForm, print_document, print_json, print_text, print_warning
 from worker.cli.views.open_operation import (
     approval_json,
     format_approval,
     format_approval_command,
 )
+from worker.service.inputs import get_actor
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval

@@ -7,16 +7,9 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from quorate.errors import BadInput, Corrupt
-from worker.cli.common.options import (
-    OperationId,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_colours,
-    json_errors,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.options import OperationId, OutputOption
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
 
 if TYPE_CHECKING:
     from worker.state.operation_record import OperationRecord
@@ -110,7 +103,7 @@ def parse_audit_records(record: "OperationRecord") -> list[dict[str, Any]]:
 
 def build_audit_rows(records: list[dict[str, Any]]) -> list[list[str]]:
     """Build one row for each action and its outcome, in the order in which they began."""
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     outcomes = {(each["chain"], each.get("of")): each for each in records if each.get("event") == "outcome"}
     out = [["TIME", "ACTOR", "PLACE", "STEP", "EXIT", "TOOK", "WHAT"]]
@@ -144,7 +137,7 @@ def format_exit(record: dict[str, Any], end: dict[str, Any]) -> str:
 
 
 def format_action_time(record: dict[str, Any], end: dict[str, Any]) -> str:
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     if not end:
         return ""

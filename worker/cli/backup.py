@@ -5,20 +5,12 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import Detached, Failed, OtherInventory, QuorateError, StillRunning
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-    cli_context,
-    get_actor,
-    json_errors,
-    make_operation_id,
-    parse_duration_option,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm
 from worker.cli.views.results import print_result
+from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
 
 if TYPE_CHECKING:
     from quorate.engine.runbook import RunbookResult

@@ -6,7 +6,9 @@ from typing import Any
 
 import typer
 
-from worker.cli.common.options import OutputForm, OutputOption, cli_context, print_json, print_text, print_warning
+from worker.cli.common.context import cli_context
+from worker.cli.common.options import OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 
 app = typer.Typer(help="Check and show the inventory file.", no_args_is_help=True, rich_markup_mode=None)
 

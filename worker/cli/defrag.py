@@ -5,22 +5,13 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    get_colours,
-    json_errors,
-    make_operation_id,
-    print_json,
-    print_text,
-    to_json_value,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
 from worker.cli.common.planned_command import ConfirmOption, ask_for_name, check_confirmation, has_free_daemon
+from worker.service.inputs import get_actor, make_operation_id
+from worker.service.json.values import to_json_value
 
 if TYPE_CHECKING:
     from activities.cluster.database_space import DatabaseSpace
@@ -114,7 +105,7 @@ def render_database_space(cluster: str, seen: "dict[str, EtcdStatus]") -> str:
     from quorate.diagnosis.versions import is_outdated_patch
     from quorate.etcd.defragmentation import list_nospace_members
     from quorate.etcd.membership import order_leader_last
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
 
     rows = [
         f"  {name}: {format_size(seen[name].db_bytes)}, {format_size(seen[name].db_in_use_bytes)} in use"
@@ -139,7 +130,7 @@ def render_database_space(cluster: str, seen: "dict[str, EtcdStatus]") -> str:
 
 
 def render_defrag_result(result: "SpaceResult") -> str:
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
 
     lines = [f"{get_colours().state('done')}  compacted to revision {result.revision}"]
     lines += [

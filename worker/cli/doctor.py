@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from worker.cli.common import completion
-from worker.cli.common.options import CliContext, cli_context, get_colours, print_json, print_text, to_json_value
+from worker.cli.common.context import CliContext, cli_context
+from worker.cli.common.output import get_colours, print_json, print_text
 from worker.service.doctor.check import (
     UNREACHABLE,
     DoctorCheck,
@@ -23,6 +24,8 @@ from worker.service.doctor.check import (
 from worker.service.doctor.credentials import check_certificates
 from worker.service.doctor.machine import check_own_machine
 from worker.service.doctor.node import check_etcd, check_jump_host, check_node
+from worker.service.exit_codes import FINDINGS
+from worker.service.json.values import to_json_value
 
 if TYPE_CHECKING:
     from quorate.inventory.machines import Member
@@ -30,7 +33,6 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.wiring import Wiring
 
-FINDINGS = 3
 
 OptionalCluster = Annotated[
     str,

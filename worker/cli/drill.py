@@ -7,26 +7,16 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from quorate.runbooks import get_runbook
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.follow import OperationFollower
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-    cli_context,
-    get_actor,
-    get_colours,
-    json_errors,
-    make_operation_id,
-    parse_duration_option,
-    print_json,
-    print_text,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
 from worker.cli.common.planned_command import check_confirmed_name
 from worker.cli.views.drill_plan import render_drill_plan
-from worker.cli.views.results import FINDINGS, print_result
+from worker.cli.views.results import print_result
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -211,7 +201,7 @@ def render_coverage(rows: tuple["DrillCoverage", ...]) -> str:
 
 
 def format_drill_age(at: "datetime | None", now: "datetime") -> str:
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     return format_seconds((now - at).total_seconds()) if at else "-"
 

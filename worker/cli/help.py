@@ -6,7 +6,7 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli.common import completion
-from worker.cli.common.options import print_text
+from worker.cli.common.output import print_text
 
 CommandWords = Annotated[
     list[str] | None,

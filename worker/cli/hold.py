@@ -7,19 +7,12 @@ import typer
 
 from quorate.errors import Refusal, StillRunning
 from quorate.runbooks import get_runbook
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower
-from worker.cli.common.options import (
-    ActorOption,
-    OperationId,
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-    cli_context,
-    get_actor,
-    json_errors,
-    parse_duration_option,
-)
+from worker.cli.common.options import ActorOption, OperationId, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm
 from worker.cli.views.results import print_result
+from worker.service.inputs import get_actor, parse_duration_option
 
 if TYPE_CHECKING:
     from quorate.engine.runbook import RunbookResult

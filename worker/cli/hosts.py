@@ -8,26 +8,17 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli.common import completion
-from worker.cli.common.options import (
-    ActorOption,
-    CliContext,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    get_colours,
-    json_errors,
-    make_operation_id,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.options import ActorOption, OutputOption
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
+from worker.service.exit_codes import FINDINGS, UNREACHABLE
+from worker.service.inputs import get_actor, make_operation_id
 
 if TYPE_CHECKING:
     from activities.cluster.host_key_trust import HostKeyComparison, PinnedHostKeys
     from quorate.remote.command import Node
     from worker.runtime.wiring import Wiring
 
-FINDINGS, UNREACHABLE = 3, 6
 PARALLEL = 16
 FINGERPRINT = re.compile(r"SHA256:[A-Za-z0-9+/]{43}")
 TRUST_FIELDS = (

@@ -10,23 +10,16 @@ import typer
 from quorate.advice import decode_advice
 from quorate.errors import BadInput, HostKeyChanged, QuorateError, Unreachable
 from worker.cli.common.command_line import is_given
-from worker.cli.common.options import (
-    ActorOption,
-    CliContext,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    make_operation_id,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import CliContext, cli_context
+from worker.cli.common.options import ActorOption, OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import get_actor, make_operation_id
 
 if TYPE_CHECKING:
     from worker.service.setup.destinations import Destinations
     from worker.service.setup.discovery import InitOptions
 
-FINDINGS = 3
 AGENT_IDENTITY = "agent"
 REPEAT = "quorate init …"  # stands for the typed command in the `next` of an error
 PARAMETER_BY_FLAG = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "where"}
@@ -296,7 +289,7 @@ def complete_init_command(advice: str, here: CliContext) -> str:
     """Put the typed command into the advice of an error, without the values that the advice replaces."""
     added = advice.partition("  # ")[0]
     typed = here.typed(without=[name for flag, name in PARAMETER_BY_FLAG.items() if flag in added])
-    return advice.replace(REPEAT, typed, 1)
+    return advice.replace(REPEAT, str(typed), 1)
 
 
 def build_identity_reference(identity: str) -> str:

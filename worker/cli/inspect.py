@@ -9,25 +9,16 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.common.options import (
-    CliContext,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_colours,
-    get_columns,
-    print_json,
-    print_text,
-    print_warning,
-)
+from worker.cli.common.context import CliContext, cli_context
+from worker.cli.common.options import ClusterName, OutputOption
+from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_text, print_warning
 from worker.cli.views.terminal import CLEAR_SCREEN
+from worker.service.exit_codes import FINDINGS
 
 if TYPE_CHECKING:
     from worker.runtime.wiring import Wiring
     from worker.service.cluster_health import ClusterHealth
 
-FINDINGS = 3
 EVERY_S = 5.0
 EVERY_S_MIN = 1.0  # every survey queries all nodes and members
 

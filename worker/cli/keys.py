@@ -9,16 +9,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from quorate.errors import BadInput, QuorateError
-from worker.cli.common.options import (
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    StoreName,
-    cli_context,
-    json_errors,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.options import ClusterName, OutputOption, StoreName
+from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.service.exit_codes import FINDINGS
 
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest
@@ -26,7 +20,6 @@ if TYPE_CHECKING:
     from quorate.ports import Cipher
     from worker.runtime.wiring import Wiring
 
-FINDINGS = 3
 LS_FIELDS = ("cluster", "recipients", "identities", "newest", "still_for")
 TEST_FIELDS = ("cluster", "snapshot", "ok", "size_bytes", "sha256", "identity")
 ROTATE_FIELDS = ("cluster", "recipient", "file", "needed_for", "next")

@@ -6,16 +6,11 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.options import (
-    OutputForm,
-    OutputOption,
-    cli_context,
-    parse_duration_option,
-    print_json,
-    print_text,
-)
-
-FINDINGS = 3
+from worker.cli.common.context import cli_context
+from worker.cli.common.options import OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import parse_duration_option
 
 app = typer.Typer(help="Make a kit for recovery from an empty machine.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -35,7 +30,7 @@ def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = Out
     The kit has the inventory, the host keys, the restore tools, the runbooks, and Quorate with its libraries. It has
     no private key and no password.
     """
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
     from worker.service.kit_archive import export_kit as exported
     from worker.service.kit_archive import sum_sizes
 

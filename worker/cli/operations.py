@@ -9,16 +9,9 @@ import typer
 from quorate.errors import QuorateError
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.step_titles import reword_step_title
-from worker.cli.common.options import (
-    CliContext,
-    OperationId,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_colours,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import CliContext, cli_context
+from worker.cli.common.options import OperationId, OutputOption
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
 from worker.cli.views.open_operation import (
     format_waiting,
     open_operation_json,
@@ -159,7 +152,8 @@ def compute_plan_digest(record: "OperationRecord") -> str | None:
 
 
 def render_operation(found: "OperationRecord", here: CliContext) -> str:
-    from worker.cli.views.format import format_seconds, format_table
+    from quorate.text.quantities import format_seconds
+    from worker.cli.views.format import format_table
     from worker.cli.views.plan import render_plan
     from worker.cli.views.results import render_restore_result
     from worker.state.operation_record import read_plan

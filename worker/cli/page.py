@@ -4,7 +4,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from worker.cli.common.options import OutputForm, OutputOption, print_json, print_text
+from worker.cli.common.options import OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text
 
 if TYPE_CHECKING:
     from worker.service.page_index import PageIndex

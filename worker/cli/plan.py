@@ -7,20 +7,12 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli.common import completion
-from worker.cli.common.options import (
-    CliContext,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    StoreName,
-    cli_context,
-    get_actor,
-    json_errors,
-    make_operation_id,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.options import ClusterName, OutputOption, StoreName
+from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.views.plan import list_step_hosts, render_plan
+from worker.service.exit_codes import REFUSED_EXIT
+from worker.service.inputs import get_actor, make_operation_id
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -29,7 +21,6 @@ if TYPE_CHECKING:
     from quorate.engine.plan import Gate, Plan, RecoveryOption
     from worker.inventory_file import Settings
 
-REFUSED_EXIT = 4
 FIELDS = ("cluster", "snapshot", "digest", "refusals", "overrides", "steps", "losses")
 # Names of the parameters that select the source of the data.
 SOURCE_PARAMETERS = ("snapshot", "from_member", "from_kept")
@@ -211,7 +202,7 @@ def format_patient_retry(plan: "Plan", here: CliContext) -> str:
 
     if not plan.ways or plan.ways[0].id != LONGER_LOOK_OPTION:
         return ""
-    return here.format_advice(format_longer_look(here.typed().removeprefix("quorate ")))
+    return here.format_advice(format_longer_look(str(here.typed()).removeprefix("quorate ")))
 
 
 def build_restore_request(

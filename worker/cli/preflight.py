@@ -6,23 +6,13 @@ import typer
 
 from quorate.errors import BadInput, Refusal
 from worker.cli.common import completion
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    get_colours,
-    json_errors,
-    make_operation_id,
-    parse_duration_option,
-    print_json,
-    print_text,
-    to_json_value,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
 from worker.cli.plan import OverrideGateOption, ReasonOption, check_gates
+from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
+from worker.service.json.values import to_json_value
 
 if TYPE_CHECKING:
     from quorate.rolling.preflight import PreflightPlan

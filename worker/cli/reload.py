@@ -7,23 +7,17 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from quorate.errors import BadInput, NoDaemon, StillRunning
-from worker.cli.common.options import (
-    ActorOption,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    json_errors,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.options import ActorOption, OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import get_actor
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.inventory_status import InventoryStatus
 
 ANSWER_S = 60.0
-FINDINGS = 3
 
 
 def reload(ctx: typer.Context, *, who: ActorOption = "", output: OutputOption = OutputForm.TABLE) -> int:

@@ -7,19 +7,11 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli.common import completion
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption
 from worker.cli.common.follow import HOUR
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-    cli_context,
-    json_errors,
-    print_json,
-    print_text,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.common.planned_command import (
     BreakGlassOption,
     ConfirmOption,
@@ -29,7 +21,6 @@ from worker.cli.common.planned_command import (
     run_planned_command,
 )
 from worker.cli.plan import (
-    REFUSED_EXIT,
     OverrideGateOption,
     PlanOnlyOption,
     ReasonOption,
@@ -39,6 +30,7 @@ from worker.cli.plan import (
 )
 from worker.cli.plan import plan_json as plan_object
 from worker.cli.views.plan import format_way_forward, get_replaced_member, render_plan
+from worker.service.exit_codes import REFUSED_EXIT
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationRequest

@@ -10,21 +10,12 @@ import typer
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Corrupt, QuorateError
 from worker.cli.common import completion
-from worker.cli.common.options import (
-    ActorOption,
-    CliContext,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    get_colours,
-    json_errors,
-    print_document,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption
+from worker.cli.common.output import OutputForm, get_colours, print_document, print_json, print_text
 from worker.cli.views.help_screen import HelpGroup
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import get_actor
 
 if TYPE_CHECKING:
     from typer._click import Context
@@ -33,7 +24,6 @@ if TYPE_CHECKING:
     from quorate.report.document import ComparedOperation, Report
     from quorate.report.trends import OperationTrend
 
-FINDINGS = 3
 MAKE = "make"
 VERIFY_FIELDS = ("file", "operation", "form", "verdict", "key", "fingerprint", "vouched")
 ROW_FIELDS = ("operation", "kind", "at", "outcome", "verdict", "rto_s", "rpo_least_s", "rpo_most_s", "duration_s")

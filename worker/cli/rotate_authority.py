@@ -4,13 +4,8 @@ import typer
 
 from worker.cli.common.dry_run import DryRunOption
 from worker.cli.common.follow import HOUR
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm
 from worker.cli.common.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
 from worker.cli.common.rolling_command import RollingCommand
 from worker.cli.plan import OverrideGateOption, ReasonOption

@@ -10,22 +10,13 @@ import typer
 from quorate.errors import BadInput, Busy, Refusal, StillRunning
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.common import completion
+from worker.cli.common.context import CliContext, cli_context, json_errors
 from worker.cli.common.follow import open_operations
-from worker.cli.common.options import (
-    ActorOption,
-    CliContext,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    get_colours,
-    json_errors,
-    make_operation_id,
-    print_json,
-    print_text,
-    to_json_value,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import get_actor, make_operation_id
+from worker.service.json.values import to_json_value
 
 if TYPE_CHECKING:
     from temporalio.client import Client
@@ -34,7 +25,6 @@ if TYPE_CHECKING:
     from worker.service.schedule_status import ScheduleRun, ScheduleStatus
     from worker.service.wanted_schedules import WantedSchedule
 
-FINDINGS = 3
 BEGINS_S, POLL_S = 20.0, 0.2
 RUNS_LISTED = 20
 STATE_FIELDS = ("timing", "next", "last", "paused", "note", "missed", "skipped", "findings")

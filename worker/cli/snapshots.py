@@ -5,7 +5,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from worker.cli.common import completion
-from worker.cli.common.options import OutputForm, OutputOption, StoreName, cli_context, print_json, print_text
+from worker.cli.common.context import cli_context
+from worker.cli.common.options import OutputOption, StoreName
+from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.snapshots_browse import browse
 from worker.cli.snapshots_extract import extract
 from worker.cli.snapshots_import import import_snapshot
@@ -13,6 +15,7 @@ from worker.cli.snapshots_protect import protect, unprotect
 from worker.cli.snapshots_prune import prune
 from worker.cli.snapshots_verify import pull, verify
 from worker.cli.views.terminal import join_lines
+from worker.service.exit_codes import FINDINGS
 from worker.service.snapshot_lookup import SnapshotId, find_snapshot, read_backup_index
 
 if TYPE_CHECKING:
@@ -23,7 +26,6 @@ if TYPE_CHECKING:
     from quorate.backup.marks import MarkState
     from worker.runtime.wiring import Wiring
 
-FINDINGS = 3
 SNAPSHOTS_SHOWN = 100  # people do not read more
 NO_DIRECTORY = "in no directory"
 
@@ -165,7 +167,7 @@ def marks_json(marks: "MarkState") -> dict[str, Any]:
 
 def format_proof(each: "Manifest", marks: "MarkState", now: "datetime") -> str:
     """Say how the backup was verified last, and when. Every backup was read back before it was published."""
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     known = {"restored": marks.restored, "verified": marks.verified, "read back": each.created_at}
     if marks.restored == marks.verified:
@@ -179,7 +181,8 @@ def render_snapshots(
 ) -> str:
     from datetime import UTC, datetime
 
-    from worker.cli.views.format import format_seconds, format_size, format_table
+    from quorate.text.quantities import format_seconds, format_size
+    from worker.cli.views.format import format_table
 
     now = datetime.now(UTC)
     rows = [["SNAPSHOT", "AGE", "REVISION", "SIZE", "STORED", "ETCD", "CLUSTER ID", "OUTCOME", "PROVED"]]

@@ -12,9 +12,12 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
+from worker.cli.common.context import cli_context
 from worker.cli.common.interrupts import cleanup_on_interrupt, ctrl_c_for_child
-from worker.cli.common.options import ActorOption, StoreName, cli_context, get_actor, make_operation_id, print_warning
+from worker.cli.common.options import ActorOption, StoreName
+from worker.cli.common.output import print_warning
 from worker.cli.snapshots_extract import REMOVING_NOTICE, build_session_request
+from worker.service.inputs import get_actor, make_operation_id
 from worker.service.snapshot_lookup import SnapshotId
 
 if TYPE_CHECKING:

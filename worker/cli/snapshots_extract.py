@@ -13,22 +13,13 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
+from worker.cli.common.context import CliContext, cli_context, json_errors
 from worker.cli.common.interrupts import cleanup_on_interrupt
-from worker.cli.common.options import (
-    ActorOption,
-    CliContext,
-    OutputForm,
-    OutputOption,
-    StoreName,
-    cli_context,
-    get_actor,
-    json_errors,
-    make_operation_id,
-    print_json,
-    print_text,
-    to_json_value,
-)
+from worker.cli.common.options import ActorOption, OutputOption, StoreName
+from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.snapshots_verify import map_file_errors
+from worker.service.inputs import get_actor, make_operation_id
+from worker.service.json.values import to_json_value
 from worker.service.snapshot_lookup import SnapshotId
 
 if TYPE_CHECKING:
@@ -168,7 +159,7 @@ def format_older_backup_command(here: CliContext, shelf: "BackupIndex", snapshot
     """Return the typed command for the previous backup, which may contain what is missing here."""
     ids = [each.id for each in shelf.manifests]
     before = ids[: ids.index(snapshot)]
-    return here.typed(verb=f"snapshots extract {before[-1]}", without=("snapshot", "output")) if before else ""
+    return str(here.typed(verb=f"snapshots extract {before[-1]}", without=("snapshot", "output"))) if before else ""
 
 
 def write_files(directory: Path, files: dict[str, str]) -> int:

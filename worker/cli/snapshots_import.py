@@ -8,18 +8,12 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    get_actor,
-    json_errors,
-    make_operation_id,
-    to_json_value,
-)
+from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption
+from worker.cli.common.output import OutputForm
 from worker.cli.views.results import print_result
+from worker.service.inputs import get_actor, make_operation_id
+from worker.service.json.values import to_json_value
 
 if TYPE_CHECKING:
     from quorate.cluster.state import ClusterState

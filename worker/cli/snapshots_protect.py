@@ -6,18 +6,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.common.options import (
-    ActorOption,
-    OutputForm,
-    OutputOption,
-    StoreName,
-    cli_context,
-    get_actor,
-    json_errors,
-    make_operation_id,
-    print_json,
-    print_text,
-)
+from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.options import ActorOption, OutputOption, StoreName
+from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.service.inputs import get_actor, make_operation_id
 from worker.service.snapshot_lookup import SnapshotId
 
 if TYPE_CHECKING:

@@ -10,25 +10,15 @@ import typer
 from quorate.errors import BadInput
 from quorate.runbooks import get_runbook
 from quorate.text.control_characters import show_on_one_line
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption
 from worker.cli.common.follow import HOUR, OperationFollower
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    StoreName,
-    WaitTimeoutOption,
-    cli_context,
-    get_actor,
-    json_errors,
-    make_operation_id,
-    parse_duration_option,
-    print_json,
-    print_text,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption, StoreName, WaitTimeoutOption
+from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.common.planned_command import ConfirmOption
-from worker.cli.views.results import FINDINGS, print_result
+from worker.cli.views.results import print_result
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
 
 if TYPE_CHECKING:
     from quorate.backup.retention import RetentionDecision
@@ -109,7 +99,8 @@ def stray_json(each: "StrayDirectory") -> dict[str, Any]:
 def render_prunable_backups(
     rows: "tuple[RetentionDecision, ...]", strays: "tuple[StrayDirectory, ...]", findings: tuple[str, ...]
 ) -> str:
-    from worker.cli.views.format import format_size, format_table
+    from quorate.text.quantities import format_size
+    from worker.cli.views.format import format_table
 
     cells = [
         [row.manifest.id, format_size(row.manifest.stored_bytes), "; ".join(row.stays) or "can be removed"]

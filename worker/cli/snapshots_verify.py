@@ -12,21 +12,11 @@ import typer
 
 from quorate.errors import BadInput, Corrupt, Failed, Refusal
 from worker.cli.common import completion
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower
-from worker.cli.common.options import (
-    ActorOption,
-    OutputForm,
-    OutputOption,
-    StoreName,
-    WaitTimeoutOption,
-    cli_context,
-    get_actor,
-    json_errors,
-    make_operation_id,
-    parse_duration_option,
-    print_json,
-    print_text,
-)
+from worker.cli.common.options import ActorOption, OutputOption, StoreName, WaitTimeoutOption
+from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
 from worker.service.snapshot_lookup import SnapshotId, find_snapshot
 
 if TYPE_CHECKING:
@@ -267,7 +257,7 @@ def verify_and_mark(wiring: "Wiring", found: "Manifest", store: str, who: str, f
 
 
 def format_sound_snapshot(found: "Manifest", file: Path | None) -> str:
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
 
     sound = f"{found.id} is sound: {format_size(found.size_bytes)}, revision {found.revision}, sha256 {found.sha256}"
     if file is None:

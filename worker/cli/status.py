@@ -6,21 +6,15 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from quorate.errors import NoDaemon, QuorateError, StillRunning
-from worker.cli.common.options import (
-    CliContext,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    gc_disabled,
-    get_colours,
-    get_columns,
-    print_json,
-    print_text,
-    to_json_value,
-)
+from worker.cli.common.context import CliContext, cli_context
+from worker.cli.common.options import OutputOption
+from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_text
 from worker.cli.page import format_page_hint
 from worker.cli.views.open_operation import format_waiting, open_operation_json
 from worker.cli.views.terminal import mark_further_lines
+from worker.service.exit_codes import FINDINGS
+from worker.service.json.values import to_json_value
+from worker.service.settings import gc_disabled
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -32,8 +26,6 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationStatus
     from worker.service.cluster_health import ClusterHealth
-
-FINDINGS = 3
 
 
 def status(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
@@ -90,7 +82,7 @@ def running_operation_json(
 def find_disk_findings(settings: "Settings") -> "tuple[Finding, ...]":
     """Return findings about Quorate's own machine: without space for its records no backup starts."""
     from quorate.diagnosis.finding import Finding
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
     from worker.state import state_disk
 
     if (free := state_disk.get_free_bytes(settings.state)) >= state_disk.LOW_BYTES:
@@ -312,7 +304,7 @@ def format_backup_age(looked: "ClusterHealth", manifest: "Manifest") -> str:
 
 
 def format_time_span(seconds: float) -> str:
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     return format_seconds(seconds)
 

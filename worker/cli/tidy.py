@@ -6,20 +6,11 @@ import typer
 
 from quorate.errors import BadInput
 from quorate.runbooks import get_runbook
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run, format_real_command
 from worker.cli.common.follow import HOUR, OperationFollower
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-    cli_context,
-    json_errors,
-    parse_duration_option,
-    print_json,
-    print_text,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.common.planned_command import (
     ConfirmOption,
     approve_shown_plan,
@@ -29,6 +20,7 @@ from worker.cli.common.planned_command import (
 )
 from worker.cli.plan import plan_json
 from worker.cli.views.results import print_result
+from worker.service.inputs import parse_duration_option
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationRequest
@@ -126,7 +118,8 @@ def kept_data_json(row: "LeftoverDecision") -> dict[str, Any]:
 
 
 def render_kept_data(rows: "tuple[LeftoverDecision, ...]") -> str:
-    from worker.cli.views.format import format_seconds, format_size, format_table
+    from quorate.text.quantities import format_seconds, format_size
+    from worker.cli.views.format import format_table
 
     if not rows:
         return "the nodes that answer have no kept data"

@@ -13,16 +13,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput, NoDaemon, QuorateError, StillRunning, list_error_kinds
-from worker.cli.common.options import (
-    CliContext,
-    OutputForm,
-    OutputOption,
-    cli_context,
-    json_errors,
-    print_json,
-    print_text,
-    print_warning,
-)
+from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.options import OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings

@@ -10,17 +10,12 @@ import typer
 from quorate.errors import BadInput
 from worker.cli.common.dry_run import DryRunOption
 from worker.cli.common.follow import HOUR
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-    parse_duration_option,
-)
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm
 from worker.cli.common.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
 from worker.cli.common.rolling_command import RollingCommand
 from worker.cli.plan import OverrideGateOption, ReasonOption
+from worker.service.inputs import parse_duration_option
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationRequest

@@ -4,7 +4,8 @@ import json
 
 import typer
 
-from worker.cli.common.options import OutputForm, OutputOption, print_json, print_text
+from worker.cli.common.options import OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text
 
 FIELDS = ("version", "commit")
 

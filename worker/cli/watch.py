@@ -7,18 +7,14 @@ import typer
 
 from quorate.errors import NoDaemon
 from quorate.runbooks import get_runbook
+from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower
-from worker.cli.common.options import (
-    OutputForm,
-    OutputOption,
-    WaitTimeoutOption,
-    cli_context,
-    json_errors,
-    parse_duration_option,
-)
+from worker.cli.common.options import OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm
 from worker.cli.views.recorded_outcome import is_done_by_command, read_recorded_result
 from worker.cli.views.results import print_result
 from worker.service.changed_members import complete_watched_change
+from worker.service.inputs import parse_duration_option
 from worker.service.server_query import ask_server, ask_server_or_none
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from activities.cluster.cached_backup_index import ComparedIndex
 from quorate.backup.catalogue import BackupIndex, Manifest
 from quorate.backup.mark_signatures import MarkCheck
-from worker.cli.common.options import gc_disabled
-from worker.cli.views.format import format_seconds
+from quorate.text.quantities import format_seconds
+from worker.service.settings import gc_disabled
 from worker.state.store_cache import open_backup_index
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, cast
 
 from quorate.errors import QuorateError
 from quorate.runbooks import get_result_runbook
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult

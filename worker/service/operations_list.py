@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.views.open_operation import format_state, format_utc_time, open_operation_json
 
 if TYPE_CHECKING:
@@ -124,7 +124,7 @@ def parse_time_or_zero(time_: object) -> float:
 
 def format_operation_cells(row: dict[str, Any]) -> list[str]:
     """Format a row for people: start in the local time zone, and the duration, also of a running operation."""
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     began, took = row.get("began"), row.get("duration_s")
     at = calendar.timegm(time.strptime(began, "%Y-%m-%dT%H:%M:%SZ")) if began else 0

@@ -8,7 +8,7 @@ import typer
 from quorate.errors import BadInput
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.common import completion
-from worker.cli.common.options import print_warning
+from worker.cli.common.output import print_warning
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -4,6 +4,8 @@ import shlex
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Any, cast
 
+from quorate.advice import PROGRAM, Advice
+
 if TYPE_CHECKING:
     from typer import Context
     from typer.core import TyperArgument, TyperOption
@@ -13,14 +15,14 @@ if TYPE_CHECKING:
 FROM_COMMAND_LINE = "COMMANDLINE"
 
 
-def format_command_line(context: "Context", *add: str, verb: str = "", without: Collection[str] = ()) -> str:
+def rebuild_command_line(context: "Context", *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
     """Return the typed command followed by `add`. `verb` replaces the command, `without` names parameters to drop."""
     command = verb.split() or context.command_path.split()[1:]
     parameters = cast("list[Parameter]", context.command.get_params(context))
     typed = [each for each in parameters if is_given(context, each.name or "") and each.name not in without]
     arguments = [word for each in typed if each.param_type_name == "argument" for word in list_values(context, each)]
     options = [word for each in typed if each.param_type_name == "option" for word in format_option(context, each)]
-    return shlex.join(("quorate", *command, *arguments, *options, *add))
+    return Advice(shlex.join((PROGRAM, *command)), (*arguments, *options, *add))
 
 
 def is_given(context: "Context", name: str) -> bool:

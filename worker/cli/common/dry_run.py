@@ -5,7 +5,8 @@ from typing import Annotated, Any
 
 import typer
 
-from worker.cli.common.options import CliContext, OutputForm, print_json, print_text
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import OutputForm, print_json, print_text
 
 PLANNED = "planned"
 

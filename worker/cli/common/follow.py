@@ -11,21 +11,16 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from quorate.advice import decode_advice
 from quorate.errors import Detached, Held, StillRunning
-from worker.cli.common.options import (
-    CliContext,
-    OutputForm,
-    gc_disabled,
-    get_colours,
-    print_text,
-    print_warning,
-    to_json_value,
-)
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import OutputForm, get_colours, print_text, print_warning
 from worker.cli.views.open_operation import attempts_json, format_approval_command, format_choices, format_notes
 from worker.cli.views.terminal import prepare_for_terminal
+from worker.service.json.values import to_json_value
+from worker.service.settings import gc_disabled
 
 if TYPE_CHECKING:
     from quorate.engine.runbook import RunbookResult
-    from worker.cli.views.format import OperationView, PlaceActivity
+    from worker.cli.views.step_tree import OperationView, PlaceActivity
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
 
@@ -75,7 +70,7 @@ class ByteRates:
     last: dict[str, tuple[float, int, float]] = field(default_factory=dict)
 
     def doing(self, glimpse: "OperationStatus") -> "tuple[PlaceActivity, ...]":
-        from worker.cli.views.format import PlaceActivity, parse_byte_count
+        from worker.cli.views.step_tree import PlaceActivity, parse_byte_count
 
         out, now = [], time.time()
         for each in glimpse.heard:
@@ -143,14 +138,14 @@ class TreeDisplay:
     def show(self, glimpse: "OperationStatus") -> None:
         from rich.text import Text
 
-        from worker.cli.views.format import render_step_tree
+        from worker.cli.views.step_tree import render_step_tree
 
         view = self.view(glimpse)
         text = render_step_tree(view, get_colours()) if view else glimpse.note or "…"
         self.live.update(Text.from_ansi(prepare_for_terminal(text)), refresh=True)
 
     def view(self, glimpse: "OperationStatus") -> "OperationView | None":
-        from worker.cli.views.format import OperationView
+        from worker.cli.views.step_tree import OperationView
 
         if glimpse.progress is None:
             return None
@@ -176,7 +171,7 @@ class TreeDisplay:
 
 def format_progress_lines(glimpse: "OperationStatus", here: CliContext) -> Iterator[str]:
     """Yield the notes about one status; the caller prints each of them only once."""
-    from worker.cli.views.format import format_step_line
+    from worker.cli.views.step_tree import format_step_line
 
     if progress := glimpse.progress:
         yield from (format_step_line(progress, key) for key in dict.fromkeys(step.id for step in progress.steps))

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-from worker.cli.common.options import print_warning
+from worker.cli.common.output import print_warning
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 

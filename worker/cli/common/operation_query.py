@@ -4,14 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
+from worker.cli.common.context import CliContext, json_errors
 from worker.cli.common.follow import open_operations
-from worker.cli.common.options import (
-    CliContext,
-    OutputForm,
-    json_errors,
-    print_json,
-    print_text,
-)
+from worker.cli.common.output import OutputForm, print_json, print_text
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings

@@ -9,22 +9,11 @@ import typer
 
 from quorate.errors import BadInput, Busy, Detached, NotApproved, QuorateError
 from quorate.runbooks import get_runbook
+from worker.cli.common.context import CliContext, cli_context, json_errors
 from worker.cli.common.dry_run import end_dry_run, format_real_command
 from worker.cli.common.follow import OperationFollower
-from worker.cli.common.options import (
-    CliContext,
-    OutputForm,
-    cli_context,
-    get_actor,
-    json_errors,
-    make_operation_id,
-    parse_duration_option,
-    print_json,
-    print_text,
-    print_warning,
-)
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.plan import (
-    REFUSED_EXIT,
     SOURCE_PARAMETERS,
     choose_next_command,
     gate_json,
@@ -35,6 +24,8 @@ from worker.cli.plan import (
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import print_result
 from worker.service.changed_members import complete_member_change
+from worker.service.exit_codes import REFUSED_EXIT
+from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
 from worker.service.server_query import ask_server_or_none
 
 if TYPE_CHECKING:

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 import typer
 
 from quorate.runbooks import get_runbook
-from worker.cli.common.options import CliContext, OutputForm
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import OutputForm
 from worker.cli.common.planned_command import (
     build_cluster_request,
     check_break_glass,

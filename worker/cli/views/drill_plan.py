@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from quorate.text.control_characters import show_on_one_line
-from worker.cli.common.options import get_colours
+from worker.cli.common.output import get_colours
 
 if TYPE_CHECKING:
     from quorate.scenario.fields import Scenario, Stage

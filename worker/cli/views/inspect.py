@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING, Any
 from quorate.diagnosis.certificate_expiry import find_first_expiry
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions, group_by_version
 from quorate.errors import NoAnswer
-from worker.cli.common.options import CliContext, to_json_value
+from quorate.text.quantities import format_short_duration, format_size
+from worker.cli.common.context import CliContext
 from worker.cli.page import format_page_hint
 from worker.cli.status import (
     backup_json,
@@ -18,8 +19,9 @@ from worker.cli.status import (
     render_first_command,
     restore_proof_json,
 )
-from worker.cli.views.format import format_short_duration, format_size, wrap_text
+from worker.cli.views.format import wrap_text
 from worker.cli.views.tables import format_terminal_table
+from worker.service.json.values import to_json_value
 
 if TYPE_CHECKING:
     from worker.cli.views.format import TextColours

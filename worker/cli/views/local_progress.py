@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from quorate.engine.operation import OperationProgress, StepRecord
 from worker.cli.common.follow import ByteRates
-from worker.cli.common.options import OutputForm, get_colours, print_text, print_warning
-from worker.cli.views.format import (
+from worker.cli.common.output import OutputForm, get_colours, print_text, print_warning
+from worker.cli.views.format import TextColours
+from worker.cli.views.step_tree import (
     OperationView,
     PlaceActivity,
-    TextColours,
     format_step_line,
     name_step_and_hosts,
     parse_byte_count,

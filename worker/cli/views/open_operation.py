@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from quorate.text.control_characters import show_on_one_line
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.views.terminal import join_lines
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ def attempts_json(glimpse: "OperationStatus") -> list[dict[str, Any]]:
 
 def format_failing_steps(glimpse: "OperationStatus") -> Iterator[str]:
     """Yield a line for each step that has failed and is being retried."""
-    from worker.cli.views.format import get_step_title
+    from worker.cli.views.step_tree import get_step_title
 
     for each in glimpse.heard:
         if each.failure and each.attempt > 1:
@@ -99,7 +99,7 @@ def format_failing_steps(glimpse: "OperationStatus") -> Iterator[str]:
 
 def format_slow_steps(glimpse: "OperationStatus", here: CliContext) -> Iterator[str]:
     """Yield a line for each step that makes no progress for a while, with the command that finds the silent part."""
-    from worker.cli.views.format import name_step_and_hosts, parse_byte_count
+    from worker.cli.views.step_tree import name_step_and_hosts, parse_byte_count
 
     hosts: dict[str, list[str]] = {}
     for each in glimpse.heard:

@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING
 
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.step_titles import reword_step_title
-from worker.cli.common.options import CliContext, get_colours
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import get_colours
 from worker.cli.page import format_page_hint
 
 if TYPE_CHECKING:
@@ -128,7 +129,7 @@ def format_source(plan: "Plan") -> str:
 def format_snapshot(plan: "Plan") -> str:
     from datetime import UTC, datetime
 
-    from worker.cli.views.format import format_seconds, format_size
+    from quorate.text.quantities import format_seconds, format_size
 
     snapshot = plan.chosen.snapshot
     age_s = (datetime.now(UTC) - datetime.fromisoformat(snapshot.created_at)).total_seconds()
@@ -264,7 +265,7 @@ def format_steps(plan: "Plan") -> str:
 
 def format_estimate(seconds: float) -> str:
     """`3 s`, not `3.0 s`: an estimate is not exact."""
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     return format_seconds(seconds).replace(".0 s", " s")
 

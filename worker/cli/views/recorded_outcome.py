@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from quorate.errors import BadInput, Failed, QuorateError, list_error_kinds
-from worker.cli.common.options import CliContext
+from worker.cli.common.context import CliContext
 from worker.cli.views.terminal import join_lines, mark_further_lines
 
 # Each of these fields is in the result of one kind of workflow; `steps` is in those of all that change nodes.

@@ -4,16 +4,11 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 from quorate.runbooks import get_exit_code, get_result_runbook
-from worker.cli.common.options import (
-    CliContext,
-    OutputForm,
-    get_colours,
-    print_json,
-    print_text,
-    print_warning,
-    to_json_value,
-)
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text, print_warning
 from worker.cli.views.terminal import format_error_lines, join_lines
+from worker.service.exit_codes import FINDINGS, NOT_APPROVED
+from worker.service.json.values import to_json_value
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,8 +33,6 @@ DATA_FIELDS = (
     "differences",
     "undiffered",
 )
-FINDINGS = 3  # exit codes
-NOT_APPROVED = 5
 NO_USABLE_BACKUP = "there is no usable backup"
 NO_DIFFERENCES = "none between the restored keys and those of the newest member that answered before"
 SUBJECT_WIDTH_MAX = 28  # one long name of a kind does not push all other lines to the right
@@ -120,7 +113,7 @@ def find_following_command(result: "OperationResult") -> str:
 
 
 def render_restore_result(result: "OperationResult", here: CliContext) -> str:
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     colour = get_colours()
     lines = [f"{colour.state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
@@ -203,7 +196,7 @@ def explain_outcome(result: "OperationResult") -> str:
 
 
 def render_backup_result(result: "BackupResult") -> str:
-    from worker.cli.views.format import format_seconds, format_size
+    from quorate.text.quantities import format_seconds, format_size
 
     source = "a file" if get_operation_kind(result.operation) == "import" else result.member or "a member"
     sizes = f"{format_size(result.size_bytes)} from {source}, {format_size(result.stored_bytes)} stored"
@@ -217,7 +210,7 @@ def render_backup_result(result: "BackupResult") -> str:
 
 
 def render_prune_result(result: "PruneResult") -> str:
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
 
     counted = f"{len(result.removed)} removed, {result.kept} kept, {format_size(result.freed_bytes)} freed"
     lines = [f"{get_colours().state(result.outcome)}  {result.operation}", f"  backups  {counted}"]
@@ -229,7 +222,7 @@ def render_prune_result(result: "PruneResult") -> str:
 
 
 def render_verify_result(result: "VerifyResult") -> str:
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
 
     sound, bad = len(result.verified), len(result.quarantined)
     counted = f"{sound} sound, {bad} quarantined, {format_size(result.verified_bytes)} read"
@@ -243,7 +236,7 @@ def render_verify_result(result: "VerifyResult") -> str:
 
 def render_prove_result(result: "ProveResult") -> str:
     from quorate.sandbox.wording import describe_proof_facts
-    from worker.cli.views.format import format_seconds, format_size
+    from quorate.text.quantities import format_seconds, format_size
 
     heading = f"{get_colours().state(result.outcome)}  {result.snapshot or result.operation}"
     rows: list[tuple[str, str]] = []
@@ -261,7 +254,8 @@ def render_prove_result(result: "ProveResult") -> str:
 
 def render_drill_result(result: "DrillResult", here: CliContext) -> str:
     """Render the verdict, the recovery times, the results of the checks, and what is left to do."""
-    from worker.cli.views.format import format_seconds, format_table
+    from quorate.text.quantities import format_seconds
+    from worker.cli.views.format import format_table
 
     colour = get_colours()
     lines = [f"{colour.state(result.outcome)}  {result.scenario} on {result.cluster}  {result.operation}"]
@@ -299,6 +293,6 @@ def format_objectives(result: "DrillResult") -> "Iterator[str]":
 
 
 def format_optional_duration(seconds: float | None) -> str:
-    from worker.cli.views.format import format_seconds
+    from quorate.text.quantities import format_seconds
 
     return "-" if seconds is None else format_seconds(seconds)

@@ -93,7 +93,7 @@ def check_server_access(wiring: "Wiring") -> DoctorCheck:
 
 def check_state_directory(wiring: "Wiring") -> DoctorCheck:
     """Check the state directory. No operation starts if it cannot be recorded."""
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
     from worker.state import state_disk
     from worker.state.state_directory import is_open_to_others
 

@@ -200,7 +200,7 @@ def check_node_disk_space(cluster: "Cluster", name: str, seen: "ClusterState") -
     from quorate.node.probe import NodeState
     from quorate.remote.command import format_root_shell
     from quorate.restore.disk_space import compute_space_needs, list_tool_space, sum_space
-    from worker.cli.views.format import format_size
+    from quorate.text.quantities import format_size
 
     there, path = seen.nodes[name], cluster.etcd.data_dir
     assert isinstance(there, NodeState)

@@ -24,7 +24,7 @@ from quorate.remote.command import Command, Node
 from quorate.sandbox.api_server import parse_kubernetes_version
 from quorate.sandbox.etcd_server import build_sandbox_node, build_version_command, check_etcd_version
 from quorate.sandbox.wording import name_sandbox
-from worker.cli.views.format import format_size
+from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import WarningText
 

@@ -1,0 +1,38 @@
+"""Format sizes and durations."""
+
+SIZE_UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
+
+
+def format_size(count: float) -> str:
+    """`1.2 GiB`."""
+    unit = 0
+    while count >= 1024 and unit < len(SIZE_UNITS) - 1:
+        count, unit = count / 1024, unit + 1
+    return f"{count:.0f} {SIZE_UNITS[unit]}" if unit == 0 or count >= 100 else f"{count:.1f} {SIZE_UNITS[unit]}"
+
+
+def format_seconds(seconds: float) -> str:
+    """`0.3 s`, `42 s`, `5 min`, `3 h 5 min`, `2 d 4 h`."""
+    whole = int(seconds)
+    if seconds < 10:
+        return f"{max(seconds, 0):.1f} s"
+    if whole < 60:
+        return f"{whole} s"
+    if whole < 3600:
+        return f"{whole // 60} min" + (f" {whole % 60} s" if whole < 600 and whole % 60 else "")
+    if whole < 86400:
+        return f"{whole // 3600} h {whole % 3600 // 60} min"
+    return f"{whole // 86400} d {whole % 86400 // 3600} h"
+
+
+def format_short_duration(seconds: float) -> str:
+    """`0.8 ms`, `12 ms`, `1.3 s`: for disk latencies."""
+    if seconds >= 1:
+        return f"{seconds:.1f} s"
+    return f"{1000 * seconds:.1f} ms" if seconds < 0.01 else f"{1000 * seconds:.0f} ms"
+
+
+def format_clock(seconds: float) -> str:
+    """`00:14`: minutes and seconds."""
+    whole = max(0, int(seconds))
+    return f"{whole // 60:02}:{whole % 60:02}"

@@ -1,0 +1,97 @@
+"""The context of a command: the root options, the selected inventory, and the command that was typed."""
+
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import typer
+
+from quorate.advice import NO_ADVICE, Advice, decode_advice
+from quorate.errors import QuorateError, Refusal
+from worker.cli.common.command_line import rebuild_command_line
+from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_warning
+from worker.cli.views.format import ViewStyle
+from worker.service.json.values import error_json
+from worker.service.settings import open_settings, read_settings
+
+if TYPE_CHECKING:
+    from worker.inventory_file import Settings
+    from worker.runtime.wiring import Wiring
+
+
+@dataclass(slots=True)
+class CliContext:
+    """The global options, and the command that was typed. If `config` is None, the usual paths are searched."""
+
+    config: Path | None = None
+    context: typer.Context | None = None
+    timeout_s: float = 0.0  # of `--timeout`
+
+    def settings(self) -> "Settings":
+        """The settings, for commands that use the state directory. Denied if another account owns it."""
+        return open_settings(self.config)
+
+    def read(self) -> "Settings":
+        """The inventory alone, without the state directory."""
+        return read_settings(self.config)
+
+    def wiring(self, *, begins_operation: bool = False) -> "Wiring":
+        from worker.runtime.wiring import Wiring
+
+        if begins_operation:
+            return Wiring(
+                self.settings(), chain="cli", begins_operation=True, timeout_s=self.timeout_s, tell=print_warning
+            )
+        return Wiring(self.settings(), chain="cli", timeout_s=self.timeout_s)
+
+    def format_advice(self, advice: Advice | str) -> str:
+        """Format a command to run next, with the same inventory and the same `--timeout` as this one."""
+        advice = decode_advice(advice) if isinstance(advice, str) else advice
+        return advice.format_line(config=str(self.config.resolve()) if self.config else "", timeout_s=self.timeout_s)
+
+    @property
+    def style(self) -> ViewStyle:
+        """How views write for this command's terminal."""
+        return ViewStyle(self.format_advice, get_colours(), get_columns())
+
+    def typed(self, *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
+        """Return the typed command followed by `add`. Options that a person has to decide on are never added."""
+        assert self.context is not None, "the root command sets it"
+        return rebuild_command_line(self.context, *add, verb=verb, without=without)
+
+
+def cli_context(ctx: typer.Context) -> CliContext:
+    here = ctx.find_object(CliContext)
+    assert here is not None, "the root command sets it"
+    here.context = ctx
+    return here
+
+
+@contextmanager
+def json_errors(
+    here: CliContext,
+    output: OutputForm,
+    fields: dict[str, Any],
+    *,
+    runbook: str = "",
+    after_refusal: Advice | str = NO_ADVICE,
+) -> Iterator[dict[str, Any]]:
+    """Print all promised JSON fields even after an error. The command fills in `fields` as it goes.
+
+    Those of `runbook` are added when they are printed: loading it earlier would delay the start of the operation.
+    `after_refusal` is the next command of a refusal that names none.
+    """
+    try:
+        yield fields
+    except QuorateError as error:
+        if isinstance(error, Refusal) and not error.advice:
+            error.advice = decode_advice(after_refusal) if isinstance(after_refusal, str) else after_refusal
+        if output is OutputForm.JSON:
+            from quorate.runbooks import get_runbook
+
+            promised = get_runbook(runbook).empty_result() if runbook else {}
+            print_json({**promised, **fields, "error": error_json(error, here.format_advice)})
+            raise typer.Exit(error.exit_code) from error
+        raise

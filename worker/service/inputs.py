@@ -1,0 +1,32 @@
+"""What every request needs: the name of the requester, an id for the operation, and durations that were typed."""
+
+import secrets
+import time
+
+from quorate.errors import BadInput
+from quorate.operation_ids import format_operation_id
+from quorate.text.control_characters import show_on_one_line
+
+
+def get_actor(option: str) -> str:
+    """Return the name of the requester. BadInput if it could forge a line in a plan or a record."""
+    import getpass
+
+    if show_on_one_line(option) != option:
+        raise BadInput(f"--as {show_on_one_line(option)}: a name has no line breaks or control characters")
+    return option or getpass.getuser()
+
+
+def make_operation_id(kind: str) -> str:
+    """Create an id for an operation that starts now."""
+    return format_operation_id(kind, time.time_ns() // 1_000_000, secrets.randbits(80))
+
+
+def parse_duration_option(text: str) -> float:
+    """Parse a duration such as `90s` or `30m` into seconds. A number without a unit is seconds."""
+    from quorate.inventory.fields import parse_duration_s  # loads pydantic, which `--help` does not need
+
+    try:
+        return parse_duration_s(float(text) if text.replace(".", "", 1).isdigit() else text)
+    except ValueError as error:
+        raise BadInput(f"{text!r}: {error}") from error

@@ -1,0 +1,50 @@
+"""Load the settings for a request.
+
+`--help` imports this module, so the inventory's models are imported only when they are needed.
+"""
+
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.errors import BadInput
+
+if TYPE_CHECKING:
+    from worker.inventory_file import Settings
+
+
+def open_settings(config: Path | None) -> "Settings":
+    """Load the settings for work that uses the state directory. Denied if another account owns it."""
+    from worker.state.state_directory import enter_state_directory
+
+    settings = read_settings(config)
+    enter_state_directory(settings.state, settings.path)
+    return settings
+
+
+def read_settings(config: Path | None) -> "Settings":
+    """Load the inventory alone. If it is invalid, the error also says which inventory the daemon uses."""
+    from worker.inventory_file import find_inventory_path, load_settings
+
+    path = find_inventory_path(config)
+    try:
+        with gc_disabled():
+            return load_settings(path)
+    except BadInput as error:
+        from worker.runtime.inventory_status import describe_inventory_in_force
+
+        if in_force := describe_inventory_in_force(path):
+            raise BadInput(f"{error}\n{in_force}", next=error.advice) from error
+        raise
+
+
+@contextmanager
+def gc_disabled() -> Iterator[None]:
+    """Switch garbage collection off for a short command: it finds no garbage and takes a tenth of the time."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()
