@@ -1,21 +1,52 @@
-"""Query the Temporal server for commands that can do without the answer, and name the part that does not answer."""
+"""Connect to the Temporal server, and query it for callers that can do without the answer.
+
+Temporal's client takes most of a command's start time, so this module imports it only when it connects.
+"""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import gc
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, TypeVar
 
+from quorate.advice import advise
 from quorate.errors import NoDaemon, QuorateError, StillRunning
-from worker.cli.common.follow import open_operations
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
-    from worker.runtime.operations_client import OperationsClient
+    from worker.runtime.operations_client import OperationRun, OperationsClient
 
 T = TypeVar("T")
 ANSWER_S = 10.0  # a machine that swaps takes seconds to load the client
+LATE_S = 12.0  # callers that can do without an answer give up earlier
 
 
-def ask_server(settings: "Settings", ask: "Callable[[OperationsClient], Awaitable[T]]") -> T:
+def ignore(*_: object) -> None:
+    """The callback of a caller that does not listen."""
+
+
+@asynccontextmanager
+async def open_operations(
+    settings: "Settings", warn: Callable[[str], None] = ignore
+) -> AsyncIterator["OperationsClient"]:
+    """Connect to the server. If that takes long, `warn` gets a message that names what is awaited."""
+    gc.disable()  # a collection finds no garbage during the import, and takes a tenth of its time
+    try:
+        from worker.runtime.operations_client import connect_operations, get_server_address
+    finally:
+        gc.enable()
+    address = get_server_address(settings)
+    message = f"waiting for {f'Temporal at {address}' if address else 'the daemon, which is starting'}"
+    timer = asyncio.get_running_loop().call_later(LATE_S, warn, message)
+    try:
+        async with connect_operations(settings) as client:
+            timer.cancel()
+            yield client
+    finally:
+        timer.cancel()
+
+
+async def query_server(settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]") -> T:
     """Query the server. Unreachable names a silent server, StillRunning a slow daemon.
 
     NoDaemon is raised without loading Temporal's client.
@@ -23,47 +54,55 @@ def ask_server(settings: "Settings", ask: "Callable[[OperationsClient], Awaitabl
     from worker.runtime import daemon_status
 
     if not settings.inventory.temporal.address and not daemon_status.is_daemon_running(settings):
-        raise NoDaemon("no daemon", next="quorate up --detach")
-    connected = False
-
-    async def run() -> T:
-        nonlocal connected
-        async with open_operations(settings) as client:
-            connected = True
-            return await ask(client)
-
+        raise NoDaemon("no daemon", next=advise("up", "--detach"))
+    is_connected = False
     try:
-        return asyncio.run(asyncio.wait_for(run(), timeout=ANSWER_S))
+        async with asyncio.timeout(ANSWER_S), open_operations(settings) as client:
+            is_connected = True
+            return await query(client)
     except TimeoutError:
-        raise build_late_error(settings, connected=connected) from None
+        raise build_late_error(settings, is_connected=is_connected) from None
 
 
-def build_late_error(settings: "Settings", *, connected: bool) -> QuorateError:
+async def query_server_or_none(settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]") -> T | None:
+    """Query the server; None if it does not answer."""
+    try:
+        return await query_server(settings, query)
+    except QuorateError:
+        return None
+
+
+async def list_open_operations(settings: "Settings") -> "tuple[OperationRun, ...] | None":
+    """Return the running operations of all clusters; None if the server does not answer."""
+    return await query_server_or_none(settings, lambda client: client.open())
+
+
+def build_late_error(settings: "Settings", *, is_connected: bool) -> QuorateError:
     """Name the part that did not answer in time: the daemon, or the server whose address it has published."""
     from worker.runtime import temporal_server
     from worker.runtime.operations_client import get_server_address
     from worker.runtime.temporal_connection import build_silent_error
 
-    if connected:
-        return StillRunning("the daemon runs, but did not answer in time", next="quorate operations ls")
-    ours = temporal_server.read_known_server(settings.state)
-    if settings.inventory.temporal.address or (ours and ours.alive):
+    if is_connected:
+        return StillRunning("the daemon runs, but did not answer in time", next=advise("operations ls"))
+    embedded_server = temporal_server.read_known_server(settings.state)
+    if settings.inventory.temporal.address or (embedded_server and embedded_server.alive):
         return build_silent_error(settings, get_server_address(settings))
-    return StillRunning("the daemon is starting", next="quorate operations ls")
-
-
-def ask_server_or_none(settings: "Settings", ask: "Callable[[OperationsClient], Awaitable[T]]") -> T | None:
-    """Query the server; None if it does not answer."""
-    try:
-        return ask_server(settings, ask)
-    except QuorateError:
-        return None
+    return StillRunning("the daemon is starting", next=advise("operations ls"))
 
 
 async def check_daemon_polls(client: "OperationsClient") -> None:
-    """Check that a worker polls the task queue, else NoDaemon. Our own daemon reports that itself."""
+    """Check that a worker polls the task queue, else NoDaemon. The daemon of this machine reports that itself."""
     from worker.runtime import daemon_status
 
-    where = client.settings.inventory.temporal.address
-    if where and not daemon_status.is_daemon_ready(client.settings) and not await client.pollers(client.names):
-        raise NoDaemon(f"no daemon is connected to Temporal at {where}", next="quorate up --detach")
+    address = client.settings.inventory.temporal.address
+    if address and not daemon_status.is_daemon_ready(client.settings) and not await client.pollers(client.names):
+        raise NoDaemon(f"no daemon is connected to Temporal at {address}", next=advise("up", "--detach"))
+
+
+def ask_server(settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]") -> T:
+    return asyncio.run(query_server(settings, query))
+
+
+def ask_server_or_none(settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]") -> T | None:
+    return asyncio.run(query_server_or_none(settings, query))

@@ -1,0 +1,58 @@
+"""The JSON of an open operation: what it waits for, its steps and their attempts."""
+
+import time
+from typing import TYPE_CHECKING, Any
+
+from quorate.advice import AdviceFormat
+from worker.service.open_operation import advise_approval, find_running_step, get_awaited_answer
+
+if TYPE_CHECKING:
+    from quorate.engine.operation import AwaitedApproval
+    from worker.runtime.operations_client import OperationStatus
+
+UTC_TIME = "%Y-%m-%dT%H:%M:%SZ"
+
+
+def open_operation_json(status: "OperationStatus", format_advice: AdviceFormat) -> dict[str, Any]:
+    """The fields of a running operation, in addition to its `state`. A drill shows those of its child."""
+    active = status.inner or status
+    awaiting = active.awaiting
+    return {
+        "waits_for": get_awaited_answer(status) or None,
+        "approval": approval_json(awaiting, active.found.operation, format_advice) if awaiting else None,
+        "attempts": attempts_json(active),
+    }
+
+
+def approval_json(awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat) -> dict[str, Any]:
+    """The approval that an operation waits for."""
+    from quorate.engine.approval import format_expiry  # few operations wait, and the module loads signatures
+
+    return {
+        "digest": awaiting.digest,
+        "until": format_expiry(awaiting.until),
+        "people": awaiting.people,
+        "approved_by": list(awaiting.approved_by),
+        "approvers": list(awaiting.asked),
+        "signed": bool(awaiting.signers),
+        "reason": awaiting.reason or None,
+        "command": format_advice(advise_approval(awaiting, operation)),
+    }
+
+
+def attempts_json(status: "OperationStatus") -> list[dict[str, Any]]:
+    """The running steps: the attempt, why the last one failed, and when the next one begins."""
+    return [
+        {
+            "step": find_running_step(status, each),
+            "host": each.place,
+            "attempt": each.attempt,
+            "last_error": each.failure or None,
+            "next_attempt": format_utc_time(each.next_at) if each.next_at else None,
+        }
+        for each in status.heard
+    ]
+
+
+def format_utc_time(timestamp: float) -> str:
+    return time.strftime(UTC_TIME, time.gmtime(timestamp))

@@ -1,0 +1,85 @@
+"""What an open operation waits for: an approval, a person's choice, or a step. Also the command that answers it."""
+
+import re
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from quorate.advice import NO_ADVICE, Advice, advise
+
+if TYPE_CHECKING:
+    from quorate.engine.operation import AwaitedApproval
+    from worker.runtime.activity_status import ActivityStatus
+    from worker.runtime.operations_client import OperationStatus
+
+APPROVAL, CHOICE = "approval", "choice"
+SLOW_MEMBER_S = 60.0  # a step of one member begins when all have served for a while
+SLOW_S = 10.0  # a step that has moved no bytes for this long may wait for a node or store that does not answer
+BYTE_COUNT = re.compile(r"^(\d+) (bytes|MiB) ")
+
+
+@dataclass(frozen=True, slots=True)
+class SlowStep:
+    """A step that has made no progress on `hosts` for `limit_s`. `advice` finds the part that does not answer."""
+
+    step: str
+    hosts: tuple[str, ...]
+    limit_s: float
+    advice: Advice
+
+
+def get_awaited_answer(status: "OperationStatus") -> str:
+    """Return which kind of answer from a person it waits for, or nothing. A drill also waits if its child does."""
+    if status.closed:
+        return ""
+    if status.awaiting or status.hold:
+        return APPROVAL if status.awaiting else CHOICE
+    return get_awaited_answer(status.inner) if status.inner else ""
+
+
+def advise_approval(awaiting: "AwaitedApproval", operation: str) -> Advice:
+    """Return the command without `--as`: the approver would otherwise use another person's name."""
+    return advise("approve", operation, "--digest", awaiting.digest, *(("--key", "FILE") if awaiting.signers else ()))
+
+
+def advise_hold_choices(status: "OperationStatus") -> Advice:
+    """Return the first command that resolves the hold. Its comment names the others."""
+    assert status.hold
+    advice = NO_ADVICE
+    for choice in reversed(status.hold.choices):
+        command = advise(choice, status.found.operation)
+        advice = command.with_comment("or", then=advice) if advice else command
+    return advice
+
+
+def find_running_step(status: "OperationStatus", activity: "ActivityStatus") -> str | None:
+    """Return the step that runs on the node or store of this activity."""
+    steps = status.progress.steps if status.progress else ()
+    return next((each.id for each in steps if (each.host, each.state) == (activity.place, "running")), None)
+
+
+def list_retried_activities(status: "OperationStatus") -> "list[ActivityStatus]":
+    """List the activities that have failed and are tried again."""
+    return [each for each in status.heard if each.failure and each.attempt > 1]
+
+
+def list_slow_steps(status: "OperationStatus") -> list[SlowStep]:
+    """List the steps that have run for a while, and have neither moved bytes nor failed."""
+    hosts: dict[str, list[str]] = {}
+    for each in status.heard:
+        step, is_stalled = find_running_step(status, each), not (parse_byte_count(each.text) or each.failure)
+        if step and is_stalled and each.since and time.time() - each.since >= get_slow_limit_s(step):
+            hosts.setdefault(step, []).append(each.place)
+    advice = advise("doctor", status.found.cluster)
+    return [SlowStep(step, tuple(names), get_slow_limit_s(step), advice) for step, names in hosts.items()]
+
+
+def get_slow_limit_s(step: str) -> float:
+    """Return when a step counts as slow. Those of one member are named `defrag:etcd-1`."""
+    return SLOW_MEMBER_S if ":" in step else SLOW_S
+
+
+def parse_byte_count(text: str) -> int | None:
+    """Parse `12 MiB stored` or `12582912 bytes sent`; None if a heartbeat has no byte count."""
+    match = BYTE_COUNT.match(text)
+    return int(match[1]) << (20 if match[2] == "MiB" else 0) if match else None

@@ -1,0 +1,86 @@
+"""Steer an operation: resolve its hold, cancel it, or accept what it has made worse."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from quorate.advice import PROGRAM, Advice, advise
+from quorate.engine.operation import HoldResolution
+from quorate.engine.plan import HoldChoice
+from quorate.errors import BadInput, Failed, Refusal, StillRunning
+from worker.service.server_query import ignore, open_operations
+from worker.state.regression_records import RegressionRecords
+
+if TYPE_CHECKING:
+    from quorate.engine.runbook import RunbookResult
+    from worker.inventory_file import Settings
+    from worker.runtime.operations_client import OperationRun, OperationsClient
+
+RECORDED_S = 30.0
+
+
+@dataclass(frozen=True, slots=True)
+class OperationControl:
+    """One operation, and the connection to the server that has it."""
+
+    client: "OperationsClient"
+    run: "OperationRun"
+
+    async def resolve_hold(self, choice: str, actor: str) -> str:
+        """Resolve the present hold with a `HoldChoice`, and say what was done. Refusal if there is no hold."""
+        run, operation = self.run, self.run.operation
+        hold = (await self.client.glimpse_of(run)).hold
+        if hold is None or not run.open:
+            if choice == "rollback" and run.kind == "restore" and not run.open:
+                raise Refusal(
+                    f"{operation} has ended, and clients may have written since; to return to the previous data, "
+                    "restore what it has kept",
+                    next=advise("plan restore", run.cluster, "--from-kept", operation),
+                )
+            raise Refusal(
+                f"{operation} is not held, so there is nothing to {choice}", next=advise("watch", operation)
+            )
+        resolution = HoldResolution(hold.number, HoldChoice(choice), actor)
+        await self.client.update(run, "resolve", resolution, f"{operation}/{hold.number}/{choice}")
+        return f"{choice} at step {hold.step} by {actor}"
+
+    async def abort(self, actor: str) -> "RunbookResult":
+        """End a held operation, and wait until its outcome is recorded. An unavailable store delays that."""
+        await self.resolve_hold("abort", actor)
+        try:
+            return await asyncio.wait_for(self.client.result(self.run), RECORDED_S)
+        except TimeoutError:
+            raise StillRunning(
+                f"{self.run.operation} is aborted, but its outcome is not recorded yet",
+                next=advise("watch", self.run.operation),
+            ) from None
+
+    async def cancel(self, actor: str) -> str:
+        """Stop the operation, and say what happens next. Refusal if it cannot be undone."""
+        if not self.run.cleans_up:
+            raise Refusal(f"{self.run.operation} is a {self.run.kind}, which cannot be undone; it ends by itself")
+        effect = await self.client.update(self.run, "cancel", actor)
+        return f"cancelled by {actor}: {effect}"
+
+
+@asynccontextmanager
+async def control_operation(
+    settings: "Settings", operation: str, warn: Callable[[str], None] = ignore
+) -> AsyncIterator[OperationControl]:
+    """Connect, and find the operation. BadInput if the server does not have it."""
+    async with open_operations(settings, warn) as client:
+        yield OperationControl(client, await client.find(operation))
+
+
+def accept_regressions(settings: "Settings", operation: str) -> list[str]:
+    """End the findings about what the operation has made worse, and return their messages."""
+    records = RegressionRecords(settings.operations, settings.state)
+    if "/" in operation or not (open_records := records.list_open_of(operation)):
+        raise BadInput(f"nothing is known to be worse since {operation}", next=Advice(PROGRAM))
+    try:
+        records.close(open_records)
+    except OSError as error:
+        raise Failed(f"the acceptance cannot be noted in {settings.state}: {error}") from error
+    return [each.regression.message for each in open_records]

@@ -1,0 +1,63 @@
+"""Start an operation or find one, and wait until it is closed or held. Its progress goes to callbacks."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from quorate.errors import Held, StillRunning
+from worker.service.open_operation import advise_approval, advise_hold_choices
+from worker.service.server_query import ignore, open_operations
+
+if TYPE_CHECKING:
+    from quorate.engine.runbook import RunbookResult
+    from worker.inventory_file import Settings
+    from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """How long a caller waits for an operation, and what it learns meanwhile."""
+
+    timeout_s: float
+    poll_s: float = 0.3  # between two queries of the status; the end of the operation is noticed at once
+    on_start: "Callable[[OperationRun], None]" = ignore  # the server has the request; the daemon may still refuse it
+    on_status: "Callable[[OperationStatus], None]" = ignore
+    on_end: Callable[[], None] = ignore  # no status follows, whatever has ended the wait
+    warn: Callable[[str], None] = ignore  # connecting takes long
+
+
+async def run_operation(settings: "Settings", kind: str, request: Any, waiting: Waiting) -> "RunbookResult":
+    """Start an operation, and wait for its result. Busy if another operation holds the cluster."""
+    async with open_operations(settings, waiting.warn) as client:
+        run = await client.begin(kind, request)
+        waiting.on_start(run)
+        return await wait_for_result(client, run, waiting)
+
+
+async def follow_operation(settings: "Settings", operation: str, waiting: Waiting) -> "RunbookResult":
+    """Wait for the result of an operation that was started before."""
+    async with open_operations(settings, waiting.warn) as client:
+        return await wait_for_result(client, await client.find(operation), waiting)
+
+
+async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiting: Waiting) -> "RunbookResult":
+    """Wait for the result. Held, StillRunning and a cancelled wait leave the operation as it is."""
+    status = None
+    try:
+        async for status in client.watch(run, waiting.timeout_s, waiting.poll_s):
+            waiting.on_status(status)
+        if status and status.hold and not status.closed:
+            raise build_held_error(status)
+        return await client.result(run)
+    except StillRunning as error:
+        if status and status.awaiting:
+            error.advice = advise_approval(status.awaiting, run.operation)
+        raise
+    finally:
+        waiting.on_end()
+
+
+def build_held_error(status: "OperationStatus") -> Held:
+    assert status.hold is not None
+    details = "\n".join((status.hold.reason, *status.hold.where, *status.hold.notes))
+    return Held(f"held at step {status.hold.step}: {details}", next=advise_hold_choices(status))
