@@ -16,6 +16,7 @@ from typing import Any
 
 import pyrage
 
+from quorate.advice import Advice
 from quorate.errors import BadInput, Corrupt, Denied
 from quorate.ports import KeyPair, SecretResolver
 from quorate.text.pem import find_pem_block
@@ -121,7 +122,10 @@ def parse_identity(line: str, reference: str) -> Any:
     if line.startswith(NATIVE_PQ):
         raise BadInput(
             f"{reference} contains a post-quantum identity, which needs a plugin",
-            next="age-plugin-pq -identity -o NEW.key OLD.key  # and install age-plugin-pq in the PATH of the daemon",
+            next=Advice(
+                "age-plugin-pq -identity -o NEW.key OLD.key",
+                comment="and install age-plugin-pq in the PATH of the daemon",
+            ),
         )
     for start, kind in IDENTITY_KINDS.items():
         if line.startswith(start):

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from quorate.advice import Advice
 from quorate.errors import Unreachable
 
 MARKER_FILE = "QUORATE_STORE"  # no cluster can have this name
@@ -44,8 +45,11 @@ class DirectoryMarker:
             problem = "is empty or missing" if self._is_empty() else f"has lost its file {MARKER_FILE}"
             raise Unreachable(
                 f"the store {self.root} was in use and now {problem}; its disk may not be mounted",
-                next=f"df -h {parent}  # mount the disk; to use the directory as it is: "
-                f"mkdir -p {root} && touch {marker}",
+                next=Advice(
+                    f"df -h {parent}",
+                    comment="mount the disk; to use the directory as it is",
+                    then=Advice(f"mkdir -p {root} && touch {marker}"),
+                ),
             )
         elif was_marked is None and not self._is_empty():
             self._write_note(marked=False)

@@ -115,7 +115,7 @@ class EtcdLogin:
             if self.password == self.password.strip():
                 raise
             message = f"{error}; the password begins or ends with white space, which counts as a part of it"
-            raise LoginRefused(message, next=error.next) from error
+            raise LoginRefused(message, next=error.advice) from error
         except Failed as error:
             if "authentication is not enabled" in str(error):
                 return ""

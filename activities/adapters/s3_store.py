@@ -1,7 +1,6 @@
 """S3 with boto3: puts that never overwrite, parts with checksums, and cleanup after a failed put."""
 
 import secrets
-import shlex
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -27,6 +26,7 @@ from botocore.loaders import JSONFileLoader, Loader
 from activities.adapters.s3_features import StoreFeatures
 from activities.adapters.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
 from activities.adapters.s3_upload import UPLOADERS, PartReader, PartUpload
+from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
 from quorate.incomplete_uploads import IncompleteUpload
@@ -122,7 +122,9 @@ def map_s3_errors(what: str) -> Iterator[None]:
         yield
     except (boto.BotoCoreError, boto.ClientError, urllib3.exceptions.HTTPError) as error:
         if why := explain_clock_skew(error):
-            raise Denied(f"{what}: {why}", next="timedatectl  # correct the clock of this machine") from error
+            raise Denied(
+                f"{what}: {why}", next=Advice("timedatectl", comment="correct the clock of this machine")
+            ) from error
         raise get_error_kind(error)(f"{what}: {error}") from error
 
 
@@ -336,8 +338,8 @@ class S3Store:
             with map_s3_errors(what):
                 answer = self.client.get_object(**self._object(key))
         except Archived as error:
-            where = shlex.join(("--bucket", self.settings.bucket, "--key", self._key(key)))
-            raise Archived(str(error), next=f"aws s3api restore-object {where} --restore-request Days=7") from error
+            arguments = ("--bucket", self.settings.bucket, "--key", self._key(key), "--restore-request", "Days=7")
+            raise Archived(str(error), next=Advice("aws s3api restore-object", arguments)) from error
         return self._body(answer["Body"], answer["ContentLength"], what)
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:

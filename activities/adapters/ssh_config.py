@@ -42,6 +42,7 @@ from urllib.parse import unquote
 
 from activities.adapters.known_hosts_files import read_known_hosts
 from activities.adapters.ssh_config_files import SshOptions, expand_home, is_file, look_up_options
+from quorate.advice import Advice
 from quorate.errors import BadInput
 from quorate.inventory.fields import check_account, check_host
 from quorate.inventory.proxy_command import expand_tokens
@@ -137,7 +138,8 @@ class SshConfig:
         if done.returncode or not {"hostname", "user", "port"} <= options.keys():
             reason = "; ".join(done.stderr.decode(errors="replace").strip().splitlines()) or "it printed no settings"
             raise BadInput(
-                f"ssh could not read its configuration for {address.host}: {reason}", next=f"ssh -G {address.host}"
+                f"ssh could not read its configuration for {address.host}: {reason}",
+                next=Advice(f"ssh -G {address.host}"),
             )
         return options
 

@@ -20,6 +20,7 @@ from activities.adapters.ssh_identity import open_keys
 from activities.adapters.ssh_keepalive import request_answer
 from activities.adapters.ssh_login import log_in
 from activities.adapters.ssh_proxy import ProxySocket
+from quorate.advice import advise
 from quorate.errors import Denied, HostKeyChanged, QuorateError, Unreachable
 from quorate.inventory.machines import Ssh
 from quorate.ports import SecretResolver
@@ -191,7 +192,7 @@ class SshConnections:
             raise Denied(
                 f"{node.name}: the operation names a proxy command that is not in this machine's inventory, so the "
                 f"command was not run: {command[:200]!r}",
-                next="quorate reload  # after you have checked that command and added it to the inventory",
+                next=advise("reload", comment="after you have checked that command and added it to the inventory"),
             )
         return ProxySocket(expand_proxy_command(node), self.shell)
 
@@ -218,8 +219,9 @@ class SshConnections:
             if error.code == FORBIDDEN:
                 raise Denied(
                     f"{jump.name} does not forward to {host}:{port}: {error.text}",
-                    next="quorate doctor  # after you allowed it in sshd_config there: AllowTcpForwarding, "
-                    "PermitOpen",
+                    next=advise(
+                        "doctor", comment="after you allowed it in sshd_config there: AllowTcpForwarding, PermitOpen"
+                    ),
                 ) from error
             raise Unreachable(f"{jump.name} answers, but cannot reach {host}:{port}: {error.text}") from error
         except (paramiko.SSHException, OSError, EOFError) as error:

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import paramiko
 
+from quorate.advice import Advice
 from quorate.errors import NotForwarded
 from quorate.remote.command import Node, format_ssh_command
 
@@ -24,8 +25,11 @@ def open_first_channel(transport: paramiko.Transport, node: Node, to: tuple[str,
         where = f"{to[0]}:{to[1]}"
         raise NotForwarded(
             f"{node.name}: its sshd does not forward to {where} ({error.text})",
-            next=f"{format_ssh_command(node)}  # and allow it in sshd_config there: AllowTcpForwarding local, "
-            f"PermitOpen {where}; and in authorized_keys: port-forwarding",
+            next=Advice(
+                format_ssh_command(node),
+                comment=f"and allow it in sshd_config there: AllowTcpForwarding local, PermitOpen {where}; "
+                "and in authorized_keys: port-forwarding",
+            ),
         ) from error
     except paramiko.SSHException:
         return None

@@ -6,6 +6,7 @@ import paramiko
 
 from activities.adapters.known_hosts_files import LocalKnownHosts
 from activities.adapters.ssh_certificates import host_certificate_refusal, parse_shown_certificate, to_host_key
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.errors import Denied, HostKeyChanged, HostKeyUnknown
 from quorate.remote.command import Node, get_node_argument
 from quorate.remote.known_hosts import HostKey, PinnedKeys, find_pinned_keys
@@ -54,25 +55,26 @@ def build_host_key_error(node: Node, known: PinnedKeys, shown: HostKey, why: str
     """Build the error with all known fingerprints. A person has to read the correct one elsewhere."""
     who = node.name if node.address in node.name else f"{node.name} ({node.address})"
     where = f"{node.known_host_name} in {node.ssh.known_hosts}"
-    remedy = (
-        f"quorate hosts trust {get_node_argument(node)} --fingerprint SHA256:…  # the fingerprint from the "
-        f"console of the host: ssh-keygen -lf /etc/ssh/ssh_host_{format_key_type(shown.type)}_key.pub"
+    advice = advise(
+        f"hosts trust {get_node_argument(node)} --fingerprint SHA256:…",
+        comment="the fingerprint from the console of the host",
+        then=Advice(f"ssh-keygen -lf /etc/ssh/ssh_host_{format_key_type(shown.type)}_key.pub"),
     )
     kind: type[Denied] = HostKeyUnknown
     if why:
-        said, kind = f"with a certificate that {why}", HostKeyChanged
+        problem, kind = f"with a certificate that {why}", HostKeyChanged
     elif shown in known.revoked:
-        said, kind, remedy = f"which is marked @revoked for {where}", HostKeyChanged, ""
+        problem, kind, advice = f"which is marked @revoked for {where}", HostKeyChanged, NO_ADVICE
     elif known.keys:
-        said, kind = f"but the pinned keys for {where} are {', '.join(map(str, known.keys))}", HostKeyChanged
+        problem, kind = f"but the pinned keys for {where} are {', '.join(map(str, known.keys))}", HostKeyChanged
     elif known.authorities:
-        said = (
+        problem = (
             f"and no certificate, but the pinned @cert-authority for {where} is "
             f"{', '.join(map(str, known.authorities))}"
         )
     else:
-        said = f"but no key is pinned for {where}"
-    return kind(f"{who} has the host key {shown}, {said}; nothing was sent to it", next=remedy)
+        problem = f"but no key is pinned for {where}"
+    return kind(f"{who} has the host key {shown}, {problem}; nothing was sent to it", next=advice)
 
 
 def format_key_type(kind: str) -> str:

@@ -13,6 +13,7 @@ from paramiko.pkey import PublicBlob
 
 from activities.adapters.ssh_certificates import certificate_refusal, fingerprint_certificate
 from activities.adapters.ssh_private_key import load_private_key
+from quorate.advice import Advice
 from quorate.errors import Denied
 from quorate.ports import SecretResolver
 from quorate.remote.command import Node
@@ -46,9 +47,9 @@ def open_keys(node: Node, secrets: SecretResolver, agent: str) -> Iterator[tuple
         found = tuple(key for key in keys if picked in {"", fingerprint_key(key)})
         if picked and not found:
             there = ", ".join(map(fingerprint_key, keys)) or "no key"
-            raise Denied(f"{node.name}: the SSH agent has {there}, not {picked}", next="ssh-add -l")
+            raise Denied(f"{node.name}: the SSH agent has {there}, not {picked}", next=Advice("ssh-add -l"))
         if not found:
-            raise Denied(f"{node.name}: the SSH agent has no key", next="ssh-add")
+            raise Denied(f"{node.name}: the SSH agent has no key", next=Advice("ssh-add"))
         yield tuple(certify_key(node, key, secrets) for key in select_certified_keys(node, found, secrets))
 
 
@@ -57,12 +58,15 @@ def open_agent(node: Node, path: str) -> Iterator[tuple[AgentKey, ...]]:
     if not path:
         raise Denied(
             f"{node.name}: identity is {node.ssh.identity}, but SSH_AUTH_SOCK is not set in this environment",
-            next='eval "$(ssh-agent)" && ssh-add  # then start quorate from the same shell, or set a key with file:',
+            next=Advice(
+                'eval "$(ssh-agent)" && ssh-add',
+                comment="then start quorate from the same shell, or set a key with file:",
+            ),
         )
     try:
         agent = SshAgent(path)
     except (OSError, paramiko.SSHException) as error:
-        raise Denied(f"{node.name}: no SSH agent answers at {path}: {error}", next="ssh-add -l") from error
+        raise Denied(f"{node.name}: no SSH agent answers at {path}: {error}", next=Advice("ssh-add -l")) from error
     try:
         yield tuple(attach_certificate(key) for key in agent.get_keys())
     finally:
@@ -91,7 +95,7 @@ def read_key_file(node: Node, secrets: SecretResolver) -> paramiko.PKey:
     try:
         return load_private_key(secrets.resolve(node.ssh.identity), node.ssh.identity)
     except Denied as error:
-        raise Denied(f"{node.name}: {error}", next=error.next) from error
+        raise Denied(f"{node.name}: {error}", next=error.advice) from error
 
 
 def certify_key(node: Node, key: paramiko.PKey, secrets: SecretResolver) -> paramiko.PKey:
@@ -105,7 +109,8 @@ def certify_key(node: Node, key: paramiko.PKey, secrets: SecretResolver) -> para
         )
     if why := certificate_refusal(signed, SSHCertificateType.USER, node.ssh.user, datetime.now(UTC)):
         raise Denied(
-            f"{where} {why}", next=f"ssh-keygen -s CA -I quorate -n {shlex.quote(node.ssh.user)} -V +1d KEY.pub"
+            f"{where} {why}",
+            next=Advice(f"ssh-keygen -s CA -I quorate -n {shlex.quote(node.ssh.user)} -V +1d KEY.pub"),
         )
     key.load_certificate(secrets.resolve(node.ssh.certificate).decode())
     return key

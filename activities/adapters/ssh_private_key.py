@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
+from quorate.advice import Advice
 from quorate.errors import Denied
 from quorate.text.pem import find_pem_block
 
@@ -29,7 +30,10 @@ def load_private_key(data: bytes, identity: str) -> paramiko.PKey:
     if any(kind in decode_key_body(text) for kind in FIDO_KEY_TYPES):
         raise Denied(
             f"{identity} only refers to a key in a FIDO device, which needs an SSH agent to sign",
-            next=f"ssh-add {format_identity_path(identity)}  # with the device plugged in, and set `identity: agent`",
+            next=Advice(
+                f"ssh-add {format_identity_path(identity)}",
+                comment="with the device plugged in, and set `identity: agent`",
+            ),
         )
     try:
         for each in list_key_forms(text):
@@ -38,8 +42,11 @@ def load_private_key(data: bytes, identity: str) -> paramiko.PKey:
     except paramiko.PasswordRequiredException as error:
         raise Denied(
             f"{identity} is encrypted, and the daemon cannot enter its passphrase",
-            next=f"ssh-add {format_identity_path(identity)}  # and set `identity: agent`; or make a copy without a "
-            "passphrase: ssh-keygen -p -N '' -f COPY",
+            next=Advice(
+                f"ssh-add {format_identity_path(identity)}",
+                comment="and set `identity: agent`; or make a copy without a passphrase",
+                then=Advice("ssh-keygen -p -N '' -f COPY"),
+            ),
         ) from error
     raise explain_unusable_key(text, identity)
 
@@ -77,12 +84,16 @@ def explain_unusable_key(text: str, identity: str) -> Denied:
     if text.startswith("PuTTY-User-Key-File"):
         return Denied(
             f"{identity} is a PuTTY key",
-            next=f"puttygen {format_identity_path(identity)} -O private-openssh -o KEY  # and use that file",
+            next=Advice(
+                f"puttygen {format_identity_path(identity)} -O private-openssh -o KEY", comment="and use that file"
+            ),
         )
     if re.match(r"\s*(ssh-|ecdsa-|sk-)\S+ AAAA", text):
         return Denied(f"{identity} is a public key: the private key has the same name without .pub")
     if "BEGIN DSA PRIVATE KEY" in text or b"ssh-dss" in decode_key_body(text):
-        return Denied(f"{identity} is a DSA key, which sshd no longer accepts", next="ssh-keygen -t ed25519 -f KEY")
+        return Denied(
+            f"{identity} is a DSA key, which sshd no longer accepts", next=Advice("ssh-keygen -t ed25519 -f KEY")
+        )
     return Denied(f"{identity} is not an SSH private key")
 
 

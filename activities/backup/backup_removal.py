@@ -11,6 +11,7 @@ from temporalio import activity
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
+from quorate.advice import advise
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, get_snapshot_id, strip_revision
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_manifest_problem, find_untrusted_backups
@@ -149,7 +150,7 @@ class PruneActivities:
                     raise
                 stuck.append(f"{key} stays until its lock ends: {error}")
         if left := [key for key in list_keys(store, directory) if is_data(key)]:
-            raise Failed(f"{', '.join(left)} was removed but still exists", next="quorate snapshots ls")
+            raise Failed(f"{', '.join(left)} was removed but still exists", next=advise("snapshots ls"))
         return tuple(stuck)
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.compression import decompress_zstd
 from activities.streams.encryption import decrypt_stream
+from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.engine.approved_plan import BundleRef
 from quorate.errors import BadInput, QuorateError
@@ -66,5 +67,5 @@ def read_verified_bundle(
 
 def get_bundle(manifest: Manifest) -> ManifestBundle:
     if manifest.bundle is None:
-        raise BadInput(f"{manifest.id} has no bundle", next=f"quorate snapshots show {manifest.id}")
+        raise BadInput(f"{manifest.id} has no bundle", next=advise("snapshots show", manifest.id))
     return manifest.bundle

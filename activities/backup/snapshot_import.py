@@ -15,6 +15,7 @@ import zstandard
 from activities.backup.snapshot_upload import SnapshotActivities, SnapshotToImport
 from activities.engine.step_tracker import StepTracker, track_nothing
 from activities.streams.compression import decompress_zstd
+from quorate.advice import Advice
 from quorate.backup.catalogue import Manifest
 from quorate.converge import Heartbeat
 from quorate.database.snapshot_check import PIECE_BYTES, SnapshotCheck, join_blobs
@@ -61,11 +62,13 @@ class SnapshotImport:
                     tick(f"{size_bytes} bytes read")
                 revision = examination.facts().revision
         except Corrupt as error:
-            raise Corrupt(f"{path}: {error}; nothing was stored", next=CHECKSUM_HINT) from error
+            raise Corrupt(f"{path}: {error}; nothing was stored", next=CHECKSUM_ADVICE) from error
         return self.snapshots.imported(task, SnapshotToImport(chunks, taken, revision), ticket, tick, track_step)
 
 
-CHECKSUM_HINT = "etcdutl snapshot status FILE  # a copy of member/snap/db has no checksum and cannot be imported"
+CHECKSUM_ADVICE = Advice(
+    "etcdutl snapshot status FILE", comment="a copy of member/snap/db has no checksum and cannot be imported"
+)
 
 
 def read_saved_snapshot(path: Path) -> Iterator[bytes]:

@@ -8,6 +8,7 @@ from activities.cluster.queries import ask_all
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
+from quorate.advice import advise
 from quorate.backup import bundle
 from quorate.backup.catalogue import LATEST, Manifest, find_backup
 from quorate.backup.manifest_signature import find_untrusted_backups
@@ -65,4 +66,4 @@ class RemovableFilesActivities:
             return find_backup(holding, LATEST, request.cluster, (), (*doubts, *stock.quarantined))
         except BadInput as error:
             said = "no backup that counts has a bundle, so the files could not be restored; no fault was caused"
-            raise Refusal(said, next=f"quorate backup {request.cluster}") from error
+            raise Refusal(said, next=advise("backup", request.cluster)) from error

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from activities.drill.sandbox_session import ServedBackup
+from quorate.advice import NO_ADVICE, Advice
 from quorate.errors import BadInput, CommandFailed
 from quorate.kubernetes.kinds import (
     KubeObject,
@@ -32,10 +33,10 @@ ELSEWHERE = "another API server serves it, and its data is not in this etcd"
 
 @dataclass(frozen=True, slots=True)
 class NamespaceObjects:
-    """The objects of one namespace in a served backup. `older` is the command that reads the backup before it."""
+    """The objects of one namespace in a served backup."""
 
     backup: ServedBackup
-    older: str = ""
+    older_backup_advice: Advice = NO_ADVICE  # the command that reads the backup before it
 
     def read(self, namespace: str, words: tuple[str, ...]) -> tuple[NamespaceContents, tuple[ObjectSelector, ...]]:
         """Read the whole namespace, or what `words` name. BadInput: the backup does not have it."""
@@ -50,7 +51,9 @@ class NamespaceObjects:
         objects = tuple(each for items, _ in answers for each in items)
         for each in asked:
             if each.name and not any(map(each.has, objects)):
-                raise BadInput(f"this backup has no {each.kind.plural}/{each.name} in {namespace}", next=self.older)
+                raise BadInput(
+                    f"this backup has no {each.kind.plural}/{each.name} in {namespace}", next=self.older_backup_advice
+                )
         claims = any(each["kind"] == "PersistentVolumeClaim" for each in objects)
         volumes = {each["metadata"]["name"]: each for each in self._iterate_items(VOLUMES)} if claims else {}
         unread = tuple(remark for _, remark in answers if remark)
@@ -62,7 +65,9 @@ class NamespaceObjects:
             return parse_answer(answer)
         there = sorted(each["metadata"]["name"] for each in self._iterate_items(NAMESPACES))
         similar = ", ".join(get_close_matches(name, there, 3)) or ", ".join(there)
-        raise BadInput(f"this backup has no namespace {name!r}; similar ones: {similar}", next=self.older)
+        raise BadInput(
+            f"this backup has no namespace {name!r}; similar ones: {similar}", next=self.older_backup_advice
+        )
 
     def _find_built_in_kinds(
         self, custom: set[str], pool: Executor

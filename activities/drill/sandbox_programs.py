@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from activities.backup.image_program_upload import ImageProgramUpload
 from activities.engine.services import Services
 from activities.streams.node_upload import send_restore_tool
+from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.backup.image_programs import ProgramRecord, WantedProgram, choose_program
 from quorate.converge import Heartbeat, require_success
@@ -25,7 +26,9 @@ def refuse_damaged_programs() -> Iterator[None]:
     except Corrupt as error:
         raise Refusal(
             f"a program in the store is damaged, so the backup was not tested: {error}",
-            next="quorate page prove  # remove that object from the store, or install the program in the sandbox",
+            next=advise(
+                "page", "prove", comment="remove that object from the store, or install the program in the sandbox"
+            ),
         ) from error
 
 
@@ -67,5 +70,5 @@ class SandboxPrograms:
         except Refusal as error:
             raise Refusal(
                 f"{request.node.name} needs a program for {self.manifest.id}: {error}",
-                next="quorate page prove  # says how to install the program in the sandbox",
+                next=advise("page", "prove", comment="says how to install the program in the sandbox"),
             ) from error

@@ -17,6 +17,7 @@ from activities.streams.node_upload import send_restore_tool, send_to_node
 from activities.streams.page_walk import PageWalk
 from activities.streams.pipeline import run_with_heartbeat
 from activities.streams.snapshot_reader import read_snapshot
+from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
 from quorate.backup.image_programs import ETCD, RESTORE_TOOL
 from quorate.backup.manifest_signature import find_untrusted_backups
@@ -75,7 +76,7 @@ class SandboxActivities:
             self._beaten(task, lambda _, at, tick: self._converge(task, at, tick, trial.look(), trial.claim.hold))
         except Busy as error:
             if other := self.services.hosts.survey(request.node, trial.claim.look()).holder:
-                raise Busy(f"{error}; {describe_sandbox_owner(request, other)}", next=error.next) from error
+                raise Busy(f"{error}; {describe_sandbox_owner(request, other)}", next=error.advice) from error
             raise
 
     @activity.defn(name="sandbox.restore", no_thread_cancel_exception=True)
@@ -126,7 +127,7 @@ class SandboxActivities:
         doubts = self._doubted(stock.manifests, request)
         found = choose_proof_backup(stock, request, doubts)
         if why := doubts.get(found.id):
-            raise Refusal(f"{found.id}: {why}", next=f"quorate snapshots ls {request.cluster}")
+            raise Refusal(f"{found.id}: {why}", next=advise("snapshots ls", request.cluster))
         return ProofBackup(found.id, found.manifest_key, hashlib.sha256(found.encode()).hexdigest())
 
     def _restore(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> RestoredBackup:
@@ -181,13 +182,15 @@ class SandboxActivities:
         if kept is None:
             raise Refusal(
                 f"neither {name_sandbox(request.node.name)} nor the store has a restore tool of etcd {wanted}",
-                next=f"quorate doctor  # after you installed one there as {request.restore_tool}",
+                next=advise("doctor", comment=f"after you installed one there as {request.restore_tool}"),
             )
         if kept.unsigned:
             raise Refusal(
                 f"{name_sandbox(request.node.name)} has no restore tool of etcd {wanted}, and that of the store is "
                 f"not run: {kept.unsigned}",
-                next=f"quorate backup {request.cluster}  # signs the nodes' tool; or install one in the sandbox",
+                next=advise(
+                    "backup", request.cluster, comment="signs the nodes' tool; or install one in the sandbox"
+                ),
             )
         pushed = UploadedTool(kept, request.trial.home)
         send_restore_tool(self._host(task, ticket, pushed.look()), pushed, store, ticket, tick)
@@ -299,7 +302,7 @@ def read_chosen_manifest(stores: AuditedStores, task: ProveStepInput, ticket: Ti
     key = task.chosen.manifest_key
     text = read_small_object(stores.at(task.request.store, ticket), key)
     if hashlib.sha256(text).hexdigest() != task.chosen.manifest_sha256:
-        raise Refusal(f"{key} was replaced after it was chosen", next=f"quorate snapshots ls {task.request.cluster}")
+        raise Refusal(f"{key} was replaced after it was chosen", next=advise("snapshots ls", task.request.cluster))
     return parse_manifest(text, key)
 
 

@@ -12,6 +12,7 @@ from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.engine.step_tracker import StepTracker, track_nothing
+from quorate.advice import advise
 from quorate.converge import Clock, require_success
 from quorate.errors import Busy, Corrupt, Failed, QuorateError
 from quorate.remote.command import Ticket
@@ -134,7 +135,7 @@ class SandboxSession:
         except QuorateError as error:
             self._remove(task)
             if self.left:
-                raise type(error)(f"{error}; {self.left}", next=error.next) from error
+                raise type(error)(f"{error}; {self.left}", next=error.advice) from error
             raise
         except BaseException:
             self._remove(task)
@@ -170,12 +171,10 @@ class SandboxSession:
             self._run_step("restore", self.sandbox.restore, task)
         with self.track_step("start"):
             if differs := self._run_step("start", self.sandbox.start, task).differs:
-                raise Corrupt(
-                    f"{task.chosen.snapshot}: {differs}", next=f"quorate snapshots ls {task.request.cluster}"
-                )
+                raise Corrupt(f"{task.chosen.snapshot}: {differs}", next=advise("snapshots ls", task.request.cluster))
         with self.track_step("serve"):
             if wrong := self._run_step("serve", self.serving.serve, task).wrong:
-                raise Failed(describe_unserved(wrong), next="quorate page prove")
+                raise Failed(describe_unserved(wrong), next=advise("page", "prove"))
 
     @contextmanager
     def _watched(self, task: ProveStepInput) -> Iterator[None]:

@@ -10,6 +10,7 @@ from temporalio import activity
 
 from activities.private_directory import make_private_directory
 from activities.streams.pipeline import run_with_heartbeat
+from quorate.advice import Advice
 from quorate.engine.operation_records import CLUSTER_FILE, RecordFile, get_record_directory
 from quorate.errors import AlreadyThere, Failed, QuorateError, Unreachable
 from quorate.ports import ObjectStore, ObjectStores
@@ -32,7 +33,7 @@ def map_record_errors(operation: str, root: Path) -> Iterator[None]:
     except (OSError, Failed) as error:
         raise Unreachable(
             f"the record of {operation} cannot be written ({error}): the write is repeated until it succeeds",
-            next=f"df -h {root}  # free space; then the operation ends by itself",
+            next=Advice(f"df -h {root}", comment="free space; then the operation ends by itself"),
         ) from error
 
 

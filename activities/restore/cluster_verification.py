@@ -14,6 +14,7 @@ from activities.engine.audited import AuditedEtcds
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket
 from activities.streams.pipeline import run_with_heartbeat
+from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
@@ -54,7 +55,7 @@ class ClusterActivities:
         if wrong := find_content_mismatch(staged):
             raise Corrupt(f"the nodes staged different content: {wrong}; nothing was stopped")
         if task.mark and (late := find_overtaken_mark(task.mark, self._highest(task))):
-            raise Refusal(f"{late}; nothing was stopped", next=f"quorate plan restore {task.cluster}")
+            raise Refusal(f"{late}; nothing was stopped", next=advise("plan", "restore", task.cluster))
         facts = {"staged": next(iter(staged.values()))}
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 

@@ -12,6 +12,7 @@ from activities.cluster.tunnels import Tunnels, tunnel_or_connect, tunnel_to_mem
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket
 from activities.streams.pipeline import run_with_heartbeat
+from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
@@ -56,7 +57,9 @@ class MemberSnapshotActivities:
             raise Refusal(
                 f"the snapshot of {task.snapshot.created_at} refuses our login, so the restored cluster could "
                 f"not be verified: {error}; nothing was stopped",
-                next="quorate config validate  # after you set the user and password of that time in etcd.auth",
+                next=advise(
+                    "config validate", comment="after you set the user and password of that time in etcd.auth"
+                ),
             ) from error
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from activities.restore.node_activities import define_activity
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
+from quorate.advice import advise
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import CommandFailed, DidNotConverge, Missing, Refusal
@@ -74,7 +75,7 @@ def measure_disk(cluster: RollingCluster) -> dict[str, str]:
     if figure.verdict == "unfit":
         raise Refusal(
             f"{DISK_GATE}: a sync takes {format_ms(figure.p99_s)} (99th percentile); {figure.advice}; {override}",
-            next=f"quorate preflight {cluster.task.cluster} {share.member}",
+            next=advise("preflight", cluster.task.cluster, share.member),
         )
     return {"sync_p99_s": f"{figure.p99_s:.4f}"}
 

@@ -11,6 +11,7 @@ from activities.restore.node_activities import define_activity
 from activities.rolling.other_etcds import list_other_clusters
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from activities.streams.node_upload import send_to_node
+from quorate.advice import advise
 from quorate.backup.image_programs import list_pod_sources
 from quorate.converge import Receipt, require_success
 from quorate.engine.step_input import ClusterStepInput
@@ -170,7 +171,7 @@ def check_v2_content(cluster: RollingCluster) -> dict[str, str]:
             raise
         raise Refusal(
             f"v2-content: etcd 3.6 does not start with keys of the v2 API: {message.split('Error: ')[-1][-300:]}",
-            next="quorate page upgrade  # says what to do about v2-content",
+            next=advise("page", "upgrade", comment="says what to do about v2-content"),
         ) from error
     finally:
         cluster.run_commands(share.member, Command(("rm", "-rf", copy.home)))

@@ -4,6 +4,7 @@ import hashlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 
+from quorate.advice import advise
 from quorate.errors import Corrupt
 
 
@@ -53,7 +54,7 @@ def verify_sha256(chunks: Iterator[bytes], wanted: str, key: str) -> Iterator[by
             raise Corrupt(
                 f"{key} in the store was changed: it has sha256 {passed.sha256[:12]}…, but its manifest says "
                 f"{wanted[:12]}…; nothing was stopped",
-                next="quorate snapshots ls  # and restore an earlier one with --snapshot",
+                next=advise("snapshots ls", comment="and restore an earlier one with --snapshot"),
             )
 
     return check_before_last(passed.of(chunks), check)

@@ -8,6 +8,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
 
+from quorate.advice import advise
 from quorate.audit import canonical_json
 from quorate.backup.marks import UNMARKED, MarkState, find_misdated_marks, is_notable_mark, read_mark_states
 from quorate.errors import Archived, BadInput, Corrupt, Unreachable
@@ -474,7 +475,7 @@ def find_backup(
     if found is None and unread:
         raise Unreachable(
             f"the store cannot be read, so it is unknown whether {cluster} has a snapshot {wanted}: {unread}",
-            next=f"quorate doctor {cluster}",
+            next=advise("doctor", cluster),
         )
     if found is None:
         there = ", ".join(each.id for each in sorted(known, key=age)[-3:]) or "none"
@@ -483,6 +484,6 @@ def find_backup(
         of = f" with the cluster ids {', '.join(sorted(lineage))}" if wanted == LATEST and lineage else ""
         raise BadInput(
             f"{cluster} has no snapshot {wanted}{of}; the newest are: {there}",
-            next=f"quorate snapshots ls {cluster}",
+            next=advise("snapshots ls", cluster),
         )
     return found

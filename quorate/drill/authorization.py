@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
+from quorate.advice import advise
 from quorate.backup.catalogue import LATEST
 from quorate.backup.request import BackupRequest
 from quorate.backup.request import build_backup_request as backup_request
@@ -92,7 +93,7 @@ def check_other_entries(inventory: Inventory, cluster: str, scenario: Scenario) 
         raise Refusal(
             f"{scenario.scenario} causes faults, but {' and '.join(names)} are one cluster, and not each of them is "
             "marked `drills: allowed`; nothing was started",
-            next=f"quorate config validate  # after you checked the members of {cluster}",
+            next=advise("config validate", comment=f"after you checked the members of {cluster}"),
         )
 
 
@@ -103,8 +104,10 @@ def check_drill_allowed(scenario: Scenario, cluster: str, settings: Cluster, sto
     if scenario.faults and not (settings.drills and settings.drills.allowed):
         raise Refusal(
             f"{scenario.scenario} causes faults, but {cluster} is not marked `drills: allowed`; nothing was started",
-            next=f"quorate config validate  # after you set clusters.{cluster}.drills to allowed, if it may have "
-            "drills",
+            next=advise(
+                "config validate",
+                comment=f"after you set clusters.{cluster}.drills to allowed, if it may have drills",
+            ),
         )
     if scenario.needs.staging and settings.environment != "staging":
         raise Refusal(
@@ -113,8 +116,14 @@ def check_drill_allowed(scenario: Scenario, cluster: str, settings: Cluster, sto
     if scenario.faults and settings.environment == "production" and production != cluster:
         raise Refusal(
             f"{cluster} is production, and {scenario.scenario} causes faults; nothing was started",
-            next=f"quorate drill start {scenario.scenario} {cluster} --in-production {cluster}  # only if you intend "
-            "this",
+            next=advise(
+                "drill start",
+                scenario.scenario,
+                cluster,
+                "--in-production",
+                cluster,
+                comment="only if you intend this",
+            ),
         )
     if lacking := tuple(list_missing_needs(scenario, settings, store)):
         raise Refusal(

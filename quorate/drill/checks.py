@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from quorate.advice import advise
 from quorate.converge import ActRun
 from quorate.drill.targets import UNREACHABLE_ENDPOINT
 from quorate.engine.operation import OperationResult
@@ -69,8 +70,9 @@ def check_backup_failure(stage: str, said: str) -> Check:
 
 def describe_manual_restore(request: DrillRequest, mistake: Mistake) -> str:
     """Describe what a person has to do if the drill ended between the mistake and the restore."""
-    restore = f"quorate restore {request.cluster} --confirm {request.cluster} --override-gate quorum-healthy"
-    return f"keys below {mistake.prefix} may be missing: {restore} --reason {request.operation}"
+    override = ("--override-gate", "quorum-healthy", "--reason", request.operation)
+    restore = advise("restore", request.cluster, "--confirm", request.cluster, *override)
+    return f"keys below {mistake.prefix} may be missing: {restore}"
 
 
 def check_api_served(unserved: str | None, facts: Mapping[str, str]) -> tuple[Check, ...]:

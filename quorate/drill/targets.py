@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from urllib.parse import urlsplit
 
+from quorate.advice import advise
 from quorate.backup.bundle import PKI_DIRECTORIES, list_flag_paths
 from quorate.engine.recovery_times import Check, select_failed_checks
 from quorate.errors import Refusal
@@ -96,7 +97,7 @@ def build_api_fault(
         raise Refusal(
             f"the bundle of {exposed.snapshot} has no file of {name} that only its API server needs; no fault "
             "was caused",
-            next=f"quorate snapshots show {exposed.snapshot}",
+            next=advise("snapshots show", exposed.snapshot),
         )
     return HiddenFiles(stopped, files, operation)
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Literal
 
+from quorate.advice import PROGRAM, Advice, advise, decode_advice
 from quorate.engine.approval import format_expiry
 from quorate.engine.operation import AwaitedApproval, Hold
 from quorate.monitoring.metrics import RunOutcome
@@ -62,7 +63,7 @@ class Notification:
     outcome: str
     why: str = ""
     snapshot: str = ""
-    command: str = ""  # of a proposal or an obstacle, which have no operation
+    command: str = ""  # stored advice of a proposal or an obstacle, which have no operation
     incident: str = ""  # shared by events with one cause, if a success can resolve them
 
     @property
@@ -77,9 +78,9 @@ class Notification:
         return f"{self.cluster or 'all clusters'}: {event}"
 
     @property
-    def next(self) -> str:
+    def advice(self) -> Advice:
         verb = {"held": "watch", APPROVAL_OUTCOME: "approve"}.get(self.outcome, "operations show")
-        return self.command or f"quorate {verb} {self.operation}"
+        return decode_advice(self.command) or advise(verb, self.operation)
 
     @property
     def time(self) -> str:
@@ -129,7 +130,7 @@ def build_obstacle_notification(obstacle: BackupObstacle, incident: str, *, sinc
         "backup",
         BLOCKED_OUTCOME,
         obstacle.message[:WHY_MAX],
-        command=obstacle.next,
+        command=str(obstacle.advice),
         incident=incident,
     )
 
@@ -137,7 +138,7 @@ def build_obstacle_notification(obstacle: BackupObstacle, incident: str, *, sinc
 def build_resolution(opening: Notification, now: float) -> Notification:
     """Build the notification that the incident of `opening` is over."""
     return replace(
-        opening, id=f"{opening.id}/resolved", at=now, outcome=RESOLVED_OUTCOME, why=opening.title, command="quorate"
+        opening, id=f"{opening.id}/resolved", at=now, outcome=RESOLVED_OUTCOME, why=opening.title, command=PROGRAM
     )
 
 
@@ -174,8 +175,8 @@ def build_webhook_body(form: WebhookForm, notice: Notification, key: str = "") -
 
 
 def get_notification_fields(notice: Notification) -> dict[str, Any]:
-    names = ("id", "time", "severity", "cluster", "operation", "kind", "outcome", "snapshot", "title", "why", "next")
-    return {name: getattr(notice, name) for name in (*names, "incident")}
+    names = ("id", "time", "severity", "cluster", "operation", "kind", "outcome", "snapshot", "title", "why")
+    return {name: getattr(notice, name) for name in names} | {"next": str(notice.advice), "incident": notice.incident}
 
 
 def format_slack_text(notice: Notification) -> str:
@@ -183,7 +184,7 @@ def format_slack_text(notice: Notification) -> str:
     if notice.outcome == RESOLVED_OUTCOME:
         return f"*{notice.title}*"
     why = notice.why.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-    return "\n".join(filter(None, (f"*{notice.title}* ({notice.severity})", why, f"`{notice.next}`")))
+    return "\n".join(filter(None, (f"*{notice.title}* ({notice.severity})", why, f"`{notice.advice}`")))
 
 
 def build_pagerduty_event(notice: Notification, key: str) -> dict[str, Any]:

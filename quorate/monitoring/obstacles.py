@@ -1,7 +1,10 @@
 """Reasons why the daemon cannot take a backup now."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, fields
+from typing import Any
 
+from quorate.advice import Advice, advise, decode_advice
 from quorate.errors import QuorateError
 from quorate.monitoring.metrics import RunOutcome
 
@@ -16,10 +19,25 @@ class BackupObstacle:
 
     cause: str  # one word, which names the incident
     message: str
-    next: str
+    advice: Advice
     cluster: str = ""
     restart_helps: bool = False
     operation: str = ""  # the backup that failed, which has a notification of its own
+
+    @property
+    def next(self) -> str:
+        return str(self.advice)
+
+
+def encode_obstacle(obstacle: BackupObstacle) -> dict[str, Any]:
+    """Return the row for the daemon's health file, which holds the advice as one line under `next`."""
+    row = {each.name: getattr(obstacle, each.name) for each in fields(obstacle)} | {"advice": str(obstacle.advice)}
+    return {"next" if name == "advice" else name: value for name, value in row.items()}
+
+
+def decode_obstacle(row: Mapping[str, Any]) -> BackupObstacle:
+    values = dict(row)
+    return BackupObstacle(advice=decode_advice(values.pop("next")), **values)
 
 
 def find_store_obstacle(cluster: str, error: QuorateError | None, failing_s: float) -> BackupObstacle | None:
@@ -27,7 +45,7 @@ def find_store_obstacle(cluster: str, error: QuorateError | None, failing_s: flo
     if error is None or failing_s < STORE_FAILING_S:
         return None
     message = f"the store of {cluster} cannot be read: {error}"
-    return BackupObstacle(error.kind, message, error.next or f"quorate doctor {cluster}", cluster)
+    return BackupObstacle(error.kind, message, error.advice or advise("doctor", cluster), cluster)
 
 
 def find_schedule_obstacle(
@@ -36,9 +54,9 @@ def find_schedule_obstacle(
     """Judge a running schedule by its last backup, and by how long it has waited for the next one to end."""
     if last and last.result == "failed":
         message = f"the last backup of {cluster} failed: {last.why}"
-        command = f"quorate operations show {last.operation}"
-        return BackupObstacle(last.error, message, command, cluster, operation=last.operation)
+        advice = advise("operations show", last.operation)
+        return BackupObstacle(last.error, message, advice, cluster, operation=last.operation)
     if waited_s > 2 * interval_s + OVERDUE_GRACE_S:
         message = f"no scheduled backup of {cluster} has ended for {waited_s / 60:.0f} min"
-        return BackupObstacle(OVERDUE_CAUSE, message, f"quorate schedule history {cluster}", cluster)
+        return BackupObstacle(OVERDUE_CAUSE, message, advise("schedule history", cluster), cluster)
     return None

@@ -6,6 +6,7 @@ after its successor.
 
 import shlex
 
+from quorate.advice import advise
 from quorate.errors import Busy, QuorateError, Superseded, Unreachable
 from quorate.remote.command import Command, Ticket
 
@@ -57,7 +58,7 @@ def parse_guard_refusal(output: str, node: str) -> QuorateError | None:
     what, _, rest = output.strip().splitlines()[-1].removeprefix(GUARD_PREFIX).partition(" ")
     match what:
         case "claimed":
-            return Busy(f"{node} belongs to operation {rest}", next=f"quorate operations show {rest}")
+            return Busy(f"{node} belongs to operation {rest}", next=advise("operations show", rest))
         case "superseded":
             return Superseded(f"{node}: a later attempt ({rest}) has taken over")
         case "busy":

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Literal
 
+from quorate.advice import advise
 from quorate.errors import BadInput, Refusal
 
 HostKeyState = Literal["equal", "differs", "revoked", "not pinned", "not shown"]
@@ -165,7 +166,7 @@ def _drop_name(line: KnownHostsLine, name: str, number: int) -> tuple[str, ...]:
         raise BadInput(
             f"line {number} pins {line.key} for {', '.join(covering)}, which covers more hosts than {name}: "
             "nothing was changed",
-            next="quorate hosts ls  # after you split that line by hand into one line for each name",
+            next=advise("hosts ls", comment="after you split that line by hand into one line for each name"),
         )
     return tuple(each for each in line.names if each not in covering)
 

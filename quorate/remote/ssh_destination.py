@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from pydantic import ValidationError
 
+from quorate.advice import Advice
 from quorate.errors import BadInput, Denied, HostKeyChanged, HostKeyUnknown
 from quorate.inventory.machines import Jump, OwnSsh, Ssh
 from quorate.inventory.mistakes import format_path, list_field_mistakes
@@ -78,7 +79,7 @@ def list_login_fields(machine: SshDestination, known_hosts: str) -> dict[str, ob
     if not machine.identities:
         raise BadInput(
             f"there is no key to log in to {machine.host}: no identity file exists, and no SSH agent is set",
-            next=f"ssh -v {machine.host} true  # shows the key that ssh uses",
+            next=Advice(f"ssh -v {machine.host} true", comment="shows the key that ssh uses"),
         )
     return {
         "user": machine.user,
@@ -153,4 +154,4 @@ def find_accepted_identity(
             refusals.append(error)
         else:
             return identity
-    raise Denied("\n".join(dict.fromkeys(map(str, refusals))), next=refusals[0].next) from refusals[0]
+    raise Denied("\n".join(dict.fromkeys(map(str, refusals))), next=refusals[0].advice) from refusals[0]

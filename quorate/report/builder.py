@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import pairwise
 
+from quorate.advice import advise
 from quorate.audit import GENESIS_HASH
 from quorate.backup.catalogue import Manifest
 from quorate.engine.recovery_times import TIME_DEFINITIONS, Check, CreatedResource, RecoveryTimes
@@ -39,7 +40,6 @@ from quorate.sandbox.wording import describe_proof_facts
 from quorate.text.step_titles import reword_step_title
 
 PEOPLE_BAR, MACHINE_BAR = "people", "machine"
-NO_RECORD = "not in the record"
 OUTPUT_LENGTH_MAX = 400
 
 
@@ -333,7 +333,7 @@ def list_resources(told: ReportInput) -> Iterator[CreatedResource]:
         kept = next((word for word in act.argv[1:] if f".before-{told.operation}" in word), "")
         if act.done and act.step == "swap" and act.argv[0] in {"mv", "install"} and kept:
             made = act.until or act.at
-            yield CreatedResource("kept data", act.place, kept, made, 0.0, f"quorate tidy {told.cluster}")
+            yield CreatedResource("kept data", act.place, kept, made, 0.0, str(advise("tidy", told.cluster)))
 
 
 SANDBOX_CLAIM_KIND = "claim on the sandbox"
@@ -362,7 +362,7 @@ def build_paired_resource(
     lifted = not told.stepped or any(
         each.id in lifts and each.host == place and each.state == "done" for each in steps
     )
-    removal = "" if gone and lifted else f"quorate adopt {told.cluster}"
+    removal = "" if gone and lifted else str(advise("adopt", told.cluster))
     return CreatedResource(kind, place, told.operation, made, gone if lifted else 0.0, removal)
 
 

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 
+from quorate.advice import advise
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.backup.catalogue import Manifest
 from quorate.engine.operation import OperationResult
@@ -131,7 +132,7 @@ class ReportInput:
         except ValidationError as error:
             raise BadInput(
                 f"the record of {self.operation} is invalid: {error.errors()[0]['msg']}",
-                next=f"quorate operations show {self.operation}",
+                next=advise("operations show", self.operation),
             ) from error
 
     def first(self, fits: Callable[[RecordedAct], bool]) -> RecordedAct | None:

@@ -13,6 +13,7 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
+from quorate.advice import advise
 from quorate.audit import canonical_json
 from quorate.errors import Corrupt, NotApproved
 from quorate.ports import KeySigner, SignatureVerifier
@@ -33,7 +34,7 @@ SEAL_MARKS_BY_FORM = {
 EXCERPT_LENGTH = 60
 SEAL_ESCAPES = {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026"}
 DAMAGED_SEAL = "the seal is damaged: a part of it is missing"
-REBUILD_COMMAND = "quorate report OPERATION  # makes the report again from the record"
+REBUILD_ADVICE = advise("report", "OPERATION", comment="makes the report again from the record")
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +103,7 @@ def open_sealed_report(data: bytes, signatures: SignatureVerifier) -> SealedRepo
         text = data.decode()
     except UnicodeDecodeError as error:
         raise Corrupt(
-            f"the file is not UTF-8, so it was changed after it was sealed: {error}", next=REBUILD_COMMAND
+            f"the file is not UTF-8, so it was changed after it was sealed: {error}", next=REBUILD_ADVICE
         ) from error
     form, head, seal, tail = find_seal(text)
     said = parse_seal(seal)
@@ -112,11 +113,11 @@ def open_sealed_report(data: bytes, signatures: SignatureVerifier) -> SealedRepo
             "the visible text was changed after it was sealed; the sealed "
             f"{SEAL_PART_BY_FORMAT[said['format']]} in the file is "
             f"unchanged{describe_first_difference(said, head, tail)}",
-            next=REBUILD_COMMAND,
+            next=REBUILD_ADVICE,
         )
     report = read_sealed_document(said)
     if report.sealed_by != format_fingerprint(key):
-        raise Corrupt("the report names another key than the one that sealed it", next=REBUILD_COMMAND)
+        raise Corrupt("the report names another key than the one that sealed it", next=REBUILD_ADVICE)
     return SealedReport(report, form, key)
 
 
@@ -148,7 +149,7 @@ def find_seal(text: str) -> tuple[str, str, str, str]:
     if text.startswith("{"):
         return "json", "", text.removesuffix("\n"), text[len(text.removesuffix("\n")) :]
     raise Corrupt(
-        "this file has no seal: it is not a report of quorate, or the seal was removed", next=REBUILD_COMMAND
+        "this file has no seal: it is not a report of quorate, or the seal was removed", next=REBUILD_ADVICE
     )
 
 
@@ -156,15 +157,15 @@ def parse_seal(seal: str) -> dict[str, Any]:
     try:
         data = json.loads(seal)
     except (ValueError, RecursionError) as error:
-        raise Corrupt(f"the seal is damaged: {error}", next=REBUILD_COMMAND) from error
+        raise Corrupt(f"the seal is damaged: {error}", next=REBUILD_ADVICE) from error
     if not isinstance(data, dict) or not isinstance(data.get("format"), str):
-        raise Corrupt(DAMAGED_SEAL, next=REBUILD_COMMAND)
+        raise Corrupt(DAMAGED_SEAL, next=REBUILD_ADVICE)
     if data["format"] not in SEAL_PART_BY_FORMAT:
-        raise Corrupt(f"this seal has an unknown format: {data['format']!r}", next=REBUILD_COMMAND)
+        raise Corrupt(f"this seal has an unknown format: {data['format']!r}", next=REBUILD_ADVICE)
     if data.keys() != {"format", "form", "around", SEAL_PART_BY_FORMAT[data["format"]], "signature"}:
-        raise Corrupt(DAMAGED_SEAL, next=REBUILD_COMMAND)
+        raise Corrupt(DAMAGED_SEAL, next=REBUILD_ADVICE)
     if escape_seal(canonical_json(data)) != seal:
-        raise Corrupt("the seal is damaged: it was written again by another program", next=REBUILD_COMMAND)
+        raise Corrupt("the seal is damaged: it was written again by another program", next=REBUILD_ADVICE)
     return data
 
 
@@ -175,11 +176,11 @@ def verify_seal(seal: dict[str, Any], signatures: SignatureVerifier) -> str:
         signature = parse_signature(str(seal["signature"]))
         signatures.prove(signature, signed.encode())
     except NotApproved as error:
-        raise Corrupt(f"the sealed document was changed: {error}", next=REBUILD_COMMAND) from error
+        raise Corrupt(f"the sealed document was changed: {error}", next=REBUILD_ADVICE) from error
     if signature.namespace != REPORT_NAMESPACE or format_signature(signature) != seal["signature"]:
         raise Corrupt(
             f"its signature is for {signature.namespace!r}, or was written again by another program",
-            next=REBUILD_COMMAND,
+            next=REBUILD_ADVICE,
         )
     return signature.key
 
@@ -192,5 +193,5 @@ def read_sealed_document(seal: dict[str, Any]) -> Report | ReportSummary:
     except ValidationError as error:
         problem = error.errors(include_url=False)[0]["msg"]
         raise Corrupt(
-            f"the seal is valid, but this version cannot read the report: {problem}", next=REBUILD_COMMAND
+            f"the seal is valid, but this version cannot read the report: {problem}", next=REBUILD_ADVICE
         ) from error

@@ -4,6 +4,7 @@ import json
 import re
 from dataclasses import dataclass
 
+from quorate.advice import advise
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import CommandFailed, Refusal
 from quorate.etcd.members import HashKV, get_minor_version
@@ -261,7 +262,9 @@ def check_etcd_version(said: str, wanted: str, path: str, node: str) -> None:
         has = f"is {found[1]}" if found else "does not run"
         raise Refusal(
             f"{name_sandbox(node)} has no etcd {get_minor_version(wanted)}, the version of the backup: {path} {has}",
-            next=f"quorate doctor  # after you installed it there; set `sandbox.etcd` if the path is not {path}",
+            next=advise(
+                "doctor", comment=f"after you installed it there; set `sandbox.etcd` if the path is not {path}"
+            ),
         )
 
 

@@ -365,5 +365,5 @@ def test_webhook_url_must_be_a_reference_and_fit_its_form(tmp_path: Path, notify
 def test_fenced_left_out_node_is_notified_as_critical() -> None:
     run = RunOutcome("demo", "fence", "fenced", 1.0, "fence-1", "outcome.json", 2.0, "b came back")
     (notification,) = build_run_notifications((run,))
-    assert (notification.severity, notification.next) == ("critical", "quorate operations show fence-1")
+    assert (notification.severity, str(notification.advice)) == ("critical", "quorate operations show fence-1")
     assert notification.title == "demo: a node that a restore had left out came back and was stopped"
