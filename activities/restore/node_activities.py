@@ -28,35 +28,6 @@ from quorate.remote.disk_sync import list_missing_syncs
 
 LAST_TURN = 10**9  # above every turn that an operation can reach by adoptions
 ZSTD = "/usr/bin/zstd"
-ACTIVITY_METHODS = (
-    "claim",
-    "release",
-    "stage",
-    "discard",
-    "bar",
-    "unbar",
-    "fence",
-    "resume",
-    "swap",
-    "put_back",
-    "start",
-    "admit",
-    "note",
-    "tidy",
-    "replay",
-    "forget",
-    "kubelets",
-    "shut_out",
-    "let_in",
-    "equip",
-    "unequip",
-    "unlist",
-    "list_again",
-    "inherit",
-    "check",
-    "join",
-    "unjoin",
-)
 
 
 def define_activity(name: str) -> Callable[..., Callable[..., Receipt]]:

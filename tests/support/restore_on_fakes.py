@@ -21,8 +21,9 @@ from activities.adapters.audit_files import FileJournals
 from activities.cluster.before_and_after import ComparisonActivities
 from activities.engine.approvals import ApprovalActivities
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.registration import collect_activities
 from activities.restore.lost_node_files import LostFilesActivities
-from activities.restore.node_activities import ACTIVITY_METHODS, NodeActivities
+from activities.restore.node_activities import NodeActivities
 from quorate.comparison.observations import Look
 from quorate.converge import Receipt
 from quorate.engine.operation import (
@@ -260,19 +261,13 @@ class RestoreOnFakes:
             stores=self.store,  # type: ignore[arg-type]
             tick=activity.heartbeat,
         )
-        nodes = NodeActivities(services)
-        laying = LostFilesActivities(services)
-        approvals = ApprovalActivities(services)
         return [
-            *(getattr(nodes, verb) for verb in ACTIVITY_METHODS),
-            laying.lay,
-            laying.unlay,
-            laying.settle,
+            *collect_activities(
+                NodeActivities(services), LostFilesActivities(services), ApprovalActivities(services)
+            ),
             *self.cluster.activities(),
             *self.ledger(),
             *self.comparison.activities(),
-            approvals.check,
-            approvals.break_glass,
         ]
 
     def ledger(self) -> list[Any]:
