@@ -1,0 +1,34 @@
+"""Let a person confirm a change with the name of the cluster."""
+
+import sys
+from typing import Any
+
+from quorate.errors import BadInput, Detached, NotApproved
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import print_warning
+from worker.service.requester import check_confirmed_name
+
+
+def check_confirmation(here: CliContext, verb: str, cluster: str, confirm: str) -> None:
+    """Check before any node is asked that a confirmation is possible: without a terminal there is no prompt."""
+    check_confirmed_name(cluster, confirm)
+    if not confirm and not sys.stdin.isatty():
+        raise BadInput(
+            f"`quorate {verb}` has to be confirmed, but there is no terminal to ask on: add --confirm {cluster}",
+            next=here.typed("--confirm", cluster, without=("confirm",)),
+        )
+
+
+def ask_for_name(question: str, cluster: str, fields: dict[str, Any]) -> None:
+    """Ask for the cluster's name. NotApproved for any other answer."""
+    print_warning(f"\n{question} {cluster}? Type its name to confirm: ")
+    try:
+        answer = input("> ").strip()
+    except EOFError:
+        answer = ""
+    except KeyboardInterrupt:
+        print_warning("")  # new line after the ^C
+        raise Detached("nothing was started") from None
+    if answer != cluster:
+        fields["outcome"] = "refused"
+        raise NotApproved(f"{answer!r} is not {cluster!r}; nothing was started")
