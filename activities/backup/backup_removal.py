@@ -69,15 +69,15 @@ class PruneActivities:
         self, store: ObjectStore, request: PruneRequest
     ) -> tuple[tuple[RetentionDecision, ...], tuple[StrayDirectory, ...], tuple[str, ...]]:
         """Return the decision for every snapshot, stray directories, and keys that only have hidden versions."""
-        stock = self.services.shelf(store, request.store, request.cluster)
+        index = self.services.read_backup_index(store, request.store, request.cluster)
         hidden = self._hidden(store, request.cluster)
         now = datetime.fromtimestamp(self.services.clock.time(), UTC)
         around = RetentionContext(
-            doubted=find_untrusted_backups(stock.manifests, request.trust, self.services.signatures),
+            doubted=find_untrusted_backups(index.manifests, request.trust, self.services.signatures),
             used=self._used(store, request.cluster),
             now=now,
         )
-        times = list_stray_times(stock, now, attended=request.shown is not None)
+        times = list_stray_times(index, now, attended=request.shown is not None)
         signers = self.services.find_signers(request.cluster)
 
         def is_signed(each: Manifest) -> bool:
@@ -85,8 +85,8 @@ class PruneActivities:
 
         known = find_published_snapshots(store, request.cluster, min(times) - DAY_S, max(times)) if times else {}
         return (
-            decide_signed_retention(stock, request.retention, around, is_signed),
-            find_stray_directories(stock, known, hidden, now, attended=request.shown is not None),
+            decide_signed_retention(index, request.retention, around, is_signed),
+            find_stray_directories(index, known, hidden, now, attended=request.shown is not None),
             hidden,
         )
 

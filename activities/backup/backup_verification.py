@@ -67,15 +67,17 @@ class VerifyActivities:
             raise
 
     def _due(self, store: ObjectStore, request: VerifyRequest) -> DueVerifications:
-        stock = self.services.shelf(store, request.store, request.cluster)
+        index = self.services.read_backup_index(store, request.store, request.cluster)
         now = datetime.fromtimestamp(self.services.clock.time(), UTC)
-        return find_due_verifications(stock, request.verify_within_s, self._doubted(stock.manifests, request), now)
+        return find_due_verifications(index, request.verify_within_s, self._doubted(index.manifests, request), now)
 
     def _verify(self, task: VerifyStepInput, ticket: Ticket, tick: Heartbeat) -> VerifyResult:
         request = task.request
         store = self.services.stores.at(request.store, ticket)
         left = set(self._due(store, request).snapshots) if ticket.attempt > 1 else set(task.due.snapshots)
-        known = {each.id: each for each in self.services.shelf(store, request.store, request.cluster).manifests}
+        known = {
+            each.id: each for each in self.services.read_backup_index(store, request.store, request.cluster).manifests
+        }
         sound: list[Manifest] = []
         broken: dict[str, str] = {}
         unread: dict[str, str] = {}
@@ -94,8 +96,8 @@ class VerifyActivities:
                 broken[id_] = str(error)
             except QuorateError as error:
                 unread[id_] = str(error)
-        stock = self.services.shelf(store, request.store, request.cluster)
-        good = get_newest_counting_id(stock, self._doubted(stock.manifests, request))
+        index = self.services.read_backup_index(store, request.store, request.cluster)
+        good = get_newest_counting_id(index, self._doubted(index.manifests, request))
         return build_verify_result(task, sound, broken, unread, good, bundles)
 
     def _doubted(self, manifests: tuple[Manifest, ...], request: VerifyRequest) -> Mapping[str, str]:

@@ -90,7 +90,7 @@ class ProbeActivities:
             said = f"{sum(log.made.values())} tries, {sum(log.failed.values())} failed"
             return ActRun("probe", 0, said, began, self.services.clock.time() - began)
 
-        pen.ran(("probe", task.request.probe_key), act)
+        pen.record_command(("probe", task.request.probe_key), act)
         return log.probed(self.services.clock.time())
 
     def _log(self) -> ProbeLog:

@@ -50,10 +50,10 @@ class DamagedBackupActivities:
     def _spoil(self, task: DamageInput, ticket: Ticket, tick: Heartbeat) -> DamagedBackup:
         request = task.request
         store = self.services.stores.at(request.store, ticket)
-        stock = self.services.shelf(store, request.store, request.cluster)
-        mine = [each for each in stock.manifests if each.operation == request.operation]
-        out = frozenset((*stock.quarantined, *(each.id for each in mine)))
-        sound = find_backup(stock.manifests, LATEST, request.cluster, (), out)
+        index = self.services.read_backup_index(store, request.store, request.cluster)
+        mine = [each for each in index.manifests if each.operation == request.operation]
+        out = frozenset((*index.quarantined, *(each.id for each in mine)))
+        sound = find_backup(index.manifests, LATEST, request.cluster, (), out)
         twin = mine[0] if mine else self._twin(sound, request.operation)
         store_damaged_twin(store, sound, twin, tick)
         return DamagedBackup(twin.id, sound.id, twin.directory)

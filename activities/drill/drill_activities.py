@@ -250,8 +250,10 @@ class DrillActivities:
 
     def _lost(self, task: DrillStepInput, ticket: Ticket) -> DataLoss:
         request = task.request
-        stock = self.services.shelf(self.services.stores.at(request.store, ticket), request.store, request.cluster)
-        found = next((each for each in stock.manifests if each.id == task.snapshot), None)
+        index = self.services.read_backup_index(
+            self.services.stores.at(request.store, ticket), request.store, request.cluster
+        )
+        found = next((each for each in index.manifests if each.id == task.snapshot), None)
         if found is None:
             return DataLoss()
         ticks = self.ticks.since(request.cluster, found.created_at.timestamp())

@@ -59,11 +59,13 @@ class RemovableFilesActivities:
 
     def _newest(self, task: DrillStepInput, ticket: Ticket) -> Manifest:
         request = task.request
-        stock = self.services.shelf(self.services.stores.at(request.store, ticket), request.store, request.cluster)
-        doubts = find_untrusted_backups(stock.manifests, request.settings.trust, self.services.signatures)
-        holding = tuple(each for each in stock.manifests if each.bundle)
+        index = self.services.read_backup_index(
+            self.services.stores.at(request.store, ticket), request.store, request.cluster
+        )
+        doubts = find_untrusted_backups(index.manifests, request.settings.trust, self.services.signatures)
+        holding = tuple(each for each in index.manifests if each.bundle)
         try:
-            return find_backup(holding, LATEST, request.cluster, (), (*doubts, *stock.quarantined))
+            return find_backup(holding, LATEST, request.cluster, (), (*doubts, *index.quarantined))
         except BadInput as error:
             said = "no backup that counts has a bundle, so the files could not be restored; no fault was caused"
             raise Refusal(said, next=advise("backup", request.cluster)) from error

@@ -170,7 +170,7 @@ class ApiServerActivities:
         """Count the objects page by page, each recorded. Their values never leave the machine."""
         found, more = 0, ""
         while True:
-            page = self.services.hosts.taken(
+            page = self.services.hosts.process_output(
                 task.request.node,
                 api.page(kind, more),
                 ticket,

@@ -119,13 +119,15 @@ class SandboxActivities:
 
     def _choose(self, task: ProveStepInput, ticket: Ticket, _tick: Heartbeat) -> ProofBackup:
         request = task.request
-        stock = self.services.shelf(self.services.stores.at(request.store, ticket), request.store, request.cluster)
-        if not request.snapshot and not is_proof_due(stock, request.within_s, self._now()):
+        index = self.services.read_backup_index(
+            self.services.stores.at(request.store, ticket), request.store, request.cluster
+        )
+        if not request.snapshot and not is_proof_due(index, request.within_s, self._now()):
             return ProofBackup(
                 note=f"nothing was due: a backup was proved in the last {request.within_s / 86400:g} days"
             )
-        doubts = self._doubted(stock.manifests, request)
-        found = choose_proof_backup(stock, request, doubts)
+        doubts = self._doubted(index.manifests, request)
+        found = choose_proof_backup(index, request, doubts)
         if why := doubts.get(found.id):
             raise Refusal(f"{found.id}: {why}", next=advise("snapshots ls", request.cluster))
         return ProofBackup(found.id, found.manifest_key, hashlib.sha256(found.encode()).hexdigest())
@@ -217,9 +219,9 @@ class SandboxActivities:
             return walking.walked().content.digest
 
         try:
-            self.services.hosts.taken(task.request.node, command, ticket, examined)
+            self.services.hosts.process_output(task.request.node, command, ticket, examined)
             walking = PageWalk(examination.uses)
-            digest = self.services.hosts.taken(task.request.node, command, ticket, walked)
+            digest = self.services.hosts.process_output(task.request.node, command, ticket, walked)
         except Corrupt as error:
             return BackupComparison(differs=f"the restored data is damaged: {error}")
         return BackupComparison(
@@ -266,8 +268,8 @@ class SandboxActivities:
         kind = MarkKind.QUARANTINED if task.differs else MarkKind.RESTORED
         mark = Mark(manifest.directory, kind, self._now(), ticket.actor, ticket.operation, task.differs)
         write_mark(store, mark, self.services.load_key())
-        stock = self.services.shelf(store, request.store, request.cluster)
-        return build_prove_result(task, get_newest_counting_id(stock, self._doubted(stock.manifests, request)))
+        index = self.services.read_backup_index(store, request.store, request.cluster)
+        return build_prove_result(task, get_newest_counting_id(index, self._doubted(index.manifests, request)))
 
     def _look(self, task: ProveStepInput) -> Probe:
         request = task.request

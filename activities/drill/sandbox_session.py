@@ -70,7 +70,7 @@ class ServedBackup:
         request, command = self.task.request, build_api_server(self.task).get(path, accept)
 
         def read() -> list[bytes]:
-            return self.services.hosts.taken(request.node, command, build_session_ticket(self.task), list)
+            return self.services.hosts.process_output(request.node, command, build_session_ticket(self.task), list)
 
         return parse_api_answer(b"".join(retry_unreachable(self.services.clock, read)))
 

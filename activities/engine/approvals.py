@@ -35,55 +35,66 @@ class ApprovalActivities:
     services: Services
 
     @activity.defn(name="approvals.check")
-    def check(self, case: ApprovalCheck) -> ApprovalVerdict:
+    def check_approval(self, request: ApprovalCheck) -> ApprovalVerdict:
         """Check the approval.
 
         Its signature is recorded unchanged, so that an auditor can verify it without Quorate.
         """
-        journal, given = self.services.journals(case.operation), case.approval
-        signed = ("--signature", given.signature) if given.signature else ()
-        argv = ("approve", case.operation, "--digest", given.digest, "--expires", format_expiry(given.until), *signed)
-        seq = journal.intent(AuditedAct(case.operation, APPROVAL_STEP, case.cluster, argv, given.actor))
-        began = self.services.clock.monotonic()
+        journal, approval = self.services.journals(request.operation), request.approval
+        signature_words = ("--signature", approval.signature) if approval.signature else ()
+        argv = (
+            "approve",
+            request.operation,
+            "--digest",
+            approval.digest,
+            "--expires",
+            format_expiry(approval.until),
+            *signature_words,
+        )
+        sequence = journal.intent(AuditedAct(request.operation, APPROVAL_STEP, request.cluster, argv, approval.actor))
+        started_at = self.services.clock.monotonic()
         try:
-            verdict = self.verdict(case)
+            verdict = self._judge_approval(request)
         except BaseException as error:
-            journal.outcome(seq, error)
+            journal.outcome(sequence, error)
             raise
-        took = self.services.clock.monotonic() - began
-        code = NotApproved.exit_code if verdict.why_not else 0
-        journal.outcome(seq, ActRun("approve", code, str(verdict), self.services.clock.time(), took))
+        duration_s = self.services.clock.monotonic() - started_at
+        exit_code = NotApproved.exit_code if verdict.why_not else 0
+        journal.outcome(sequence, ActRun("approve", exit_code, str(verdict), self.services.clock.time(), duration_s))
         return verdict
 
-    def verdict(self, case: ApprovalCheck) -> ApprovalVerdict:
+    def _judge_approval(self, request: ApprovalCheck) -> ApprovalVerdict:
         try:
-            return judge_approval(case, self.proved(case), self.services.clock.time())
+            return judge_approval(request, self._verify_signature(request), self.services.clock.time())
         except NotApproved as error:
-            return ApprovalVerdict(case.approval.actor, str(error))
+            return ApprovalVerdict(request.approval.actor, str(error))
 
-    def proved(self, case: ApprovalCheck) -> SshSignature | None:
+    def _verify_signature(self, request: ApprovalCheck) -> SshSignature | None:
         """Verify the signature. Return None if the inventory lists no keys, because it would prove nothing."""
-        if not case.awaiting.signers or not case.approval.signature:
+        if not request.awaiting.signers or not request.approval.signature:
             return None
-        signature = require_approval_namespace(parse_signature(case.approval.signature))
+        signature = require_approval_namespace(parse_signature(request.approval.signature))
         self.services.signatures.prove(
-            signature, format_approval_message(case.cluster, case.operation, case.awaiting).encode()
+            signature, format_approval_message(request.cluster, request.operation, request.awaiting).encode()
         )
         return signature
 
     @activity.defn(name="approvals.break_glass")
-    def break_glass(self, broken: EmergencyOverride) -> None:
-        why = ("--incident", broken.incident, "--reason", broken.reason)
-        argv = ("break-glass", broken.operation, "--digest", broken.digest, *why)
-        journal = self.services.journals(broken.operation)
-        seq = journal.intent(AuditedAct(broken.operation, APPROVAL_STEP, broken.cluster, argv, broken.actor))
-        journal.outcome(seq, ActRun("break-glass", 0, str(broken), self.services.clock.time()))
+    def record_override(self, override: EmergencyOverride) -> None:
+        """Record that a person has started the operation without the approval of a second one."""
+        justification = ("--incident", override.incident, "--reason", override.reason)
+        argv = ("break-glass", override.operation, "--digest", override.digest, *justification)
+        journal = self.services.journals(override.operation)
+        sequence = journal.intent(
+            AuditedAct(override.operation, APPROVAL_STEP, override.cluster, argv, override.actor)
+        )
+        journal.outcome(sequence, ActRun("break-glass", 0, str(override), self.services.clock.time()))
 
 
 @dataclass(frozen=True)
 class PreapprovalActivities:
     @activity.defn(name="drill.approve")
-    async def approve(self, task: ApproveInput) -> str:
+    async def approve_in_advance(self, task: ApproveInput) -> str:
         """Approve the operation's present plan.
 
         Return "" if it ended without asking. NotApproved has the operation's message.
@@ -91,16 +102,16 @@ class PreapprovalActivities:
         handle = activity.client().get_workflow_handle(task.workflow)
         while True:
             activity.heartbeat(f"waits until {task.operation} asks")
-            seen = await handle.describe(rpc_timeout=ANSWER_TIMEOUT)
-            if seen.status is not WorkflowExecutionStatus.RUNNING:
+            description = await handle.describe(rpc_timeout=ANSWER_TIMEOUT)
+            if description.status is not WorkflowExecutionStatus.RUNNING:
                 return ""
-            if await seen.memo_value("operation", default="") == task.operation:
-                awaiting = await seen.memo_value("awaiting", None, type_hint=AwaitedApproval)
+            if await description.memo_value("operation", default="") == task.operation:
+                awaiting = await description.memo_value("awaiting", None, type_hint=AwaitedApproval)
                 if awaiting and task.actor not in awaiting.approved_by:
-                    return await self._given(task, awaiting)
+                    return await self._send_approval(task, awaiting)
             await asyncio.sleep(POLL_S)
 
-    async def _given(self, task: ApproveInput, awaiting: AwaitedApproval) -> str:
+    async def _send_approval(self, task: ApproveInput, awaiting: AwaitedApproval) -> str:
         approval = GivenApproval(awaiting.digest, task.actor, until=awaiting.until)
         handle = activity.client().get_workflow_handle(task.workflow)
         try:
@@ -110,5 +121,5 @@ class PreapprovalActivities:
                 )
             )
         except WorkflowUpdateFailedError as error:
-            said = error.cause.message if isinstance(error.cause, ApplicationError) else str(error.cause)
-            raise NotApproved(f"{task.operation}: {said}") from error
+            message = error.cause.message if isinstance(error.cause, ApplicationError) else str(error.cause)
+            raise NotApproved(f"{task.operation}: {message}") from error

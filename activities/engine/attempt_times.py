@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 PAUSE_S = 5.0  # longest pause between two attempts while a daemon runs
-FORGOTTEN_S = 3600.0  # Temporal does not announce that a failed or cancelled attempt was the last one
+FORGET_AFTER_S = 3600.0  # Temporal does not announce that a failed or cancelled attempt was the last one
 
 
 @dataclass(slots=True)
@@ -19,47 +19,49 @@ class ActivityTime:
 
     attempt: int
     spent_s: float = 0.0
-    began: float = 0.0
-    ended: float | None = None
+    started_at: float = 0.0
+    ended_at: float | None = None
 
     def is_abandoned(self, now: float) -> bool:
-        return self.ended is not None and now - self.ended > FORGOTTEN_S
+        return self.ended_at is not None and now - self.ended_at > FORGET_AFTER_S
 
 
 @dataclass(slots=True)
 class AttemptTimes:
     """The time spent on each unfinished activity, by its run and id."""
 
-    now: Callable[[], float] = time.monotonic
-    works: dict[str, ActivityTime] = field(default_factory=dict)
+    read_clock: Callable[[], float] = time.monotonic
+    by_activity: dict[str, ActivityTime] = field(default_factory=dict)
     lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def begin(self, key: str, attempt: int, attempt_s: float) -> float:
+    def begin_attempt(self, key: str, attempt: int, attempt_timeout_s: float) -> float:
         """Note the start of an attempt, and return the time spent before.
 
-        An attempt without an end counts at most `attempt_s`.
+        An attempt without an end counts at most `attempt_timeout_s`.
         """
         with self.lock:
-            now = self.now()
-            self.works = {name: work for name, work in self.works.items() if not work.is_abandoned(now)}
-            if work := self.works.get(key):
-                gone_s = now - (work.began if work.ended is None else work.ended)
-                work.spent_s += min(gone_s, attempt_s if work.ended is None else PAUSE_S)
-                work.attempt, work.began, work.ended = attempt, now, None
+            now = self.read_clock()
+            self.by_activity = {
+                name: entry for name, entry in self.by_activity.items() if not entry.is_abandoned(now)
+            }
+            if entry := self.by_activity.get(key):
+                elapsed_s = now - (entry.started_at if entry.ended_at is None else entry.ended_at)
+                entry.spent_s += min(elapsed_s, attempt_timeout_s if entry.ended_at is None else PAUSE_S)
+                entry.attempt, entry.started_at, entry.ended_at = attempt, now, None
             else:
-                work = self.works[key] = ActivityTime(attempt, began=now)
-            return work.spent_s
+                entry = self.by_activity[key] = ActivityTime(attempt, started_at=now)
+            return entry.spent_s
 
-    def fail(self, key: str, attempt: int) -> float:
+    def fail_attempt(self, key: str, attempt: int) -> float:
         """Note a failed attempt, and return the time spent. An attempt that was replaced meanwhile adds nothing."""
         with self.lock:
-            work = self.works.setdefault(key, ActivityTime(attempt, began=self.now()))
-            if work.attempt == attempt:
-                work.ended = self.now()
-                work.spent_s += work.ended - work.began
-            return work.spent_s
+            entry = self.by_activity.setdefault(key, ActivityTime(attempt, started_at=self.read_clock()))
+            if entry.attempt == attempt:
+                entry.ended_at = self.read_clock()
+                entry.spent_s += entry.ended_at - entry.started_at
+            return entry.spent_s
 
-    def close(self, key: str) -> None:
+    def forget_activity(self, key: str) -> None:
         """Forget the activity: there is no further attempt."""
         with self.lock:
-            self.works.pop(key, None)
+            self.by_activity.pop(key, None)

@@ -42,27 +42,28 @@ class AuditWriter:
     place: str
     clock: Clock
 
-    def ran(self, argv: tuple[str, ...], act: Callable[[], ActRun]) -> ActRun:
-        done: ActsDone[None] = self.did((argv,), lambda: ActsDone((act(),)))
-        return done.ran[0]
+    def record_command(self, argv: tuple[str, ...], act: Callable[[], ActRun]) -> ActRun:
+        """Record one command, and run it."""
+        result: ActsDone[None] = self.record_commands((argv,), lambda: ActsDone((act(),)))
+        return result.ran[0]
 
-    def did(self, argvs: tuple[tuple[str, ...], ...], act: Callable[[], ActsDone[T]]) -> ActsDone[T]:
+    def record_commands(self, argvs: tuple[tuple[str, ...], ...], act: Callable[[], ActsDone[T]]) -> ActsDone[T]:
         """Record the intent, then act: without a record there is no action.
 
         An action that was not reached has no exit code.
         """
-        seqs = [self._intent(argv) for argv in argvs]
+        sequences = [self._record_intent(argv) for argv in argvs]
         try:
-            done = act()
+            result = act()
         except BaseException as error:
-            for seq in seqs:
-                self.journal.outcome(seq, error)
+            for sequence in sequences:
+                self.journal.outcome(sequence, error)
             raise
-        for seq, argv, ran in zip_longest(seqs, argvs, done.ran):
-            self.journal.outcome(seq, ran or ActRun(" ".join(argv), None))
-        return done
+        for sequence, argv, run in zip_longest(sequences, argvs, result.ran):
+            self.journal.outcome(sequence, run or ActRun(" ".join(argv), None))
+        return result
 
-    def _intent(self, argv: tuple[str, ...]) -> int:
+    def _record_intent(self, argv: tuple[str, ...]) -> int:
         ticket = self.ticket
         return self.journal.intent(
             AuditedAct(ticket.operation, ticket.step, self.place, argv, ticket.actor, ticket.turn, ticket.attempt)
@@ -73,12 +74,12 @@ class AuditWriter:
         answers: list[T] = []
 
         def act() -> ActRun:
-            started, began = self.clock.time(), self.clock.monotonic()
+            started_at, monotonic_start = self.clock.time(), self.clock.monotonic()
             answers.append(call())
             tail = answers[0] if isinstance(answers[0], int | str | StoredObject) else ""
-            return ActRun(" ".join(argv), 0, str(tail), started, self.clock.monotonic() - began)
+            return ActRun(" ".join(argv), 0, str(tail), started_at, self.clock.monotonic() - monotonic_start)
 
-        self.ran(argv, act)
+        self.record_command(argv, act)
         return answers[0]
 
 
@@ -87,25 +88,27 @@ class AuditedHost:
     """A node whose first look is recorded, because it raises the claim. Later looks change nothing."""
 
     host: RemoteNode
-    pen: AuditWriter
-    looked: bool = False
+    writer: AuditWriter
+    has_looked: bool = False
 
     def look(self) -> NodeState:
-        if self.looked:
+        if self.has_looked:
             return self.host.look()
-        seen = self.pen.called(("look",), self.host.look)
-        self.looked = True
-        return seen
+        state = self.writer.called(("look",), self.host.look)
+        self.has_looked = True
+        return state
 
     def do(self, acts: tuple[Command, ...], tick: Heartbeat) -> ActsDone[NodeState]:
-        return self.pen.did(tuple(act.argv for act in acts), lambda: self.host.do(acts, tick))
+        return self.writer.record_commands(tuple(act.argv for act in acts), lambda: self.host.do(acts, tick))
 
     def send(self, command: Command, chunks: Iterable[bytes], tick: Heartbeat) -> ActRun:
-        return self.pen.ran(command.argv, lambda: self.host.send(command, chunks, tick))
+        return self.writer.record_command(command.argv, lambda: self.host.send(command, chunks, tick))
 
 
 @dataclass(frozen=True, slots=True)
 class AuditedHosts:
+    """Opens nodes whose actions are recorded. `survey` and `read` change nothing, and leave no record."""
+
     hosts: RemoteNodes
     journals: OpenJournal
     clock: Clock
@@ -116,34 +119,36 @@ class AuditedHosts:
     def read(self, node: Node, command: Command) -> Iterator[bytes]:
         return self.hosts.read(node, command)
 
-    def taken(self, node: Node, command: Command, ticket: Ticket, take: Callable[[Iterator[bytes]], T]) -> T:
+    def process_output(
+        self, node: Node, command: Command, ticket: Ticket, process: Callable[[Iterator[bytes]], T]
+    ) -> T:
         """Process the output of a read-only command. If the result is a number or a word, it is recorded too."""
-        pen = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
-        return pen.called(command.argv, lambda: take(self.hosts.read(node, command)))
+        writer = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
+        return writer.called(command.argv, lambda: process(self.hosts.read(node, command)))
 
     def read_file(self, node: Node, path: str, ticket: Ticket) -> bytes:
         return self.read_output(node, Command(("cat", "--", path)), ticket)
 
-    def read_output(self, node: Node, command: Command, ticket: Ticket, most_bytes: int = 64 << 20) -> bytes:
-        """Return the output of a read-only command, up to `most_bytes`. The audit trail never has its contents."""
-        return self.taken(node, command, ticket, lambda chunks: read_limited(chunks, node, most_bytes))
+    def read_output(self, node: Node, command: Command, ticket: Ticket, limit_bytes: int = 64 << 20) -> bytes:
+        """Return the output of a read-only command, up to `limit_bytes`. The audit trail never has its contents."""
+        return self.process_output(node, command, ticket, lambda chunks: read_limited(chunks, node, limit_bytes))
 
     def at(self, node: Node, look: Probe, ticket: Ticket) -> RemoteNode:
-        return self.instead(node, look, ticket, ticket)
+        return self.at_on_behalf_of(node, look, ticket, ticket)
 
-    def instead(self, node: Node, look: Probe, ticket: Ticket, former: Ticket) -> RemoteNode:
-        """Record actions under `ticket`, while the node accepts them as actions of `former`."""
-        pen = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
-        return AuditedHost(self.hosts.at(node, look, former), pen)
+    def at_on_behalf_of(self, node: Node, look: Probe, ticket: Ticket, accepted_ticket: Ticket) -> RemoteNode:
+        """Record actions under `ticket`, while the node accepts them as actions of `accepted_ticket`."""
+        writer = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
+        return AuditedHost(self.hosts.at(node, look, accepted_ticket), writer)
 
 
-def read_limited(chunks: Iterator[bytes], node: Node, most_bytes: int) -> bytes:
+def read_limited(chunks: Iterator[bytes], node: Node, limit_bytes: int) -> bytes:
     """Read the output. Failed as soon as it exceeds the limit."""
     data = bytearray()
     for chunk in chunks:
         data += chunk
-        if len(data) > most_bytes:
-            raise Failed(f"{node.name} sends more than {most_bytes >> 20} MiB: stopped")
+        if len(data) > limit_bytes:
+            raise Failed(f"{node.name} sends more than {limit_bytes >> 20} MiB: stopped")
     return bytes(data)
 
 
@@ -152,7 +157,7 @@ class AuditedEtcd:
     """Records the snapshot and every write, but no cheap reads."""
 
     etcd: EtcdClient
-    pen: AuditWriter
+    writer: AuditWriter
 
     def look(self) -> EtcdStatus:
         return self.etcd.look()
@@ -161,10 +166,10 @@ class AuditedEtcd:
         return self.etcd.linearizable_revision()
 
     def snapshot(self) -> Iterator[bytes]:
-        return self.pen.called(("etcd", "snapshot"), self.etcd.snapshot)
+        return self.writer.called(("etcd", "snapshot"), self.etcd.snapshot)
 
     def hash_kv(self, revision: int) -> HashKV:
-        return self.pen.called(("etcd", "hashkv", str(revision)), lambda: self.etcd.hash_kv(revision))
+        return self.writer.called(("etcd", "hashkv", str(revision)), lambda: self.etcd.hash_kv(revision))
 
     def count(self, prefix: str, revision: int = 0) -> int:
         return self.etcd.count(prefix, revision)
@@ -173,12 +178,12 @@ class AuditedEtcd:
         return self.etcd.key_pages(revision, page_keys)
 
     def put(self, key: str, value: bytes) -> int:
-        return self.pen.called(("etcd", "put", key), lambda: self.etcd.put(key, value))
+        return self.writer.called(("etcd", "put", key), lambda: self.etcd.put(key, value))
 
     def advance(self, key: str, past: int, tick: Heartbeat) -> int:
         """Advance the revision. All puts count as one action."""
         argv = ("etcd", "put", key, "until", str(past))
-        return self.pen.called(argv, lambda: self.etcd.advance(key, past, tick))
+        return self.writer.called(argv, lambda: self.etcd.advance(key, past, tick))
 
     def get(self, key: str) -> bytes | None:
         return self.etcd.get(key)
@@ -187,47 +192,47 @@ class AuditedEtcd:
         return self.etcd.read(key)
 
     def delete(self, key: str) -> int:
-        return self.pen.called(("etcd", "delete", key), lambda: self.etcd.delete(key))
+        return self.writer.called(("etcd", "delete", key), lambda: self.etcd.delete(key))
 
     def delete_prefix(self, prefix: str) -> int:
-        return self.pen.called(("etcd", "delete", "--prefix", prefix), lambda: self.etcd.delete_prefix(prefix))
+        return self.writer.called(("etcd", "delete", "--prefix", prefix), lambda: self.etcd.delete_prefix(prefix))
 
     def disarm(self, of: tuple[str, ...] = (), kind: str = "") -> tuple[str, ...]:
         argv = ("etcd", "alarm", "disarm", *((kind,) if kind else ()), *of)
-        return self.pen.called(argv, lambda: self.etcd.disarm(of, kind))
+        return self.writer.called(argv, lambda: self.etcd.disarm(of, kind))
 
     def add_learner(self, peer_urls: tuple[str, ...]) -> str:
         argv = ("etcd", "member", "add", "--learner", ",".join(peer_urls))
-        return self.pen.called(argv, lambda: self.etcd.add_learner(peer_urls))
+        return self.writer.called(argv, lambda: self.etcd.add_learner(peer_urls))
 
     def remove(self, member_id: str) -> None:
-        self.pen.called(("etcd", "member", "remove", member_id), lambda: self.etcd.remove(member_id))
+        self.writer.called(("etcd", "member", "remove", member_id), lambda: self.etcd.remove(member_id))
 
     def promote(self, member_id: str) -> None:
-        self.pen.called(("etcd", "member", "promote", member_id), lambda: self.etcd.promote(member_id))
+        self.writer.called(("etcd", "member", "promote", member_id), lambda: self.etcd.promote(member_id))
 
     def update_peer_urls(self, member_id: str, peer_urls: tuple[str, ...]) -> None:
         argv = ("etcd", "member", "update", member_id, ",".join(peer_urls))
-        self.pen.called(argv, lambda: self.etcd.update_peer_urls(member_id, peer_urls))
+        self.writer.called(argv, lambda: self.etcd.update_peer_urls(member_id, peer_urls))
 
     def enable_downgrade(self, minor_version: str) -> None:
         argv = ("etcd", "downgrade", "enable", minor_version)
-        self.pen.called(argv, lambda: self.etcd.enable_downgrade(minor_version))
+        self.writer.called(argv, lambda: self.etcd.enable_downgrade(minor_version))
 
     def cancel_downgrade(self) -> None:
-        self.pen.called(("etcd", "downgrade", "cancel"), self.etcd.cancel_downgrade)
+        self.writer.called(("etcd", "downgrade", "cancel"), self.etcd.cancel_downgrade)
 
     def has_cluster_version(self, minor_version: str) -> bool:
         return self.etcd.has_cluster_version(minor_version)
 
     def compact(self, revision: int) -> None:
-        self.pen.called(("etcd", "compact", str(revision)), lambda: self.etcd.compact(revision))
+        self.writer.called(("etcd", "compact", str(revision)), lambda: self.etcd.compact(revision))
 
     def defragment(self) -> None:
-        self.pen.called(("etcd", "defrag"), self.etcd.defragment)
+        self.writer.called(("etcd", "defrag"), self.etcd.defragment)
 
     def move_leader(self, member_id: str) -> None:
-        self.pen.called(("etcd", "move-leader", member_id), lambda: self.etcd.move_leader(member_id))
+        self.writer.called(("etcd", "move-leader", member_id), lambda: self.etcd.move_leader(member_id))
 
     def auth_enabled(self) -> bool:
         return self.etcd.auth_enabled()
@@ -249,23 +254,23 @@ class AuditedEtcds:
 class AuditedStore(StoreWrapper):
     """Records every change and every object that is read, but no lists."""
 
-    pen: AuditWriter
+    writer: AuditWriter
 
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
-        return self.pen.called(("store", "put", key), lambda: self.store.put(key, chunks, tick))
+        return self.writer.called(("store", "put", key), lambda: self.store.put(key, chunks, tick))
 
     def get(self, key: str) -> Iterator[bytes]:
-        return self.pen.called(("store", "get", key), lambda: self.store.get(key))
+        return self.writer.called(("store", "get", key), lambda: self.store.get(key))
 
     def abandon(self, each: IncompleteUpload) -> None:
-        self.pen.called(("store", "abandon", each.key, each.id), lambda: self.store.abandon(each))
+        self.writer.called(("store", "abandon", each.key, each.id), lambda: self.store.abandon(each))
 
     def remove(self, key: str) -> None:
-        self.pen.called(("store", "remove", key), lambda: self.store.remove(key))
+        self.writer.called(("store", "remove", key), lambda: self.store.remove(key))
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         argv = ("store", "lock", key, f"{until:%Y-%m-%dT%H:%M:%SZ}", mode)
-        self.pen.called(argv, lambda: self.store.lock(key, until, mode))
+        self.writer.called(argv, lambda: self.store.lock(key, until, mode))
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,5 +280,5 @@ class AuditedStores:
     clock: Clock
 
     def at(self, settings: StoreSettings, ticket: Ticket) -> ObjectStore:
-        pen = AuditWriter(self.journals(ticket.operation), ticket, settings.url, self.clock)
-        return AuditedStore(self.stores.at(settings), pen)
+        writer = AuditWriter(self.journals(ticket.operation), ticket, settings.url, self.clock)
+        return AuditedStore(self.stores.at(settings), writer)

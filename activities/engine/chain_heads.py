@@ -25,68 +25,68 @@ ReadHeads = Callable[[str], Mapping[str, str]]  # by operation: the chain of thi
 class ChainHeads(Interceptor):
     """The interceptor for all queues of a daemon."""
 
-    def __init__(self, head_of: ReadHeads) -> None:
-        self.head_of = head_of
+    def __init__(self, read_own_heads: ReadHeads) -> None:
+        self.read_own_heads = read_own_heads
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:  # noqa: A002
-        return ChainHeadsInbound(next, self.head_of)
+        return ChainHeadsInbound(next, self.read_own_heads)
 
 
 class ChainHeadsInbound(ActivityInboundInterceptor):
     """Handles one attempt of one activity."""
 
-    def __init__(self, next: ActivityInboundInterceptor, head_of: ReadHeads) -> None:  # noqa: A002
+    def __init__(self, next: ActivityInboundInterceptor, read_own_heads: ReadHeads) -> None:  # noqa: A002
         super().__init__(next)
-        self.head_of = head_of
+        self.read_own_heads = read_own_heads
         self.operation = ""
-        self.former: dict[str, str] = {}  # of earlier attempts
+        self.earlier_heads: dict[str, str] = {}  # from the heartbeats of earlier attempts
 
     def init(self, outbound: ActivityOutboundInterceptor) -> None:
-        super().init(ChainHeadsOutbound(outbound, self.heads))
+        super().init(ChainHeadsOutbound(outbound, self.merge_heads))
 
-    def heads(self) -> dict[str, str]:
-        return {**self.former, **self.head_of(self.operation)}
+    def merge_heads(self) -> dict[str, str]:
+        return {**self.earlier_heads, **self.read_own_heads(self.operation)}
 
     async def execute_activity(self, input: ExecuteActivityInput) -> Any:  # noqa: A002
         self.operation = find_operation(input.args)
-        self.former = read_former_heads(activity.info().heartbeat_details)
-        answer = await super().execute_activity(input)
-        if not (heads := self.heads()):
-            return answer
-        [payload] = activity.payload_converter().to_payloads([answer])
+        self.earlier_heads = read_earlier_heads(activity.info().heartbeat_details)
+        result = await super().execute_activity(input)
+        if not (heads := self.merge_heads()):
+            return result
+        [payload] = activity.payload_converter().to_payloads([result])
         payload.metadata[METADATA_KEY] = json.dumps(heads).encode()
         return RawValue(payload)
 
 
 class ChainHeadsOutbound(ActivityOutboundInterceptor):
-    def __init__(self, next: ActivityOutboundInterceptor, heads: Callable[[], dict[str, str]]) -> None:  # noqa: A002
+    def __init__(self, next: ActivityOutboundInterceptor, read_heads: Callable[[], dict[str, str]]) -> None:  # noqa: A002
         super().__init__(next)
-        self.heads = heads
+        self.read_heads = read_heads
 
     def heartbeat(self, *details: Any) -> None:
         """Append the heads to the heartbeat's details, so that the activity's own details keep their positions."""
-        heads = self.heads()
+        heads = self.read_heads()
         super().heartbeat(*((*(details or ("",)), {METADATA_KEY: heads}) if heads else details))
 
 
-def read_former_heads(details: Sequence[Any]) -> dict[str, str]:
-    last = details[-1] if details else None
-    return dict(last[METADATA_KEY]) if isinstance(last, dict) and METADATA_KEY in last else {}
+def read_earlier_heads(details: Sequence[Any]) -> dict[str, str]:
+    last_detail = details[-1] if details else None
+    return dict(last_detail[METADATA_KEY]) if isinstance(last_detail, dict) and METADATA_KEY in last_detail else {}
 
 
 def find_operation(args: Iterable[Any]) -> str:
     """Return the operation that a task, or its request, names."""
-    for each in args:
-        named = getattr(each, "operation", "") or getattr(getattr(each, "request", None), "operation", "")
-        if named:
-            return str(named)
+    for argument in args:
+        operation = getattr(argument, "operation", "") or getattr(getattr(argument, "request", None), "operation", "")
+        if operation:
+            return str(operation)
     return ""
 
 
 def collect_heads(payloads: Iterable[Payload]) -> dict[str, str]:
     """Return the latest head of every chain, from payloads in the order of their return."""
     heads: dict[str, str] = {}
-    for each in payloads:
-        if METADATA_KEY in each.metadata:
-            heads |= json.loads(each.metadata[METADATA_KEY])
+    for payload in payloads:
+        if METADATA_KEY in payload.metadata:
+            heads |= json.loads(payload.metadata[METADATA_KEY])
     return heads

@@ -20,11 +20,6 @@ class Sealable(Protocol):
     def seal(self, elsewhere: Mapping[str, str] | None = None) -> None: ...
 
 
-def no_other_heads() -> dict[str, str]:
-    """Return none: every chain is in the state directory."""
-    return {}
-
-
 @contextmanager
 def map_record_errors(operation: str, root: Path) -> Iterator[None]:
     """Map errors to Unreachable, which is retried: no operation ends before its outcome is recorded."""
@@ -48,13 +43,15 @@ class RecordWriter:
     journals: Callable[[str], Sealable]
     stores: ObjectStores
     # Heads of this operation's chains on other daemons.
-    heads_elsewhere: Callable[[], Mapping[str, str]] = no_other_heads
-    note_outcome: Callable[[Path], None] = lambda _home: None  # draws what the daemon has to remember from a record
+    read_remote_heads: Callable[[], Mapping[str, str]] = dict
+    note_outcome: Callable[[Path], None] = lambda _directory: (
+        None
+    )  # notes what the daemon has to remember of a record
 
     @activity.defn(name="ledger.write")
     def write(self, entry: RecordFile) -> None:
-        self._write(entry)
-        self._copy(entry, (entry.name,))
+        self._write_locally(entry)
+        self._copy_to_store(entry, (entry.name,))
 
     @activity.defn(name="ledger.seal")
     def seal(self, entry: RecordFile) -> None:
@@ -62,40 +59,40 @@ class RecordWriter:
 
         If that fails, log it and continue.
         """
-        self._write(entry)
-        elsewhere = self.heads_elsewhere()
+        self._write_locally(entry)
+        remote_heads = self.read_remote_heads()
         with map_record_errors(entry.operation, self.root):
             self.note_outcome(self.root / entry.operation)
-            self.journals(entry.operation).seal(elsewhere)
-        audit = sorted(path.name for path in (self.root / entry.operation / "audit").glob("*.jsonl"))
-        self._copy(entry, (*(f"audit/{name}" for name in audit), entry.name))
+            self.journals(entry.operation).seal(remote_heads)
+        chain_files = sorted(path.name for path in (self.root / entry.operation / "audit").glob("*.jsonl"))
+        self._copy_to_store(entry, (*(f"audit/{name}" for name in chain_files), entry.name))
 
-    def _write(self, entry: RecordFile) -> None:
+    def _write_locally(self, entry: RecordFile) -> None:
         """Write a file, and the name of the cluster, which not every outcome contains."""
         with map_record_errors(entry.operation, self.root):
             for name, text in ((CLUSTER_FILE, entry.cluster), (entry.name, entry.text)):
-                self._replace(entry.operation, name, text)
+                self._replace_file(entry.operation, name, text)
 
-    def _replace(self, operation: str, name: str, text: str) -> None:
+    def _replace_file(self, operation: str, name: str, text: str) -> None:
         path = self.root / operation / name
         make_private_directory(path.parent)
-        part = path.with_suffix(".part")
-        part.write_text(text)
-        part.rename(path)
+        partial_path = path.with_suffix(".part")
+        partial_path.write_text(text)
+        partial_path.rename(path)
 
-    def _copy(self, entry: RecordFile, names: tuple[str, ...]) -> None:
+    def _copy_to_store(self, entry: RecordFile, names: tuple[str, ...]) -> None:
         """Copy files to the store with heartbeats. A dead store takes longer to fail than the heartbeat's limit."""
-        run_with_heartbeat(lambda _tick: self._put_all(entry, names), activity.heartbeat)
+        run_with_heartbeat(lambda _tick: self._put_files(entry, names), activity.heartbeat)
 
-    def _put_all(self, entry: RecordFile, names: tuple[str, ...]) -> None:
+    def _put_files(self, entry: RecordFile, names: tuple[str, ...]) -> None:
         try:
             store = self.stores.at(entry.store)
             for name in names:
-                self._put(store, entry, name)
+                self._put_file(store, entry, name)
         except QuorateError as error:
             activity.logger.warning("the record of %s stays here only: %s", entry.operation, error)
 
-    def _put(self, store: ObjectStore, entry: RecordFile, name: str) -> None:
+    def _put_file(self, store: ObjectStore, entry: RecordFile, name: str) -> None:
         data = (self.root / entry.operation / name).read_bytes()
         try:
             store.put(f"{get_record_directory(entry.cluster, entry.operation)}/{name}", (data,), lambda _: None)

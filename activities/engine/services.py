@@ -43,7 +43,7 @@ class Services:
     tick: Heartbeat
     load_key: Callable[[], KeySigner]  # of this machine, which signs marks
     find_signers: Callable[[str], TrustedSigners]  # by cluster
-    shelf: ReadBackupIndex = read_uncached_index
+    read_backup_index: ReadBackupIndex = read_uncached_index
     clock: Clock = time
 
 
@@ -59,7 +59,7 @@ def build_services(
     tick: Heartbeat,
     load_key: Callable[[], KeySigner],
     find_signers: Callable[[str], TrustedSigners],
-    shelf: ReadBackupIndex = read_uncached_index,
+    read_backup_index: ReadBackupIndex = read_uncached_index,
     clock: Clock = time,
 ) -> Services:
     """Put the recorders of the audit trail in front of the connections."""
@@ -74,6 +74,6 @@ def build_services(
         tick,
         load_key,
         find_signers,
-        shelf,
+        read_backup_index,
         clock,
     )

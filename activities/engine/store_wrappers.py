@@ -63,26 +63,26 @@ class StoreWrapper:
 class CacheInvalidatingStore(StoreWrapper):
     """Marks the cache as outdated when this machine changes an object."""
 
-    memory: StoreCache
+    cache: StoreCache
     place: str
 
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
         try:
             return self.store.put(key, chunks, tick)
         finally:
-            self._notice(key)
+            self._invalidate_cache(key)
 
     def remove(self, key: str) -> None:
         try:
             self.store.remove(key)
         finally:
-            self._notice(key)
+            self._invalidate_cache(key)
 
-    def _notice(self, key: str) -> None:
+    def _invalidate_cache(self, key: str) -> None:
         """Mark the cache as outdated after any outcome. If that fails, the next comparison finds the change."""
         if find_snapshot_directory(key) or is_restore_outcome(key):
             with suppress(QuorateError):
-                self.memory.wrote(self.place, key.split("/", maxsplit=1)[0])
+                self.cache.wrote(self.place, key.split("/", maxsplit=1)[0])
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,58 +90,58 @@ class TimeLimitedStore(StoreWrapper):
     """Limits the time of reads. Writes have no limit, because their progress would be unknown."""
 
     place: str
-    answer_s: float = ANSWER_S
-    hung: dict[str, float] = field(default_factory=dict)  # time by place; shared by all users of a store
+    timeout_s: float = ANSWER_S
+    hung_at: dict[str, float] = field(default_factory=dict)  # by place; shared by all users of a store
 
     def get(self, key: str) -> Iterator[bytes]:
-        def begun() -> tuple[bytes | None, Iterator[bytes]]:
+        def read_first_chunk() -> tuple[bytes | None, Iterator[bytes]]:
             chunks = iter(self.store.get(key))
             return next(chunks, None), chunks
 
-        first, rest = self._answered(begun)
+        first, rest = self._call_with_timeout(read_first_chunk)
         return iter(()) if first is None else chain((first,), rest)
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
-        return self._answered(lambda: self.store.ls(prefix, skip=skip))
+        return self._call_with_timeout(lambda: self.store.ls(prefix, skip=skip))
 
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
-        return self._answered(lambda: self.store.unfinished(prefix))
+        return self._call_with_timeout(lambda: self.store.unfinished(prefix))
 
     def locked(self, key: str) -> str:
-        return self._answered(lambda: self.store.locked(key))
+        return self._call_with_timeout(lambda: self.store.locked(key))
 
     def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
-        return self._answered(lambda: self.store.hidden(prefix, skip=skip))
+        return self._call_with_timeout(lambda: self.store.hidden(prefix, skip=skip))
 
     def check(self) -> None:
-        self._answered(self.store.check)
+        self._call_with_timeout(self.store.check)
 
-    def _answered(self, ask: Callable[[], T]) -> T:
-        """Run `ask` in a daemon thread, which does not delay the end of the process.
+    def _call_with_timeout(self, read: Callable[[], T]) -> T:
+        """Run `read` in a daemon thread, which does not delay the end of the process.
 
         A dead file server never answers.
         """
-        silent = Unreachable(f"the store {self.place} did not answer for {self.answer_s:g} s")
-        if time.monotonic() < self.hung.get(self.place, -RETRY_AFTER_S) + RETRY_AFTER_S:
-            raise silent
-        answers = SimpleQueue[Callable[[], T]]()
-        Thread(target=lambda: answers.put(capture_outcome(ask)), name="store", daemon=True).start()
+        timeout_error = Unreachable(f"the store {self.place} did not answer for {self.timeout_s:g} s")
+        if time.monotonic() < self.hung_at.get(self.place, -RETRY_AFTER_S) + RETRY_AFTER_S:
+            raise timeout_error
+        outcomes = SimpleQueue[Callable[[], T]]()
+        Thread(target=lambda: outcomes.put(capture_outcome(read)), name="store", daemon=True).start()
         try:
-            return answers.get(timeout=self.answer_s)()
+            return outcomes.get(timeout=self.timeout_s)()
         except Empty:
-            self.hung[self.place] = time.monotonic()
-            raise silent from None
+            self.hung_at[self.place] = time.monotonic()
+            raise timeout_error from None
 
 
-def capture_outcome(ask: Callable[[], T]) -> Callable[[], T]:
+def capture_outcome(read: Callable[[], T]) -> Callable[[], T]:
     """Return a function that returns the answer or raises the error."""
     try:
-        answer = ask()
+        answer = read()
     except BaseException as error:  # noqa: BLE001 - it is raised where it is waited for
-        raised = error
+        caught = error
 
-        def fail() -> T:
-            raise raised
+        def raise_error() -> T:
+            raise caught
 
-        return fail
+        return raise_error
     return lambda: answer

@@ -122,7 +122,9 @@ class ControlPlaneActivities:
         if unit is None:
             return ""
         try:
-            said = self.services.hosts.taken(share.node, build_error_query(unit), build_node_ticket(task), b"".join)
+            said = self.services.hosts.process_output(
+                share.node, build_error_query(unit), build_node_ticket(task), b"".join
+            )
         except QuorateError:
             return ""  # the error is still useful without the log
         line = choose_cause_line(said.decode(errors="replace"))

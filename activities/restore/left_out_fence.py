@@ -84,7 +84,7 @@ class LeftOutFence:
         if seen.holder and seen.holder != ticket.operation:  # the node went down while an operation had claimed it
             former = NodeClaim(node.lock_dir, node.cluster, seen.holder)
             as_it = replace(ticket, operation=seen.holder, turn=LAST_TURN)
-            self._converge(self.hosts.instead(node, former.look(), ticket, as_it), former.release)
+            self._converge(self.hosts.at_on_behalf_of(node, former.look(), ticket, as_it), former.release)
         note = FreezeNote(node.lock_dir, node.cluster, format_freeze_note(ticket.operation, units.units, {}))
         host = self.hosts.at(node, units.look() | note.look(), ticket)
         self._converge(host, lambda now, waited_s: units.fence(now, waited_s) or note.write(now, waited_s))

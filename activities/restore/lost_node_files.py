@@ -68,7 +68,7 @@ class LostFilesActivities:
         done = converge(host, wanted.place, task.patience_s, self.services.clock, tick)
         there = tuple(path for path in others if path in done.seen.paths)
         read = missing_files.parse_checksums(
-            self.services.hosts.taken(
+            self.services.hosts.process_output(
                 task.share.node, missing_files.build_checksum_command((*wanted.paths, *there)), ticket, join_text
             )
         )

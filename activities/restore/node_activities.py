@@ -53,7 +53,7 @@ class NodeActivities:
             return Receipt(started=self.services.clock.time())
         ticket = build_node_ticket(task)
         former = replace(ticket, operation=task.share.inherits, turn=LAST_TURN)
-        host = self.services.hosts.instead(task.share.node, task.inherited.look(), ticket, former)
+        host = self.services.hosts.at_on_behalf_of(task.share.node, task.inherited.look(), ticket, former)
         return self._loop(task, host, task.inherited.release).receipt
 
     @define_activity("nodes.release")

@@ -14,9 +14,9 @@ def test_step_time_includes_attempts_and_pauses() -> None:
     budgets = AttemptTimes(lambda: now[0])
     spent = []
     for attempt in range(1, 5):
-        spent.append(budgets.begin("a", attempt, 60))
+        spent.append(budgets.begin_attempt("a", attempt, 60))
         now[0] += 10
-        spent.append(budgets.fail("a", attempt))
+        spent.append(budgets.fail_attempt("a", attempt))
         now[0] += 5
     assert spent == [0, 10, 15, 25, 30, 40, 45, 55]
     assert all(before <= after for before, after in pairwise(spent))
@@ -25,25 +25,25 @@ def test_step_time_includes_attempts_and_pauses() -> None:
 def test_long_server_outage_counts_as_ordinary_pause_in_step_time() -> None:
     now = [0.0]
     budgets = AttemptTimes(lambda: now[0])
-    budgets.begin("a", 1, 60)
-    budgets.fail("a", 1)
+    budgets.begin_attempt("a", 1, 60)
+    budgets.fail_attempt("a", 1)
     now[0] = 3600
-    assert budgets.begin("a", 2, 60) == 5
+    assert budgets.begin_attempt("a", 2, 60) == 5
 
 
 def test_hanging_attempt_uses_only_its_own_share_of_step_time() -> None:
     now = [0.0]
     budgets = AttemptTimes(lambda: now[0])
-    budgets.begin("a", 1, 60)
+    budgets.begin_attempt("a", 1, 60)
     now[0] = 3600
-    assert budgets.begin("a", 2, 60) == 60
+    assert budgets.begin_attempt("a", 2, 60) == 60
     now[0] += 1
-    assert budgets.fail("a", 1) == 60  # late, while the next one runs
-    assert budgets.fail("a", 2) == 61
+    assert budgets.fail_attempt("a", 1) == 60  # late, while the next one runs
+    assert budgets.fail_attempt("a", 2) == 61
 
 
 def test_new_process_starts_with_full_step_time() -> None:
-    assert AttemptTimes().begin("a", 7, 60) == 0
+    assert AttemptTimes().begin_attempt("a", 7, 60) == 0
 
 
 def test_timeouts_of_the_released_version_keep_their_meaning() -> None:
@@ -71,9 +71,9 @@ def test_unreachable_target_is_retried_until_step_time_is_over() -> None:
 def test_activities_whose_last_attempt_failed_long_ago_are_forgotten() -> None:
     clock = [0.0]
     times = AttemptTimes(lambda: clock[0])
-    times.begin("runs for days", 1, 60.0)
+    times.begin_attempt("runs for days", 1, 60.0)
     for hour in range(100):
         clock[0] = hour * 3600.0
-        times.begin(f"cancelled {hour}", 1, 60.0)
-        times.fail(f"cancelled {hour}", 1)
-    assert set(times.works) == {"runs for days", "cancelled 98", "cancelled 99"}
+        times.begin_attempt(f"cancelled {hour}", 1, 60.0)
+        times.fail_attempt(f"cancelled {hour}", 1)
+    assert set(times.by_activity) == {"runs for days", "cancelled 98", "cancelled 99"}

@@ -8,7 +8,7 @@ from temporalio.client import Client
 from temporalio.testing import ActivityEnvironment
 
 from activities.backup.preflight import PreflightActivities
-from activities.engine.step_counter import BETWEEN_S, StepCounter
+from activities.engine.step_counter import STEP_GAP_S, StepCounter
 
 
 async def no_attributes(_: Client) -> tuple[str, ...]:
@@ -19,27 +19,27 @@ def test_worker_counts_as_busy_until_shortly_after_last_step() -> None:
     now = 100.0
     steps = StepCounter(lambda: now)
     assert not steps.is_busy()
-    steps.begin()
-    steps.begin()
-    steps.end()
-    now += 10 * BETWEEN_S
+    steps.begin_step()
+    steps.begin_step()
+    steps.end_step()
+    now += 10 * STEP_GAP_S
     assert steps.is_busy()
-    steps.end()
-    now += BETWEEN_S / 2
+    steps.end_step()
+    now += STEP_GAP_S / 2
     assert steps.is_busy()
-    now += BETWEEN_S
+    now += STEP_GAP_S
     assert not steps.is_busy()
 
 
 @pytest.mark.slow
 async def test_scheduled_backup_waits_for_running_steps() -> None:
     steps, environment = StepCounter(), ActivityEnvironment()
-    steps.begin()
+    steps.begin_step()
     waiting = asyncio.create_task(environment.run(PreflightActivities(no_attributes, steps.is_busy).wait_for_steps))
     await asyncio.sleep(0.1)
     assert not waiting.done()
-    steps.end()
-    steps.ended -= BETWEEN_S
+    steps.end_step()
+    steps.last_ended_at -= STEP_GAP_S
     await asyncio.wait_for(waiting, 10)
 
 

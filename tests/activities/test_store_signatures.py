@@ -52,7 +52,7 @@ def read_index(store: MemoryStore, signers: TrustedSigners = OWN_SIGNERS) -> Bac
 
 def prune(store: MemoryStore, last: int, shown: tuple[str, ...] | None = None) -> PruneResult:
     services = memory_services(lambda _: MemoryJournal(), stores=MemoryStores(store), tick=activity.heartbeat)
-    pruning = PruneActivities(replace(services, shelf=lambda *_: read_index(store)), Path("/nonexistent"))
+    pruning = PruneActivities(replace(services, read_backup_index=lambda *_: read_index(store)), Path("/nonexistent"))
     policy = Retention(last=last, min_verified=1)
     task = PruneStepInput(PruneRequest("prune-1", "prod", Store(directory="/b"), "ada", policy, shown=shown), "", 1)
     environment = ActivityEnvironment()

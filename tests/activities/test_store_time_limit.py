@@ -30,7 +30,7 @@ class Hung(MemoryStore):
 
 def test_hanging_store_is_named_within_time_limit() -> None:
     hung = Hung()
-    store = TimeLimitedStore(hung, "s3://backups", answer_s=0.2)
+    store = TimeLimitedStore(hung, "s3://backups", timeout_s=0.2)
     began = time.monotonic()
     try:
         for ask in (lambda: store.ls("demo/"), lambda: store.get("demo/x")):
@@ -45,10 +45,10 @@ def test_store_that_hung_once_fails_next_request_at_once() -> None:
     hung, since = Hung(), dict[str, float]()
     try:
         with pytest.raises(Unreachable):
-            TimeLimitedStore(hung, "here", answer_s=0.2, hung=since).ls("demo/")
+            TimeLimitedStore(hung, "here", timeout_s=0.2, hung_at=since).ls("demo/")
         began = time.monotonic()
         with pytest.raises(Unreachable, match="here did not answer"):
-            TimeLimitedStore(hung, "here", answer_s=20, hung=since).ls("demo/")
+            TimeLimitedStore(hung, "here", timeout_s=20, hung_at=since).ls("demo/")
         assert time.monotonic() - began < 10
     finally:
         hung.over.set()

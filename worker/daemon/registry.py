@@ -17,8 +17,7 @@ from activities.drill.removable_files import RemovableFilesActivities
 from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.approvals import ApprovalActivities, PreapprovalActivities
-from activities.engine.registration import Activities as Activities
-from activities.engine.registration import collect_activities
+from activities.engine.registration import Activities, collect_activities
 from activities.restore.cluster_verification import ClusterActivities
 from activities.restore.control_plane_check import ControlPlaneActivities
 from activities.restore.key_lists import KeyListActivities

@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from activities.engine.step_tracker import StepTracker
 
 T = TypeVar("T")
-PROMPT_S = 1.0
+PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
 CLI_CHAIN = "cli"  # audit chain of commands
 # For nodes and stores that accept a connection and are slow.
 TERMINAL_TIMEOUTS = SurveyTimeouts(node_s=10.0, store_s=10.0, closer_s=15.0, settle_s=0.0)
@@ -81,10 +81,10 @@ class ConfiguredStores:
     """Opens the adapter for a store's settings."""
 
     secrets: SecretResolver
-    memory: StoreCache
+    cache: StoreCache
     state: Path  # where this machine notes the directory stores that it knows
-    prompt: bool = False  # a user waits at a terminal
-    hung: dict[str, float] = field(default_factory=dict)
+    is_interactive: bool = False  # a user waits at a terminal
+    hung_at: dict[str, float] = field(default_factory=dict)  # when a store last gave no answer, by place
 
     @cached_property
     def s3(self) -> "S3Stores":
@@ -94,13 +94,13 @@ class ConfiguredStores:
 
     def at(self, settings: StoreSettings) -> ObjectStore:
         store = (
-            TimeLimitedStore(self._at(settings), settings.place, hung=self.hung)
-            if self.prompt
-            else self._at(settings)
+            TimeLimitedStore(self._open_adapter(settings), settings.place, hung_at=self.hung_at)
+            if self.is_interactive
+            else self._open_adapter(settings)
         )
-        return CacheInvalidatingStore(store, self.memory, settings.place)
+        return CacheInvalidatingStore(store, self.cache, settings.place)
 
-    def _at(self, settings: StoreSettings) -> ObjectStore:
+    def _open_adapter(self, settings: StoreSettings) -> ObjectStore:
         if settings.s3:
             return self.s3.at(settings.s3)
         assert settings.directory is not None
@@ -144,8 +144,8 @@ class Wiring:
 
     @cached_property
     def prompt_etcds(self) -> ForwardedEtcds:
-        """Return clients with short timeouts for the probe: an answer after more than a second counts as none."""
-        return ForwardedEtcds(GrpcEtcds(self.secrets, look_s=PROMPT_S, call_s=PROMPT_S), self.hosts)
+        """Clients with short timeouts for the probe: an answer after more than a second counts as none."""
+        return ForwardedEtcds(GrpcEtcds(self.secrets, look_s=PROBE_TIMEOUT_S, call_s=PROBE_TIMEOUT_S), self.hosts)
 
     @cached_property
     def signatures(self) -> SshSignatures:
@@ -174,7 +174,9 @@ class Wiring:
 
     @cached_property
     def stores(self) -> ConfiguredStores:
-        return ConfiguredStores(self.secrets, self.memory, self.settings.state, prompt=self.chain == CLI_CHAIN)
+        return ConfiguredStores(
+            self.secrets, self.memory, self.settings.state, is_interactive=self.chain == CLI_CHAIN
+        )
 
     @cached_property
     def memory(self) -> StoreCache:
@@ -195,17 +197,17 @@ class Wiring:
 
     @cached_property
     def surveyor(self) -> RestoreSurveyor:
-        looks = (self.hosts, self.etcds, self.stores, self.certificates, self.cipher, self.signatures)
-        at_a_terminal = OPERATION_TIMEOUTS if self.begins_operation else TERMINAL_TIMEOUTS
-        patience = at_a_terminal if self.chain == CLI_CHAIN else SurveyTimeouts()
-        remembered = (self.catalogued, self.ticks.heights, self.left_out.of)
+        adapters = (self.hosts, self.etcds, self.stores, self.certificates, self.cipher, self.signatures)
+        terminal_timeouts = OPERATION_TIMEOUTS if self.begins_operation else TERMINAL_TIMEOUTS
+        timeouts = terminal_timeouts if self.chain == CLI_CHAIN else SurveyTimeouts()
+        local_records = (self.catalogued, self.ticks.heights, self.left_out.of)
         return RestoreSurveyor(
-            *looks,
-            *remembered,
+            *adapters,
+            *local_records,
             why_no_kubeconfig=self.why_no_kubeconfig,
             why_not_forwarded=self.why_not_forwarded,
             why_no_rights=self.why_no_rights,
-            patience=patience.extend(self.timeout_s),
+            patience=timeouts.extend(self.timeout_s),
             patient=self.patient_clients if self.begins_operation or self.chain != CLI_CHAIN else None,
             is_logged_in=self.hosts.is_logged_in,
             tell=self.tell,
@@ -350,7 +352,7 @@ class Wiring:
             tick=send_heartbeat,
             load_key=lambda: self.signing,
             find_signers=self.find_signers,
-            shelf=self.shelf,
+            read_backup_index=self.shelf,
         )
 
     @cached_property
@@ -361,8 +363,8 @@ class Wiring:
             self.settings.operations, self.journals.at, self.stores, self.heads_elsewhere, self.note_outcome
         )
 
-    def note_outcome(self, home: Path) -> None:
-        self.removed_members.note_operation(home, self.settings.inventory)
+    def note_outcome(self, record_directory: Path) -> None:
+        self.removed_members.note_operation(record_directory, self.settings.inventory)
 
     @cached_property
     def removed_members(self) -> RemovedMemberNotes:
@@ -395,11 +397,11 @@ class Wiring:
         return SnapshotImport(SnapshotActivities(self.services, self.signing, self.uploads))
 
     def sandbox_session(
-        self, *, say: Callable[[str], None], track_step: "StepTracker", tick: Callable[[str], None]
+        self, *, warn: Callable[[str], None], track_step: "StepTracker", tick: Callable[[str], None]
     ) -> "SandboxSession":
         """Open a sandbox session for a command that reads a backup itself.
 
-        `say` receives reasons for waiting, and `tick` receives what the running step does.
+        `warn` receives reasons for waiting, and `tick` receives what the running step does.
         """
         from activities.drill.sandbox_api_server import ApiServerActivities
         from activities.drill.sandbox_restore import SandboxActivities
@@ -407,7 +409,9 @@ class Wiring:
 
         services = replace(self.services, tick=tick)
         sandbox = SandboxActivities(services, build_session_ticket)
-        return SandboxSession(services, sandbox, ApiServerActivities(services, build_session_ticket), say, track_step)
+        return SandboxSession(
+            services, sandbox, ApiServerActivities(services, build_session_ticket), warn, track_step
+        )
 
     def marking(self, cluster: str, store: str, ticket: Ticket) -> ObjectStore:
         """Open a store of the cluster, and record every change to it as an action of this operation."""
@@ -450,8 +454,8 @@ class InitWiring:
     operations: Path
     operation: str
     actor: str
-    node: Callable[[str], Node]
-    own: tuple[str, str, str] | None = None
+    build_node: Callable[[str], Node]  # from the address of a host
+    client_certificate: tuple[str, str, str] | None = None  # the files that the person has named
 
     @cached_property
     def journals(self) -> FileJournals:
@@ -468,10 +472,11 @@ class InitWiring:
 
     @cached_property
     def borrowed(self) -> "NodeFileSecrets":
+        """Secrets that are read from files on the nodes. Each read is recorded."""
         from activities.cluster.discovery import NodeFileSecrets
 
         hosts = AuditedHosts(self.hosts, self.journals.at, time)
-        return NodeFileSecrets(hosts, self.ticket, self.node, LocalSecrets(os.environ))
+        return NodeFileSecrets(hosts, self.ticket, self.build_node, LocalSecrets(os.environ))
 
     @property
     def ticket(self) -> Ticket:
@@ -481,7 +486,9 @@ class InitWiring:
     def discovery(self) -> "ClusterDiscovery":
         from activities.cluster.discovery import ClusterDiscovery
 
-        return ClusterDiscovery(self.hosts, GrpcEtcds(self.borrowed), self.hosts, self.node, self.own)
+        return ClusterDiscovery(
+            self.hosts, GrpcEtcds(self.borrowed), self.hosts, self.build_node, self.client_certificate
+        )
 
     def record(self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
         """Run and record an action on this machine."""
