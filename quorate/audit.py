@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Any
 
 GENESIS_HASH = "0" * 64
-OUTPUT_TAIL_BYTES = 4096
 
 
 @dataclass(frozen=True, slots=True)

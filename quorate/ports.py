@@ -12,7 +12,6 @@ from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
-from quorate.etcd.membership import ClusterView
 from quorate.etcd.revision_clock import RevisionSample as ClockTick
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
@@ -258,13 +257,6 @@ class LatencyReader(Protocol):
         """Read them within a few seconds; Unreachable or Denied if the member does not serve them."""
 
 
-class ClusterViewReader(Protocol):
-    """What the metrics of a member say about its cluster."""
-
-    def read_cluster_view(self, target: EtcdTarget) -> ClusterView:
-        """Read it within a few seconds; Unreachable or Denied if the member does not serve its metrics."""
-
-
 class RevisionSamples(Protocol):
     """Revisions of each cluster over time, as the revision clock sampled them."""
 
@@ -313,7 +305,7 @@ class ObjectStore(Protocol):
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         """List every unfinished upload under the prefix: running ones, and those whose process was killed."""
 
-    def abandon(self, each: IncompleteUpload) -> None:
+    def abandon(self, upload: IncompleteUpload) -> None:
         """Abort an upload and delete its parts. One that no longer exists is no error."""
 
     def remove(self, key: str) -> None:

@@ -94,9 +94,9 @@ class DirectoryStore:
                 IncompleteUpload(self._whole(path), self._key(path), get_last_write(path)) for path in sorted(parts)
             )
 
-    def abandon(self, each: IncompleteUpload) -> None:
-        with map_disk_errors(f"abandon {self.root / each.id}"):
-            self._path(each.id).unlink(missing_ok=True)
+    def abandon(self, upload: IncompleteUpload) -> None:
+        with map_disk_errors(f"abandon {self.root / upload.id}"):
+            self._path(upload.id).unlink(missing_ok=True)
 
     def _whole(self, part: Path) -> str:
         """Return the final key of an incomplete file."""

@@ -29,7 +29,7 @@ DISK_METRICS = (
 
 @dataclass(frozen=True, slots=True)
 class EtcdMetrics:
-    """Implements the ports DiskStatsReader, LatencyReader and ClusterViewReader."""
+    """Implements the ports DiskStatsReader and LatencyReader, and reads what a member knows of its cluster."""
 
     secrets: SecretResolver
 

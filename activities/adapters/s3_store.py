@@ -365,9 +365,9 @@ class S3Store:
         pages = self.client.get_paginator("list_multipart_uploads")
         return [row for page in pages.paginate(**self._bucket(), Prefix=prefix) for row in page.get("Uploads", [])]
 
-    def abandon(self, each: IncompleteUpload) -> None:
-        with map_s3_errors(f"abandon {self._url(each.key)}"):
-            self._abort(self._key(each.key), each.id)
+    def abandon(self, upload: IncompleteUpload) -> None:
+        with map_s3_errors(f"abandon {self._url(upload.key)}"):
+            self._abort(self._key(upload.key), upload.id)
 
     def _moved(self, upload: "MultipartUploadTypeDef") -> float:
         """Return the time of the latest part; an upload that is being completed has none."""

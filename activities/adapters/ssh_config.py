@@ -20,9 +20,6 @@ The functions are in `quorate.remote.ssh_destination`. To put an option such as 
 use `replace(found, identities=(SshIdentity("file:/key"),))`. Write `shared` and `own` with
 `model_dump(exclude_defaults=True)`; `jump` is then a mapping or a tuple of mappings, and `()` is `jump: []`.
 
-A member's `host` is best the host of its etcd URLs, because Quorate finds the node of a URL by it. To write that and
-still connect as ssh does, call `found = rename_destination(found, "10.0.0.11")` before `build_ssh_settings`.
-
 Resolve each further member by its own name or address. If the file says nothing about it (`config.has_settings` is
 false), reach it with `shared`. `list_jump_hosts(node)` of `quorate.remote.command` lists a node's hops as nodes.
 """

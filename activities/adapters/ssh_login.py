@@ -5,14 +5,13 @@ from typing import Any
 
 import paramiko
 from paramiko.auth_handler import AuthHandler
-from paramiko.common import MSG_USERAUTH_INFO_REQUEST, cMSG_USERAUTH_REQUEST
+from paramiko.common import cMSG_USERAUTH_REQUEST
 from paramiko.message import Message
 
 from activities.adapters.ssh_identity import AGENT_S, fingerprint_key
 from quorate.errors import Denied, Unreachable
 from quorate.remote.command import Node
 
-PK_OK = MSG_USERAUTH_INFO_REQUEST  # one number with a different meaning for each method (RFC 4252, 7; RFC 4256, 3.2)
 LOGIN_TIMEOUT_ERROR = "Authentication timeout"  # paramiko raises it as a refusal
 
 
@@ -24,6 +23,7 @@ class KeyQueryHandler(AuthHandler):
             send_key_request(self, signed=False)
 
     def _parse_userauth_info_request(self, _: Message) -> None:
+        """Sign after PK_OK, which has the number of INFO_REQUEST (RFC 4252, 7; RFC 4256, 3.2)."""
         send_key_request(self, signed=True)
 
 

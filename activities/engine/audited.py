@@ -262,8 +262,8 @@ class AuditedStore(StoreWrapper):
     def get(self, key: str) -> Iterator[bytes]:
         return self.writer.called(("store", "get", key), lambda: self.store.get(key))
 
-    def abandon(self, each: IncompleteUpload) -> None:
-        self.writer.called(("store", "abandon", each.key, each.id), lambda: self.store.abandon(each))
+    def abandon(self, upload: IncompleteUpload) -> None:
+        self.writer.called(("store", "abandon", upload.key, upload.id), lambda: self.store.abandon(upload))
 
     def remove(self, key: str) -> None:
         self.writer.called(("store", "remove", key), lambda: self.store.remove(key))

@@ -40,8 +40,8 @@ class StoreWrapper:
     def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         return self.store.unfinished(prefix)
 
-    def abandon(self, each: IncompleteUpload) -> None:
-        self.store.abandon(each)
+    def abandon(self, upload: IncompleteUpload) -> None:
+        self.store.abandon(upload)
 
     def remove(self, key: str) -> None:
         self.store.remove(key)

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import TypeVar
 
 from temporalio import activity
 
@@ -27,7 +26,6 @@ from quorate.etcd.membership import (
 from quorate.ports import EtcdClient
 
 POLL_S = 0.5
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)

@@ -425,17 +425,6 @@ def age(manifest: Manifest) -> tuple[datetime, int]:
     return manifest.created_at, manifest.revision
 
 
-def trace_lineage(cluster_id: str, links: Iterable[tuple[str, str]] = ()) -> frozenset[str]:
-    """Return a cluster id and its ancestors; `links` are (before, after) of each restore."""
-    before = {after: before for before, after in links}
-    ids: list[str] = []
-    current: str | None = cluster_id
-    while current and current not in ids:
-        ids.append(current)
-        current = before.get(current)
-    return frozenset(ids)
-
-
 def find_newest_backup(manifests: Iterable[Manifest], lineage: Collection[str]) -> Manifest | None:
     """Return the newest backup of the lineage.
 

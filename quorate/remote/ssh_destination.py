@@ -12,7 +12,6 @@ from quorate.advice import Advice
 from quorate.errors import BadInput, Denied, HostKeyChanged, HostKeyUnknown
 from quorate.inventory.machines import Jump, OwnSsh, Ssh
 from quorate.inventory.mistakes import format_path, list_field_mistakes
-from quorate.inventory.proxy_command import TOKEN
 from quorate.remote.command import JUMP_HOST_PREFIX, Node
 
 PROXY_CONNECT_S = 20.0  # a proxy command may have to start an interpreter and ask a cloud's API first
@@ -42,15 +41,6 @@ class SshDestination:
     connect_timeout_s: float | None = None
     warnings: tuple[str, ...] = ()  # sentences about settings that Quorate does not follow, also those of the hops
     identity_files: tuple[str, ...] = field(default=(), compare=False)  # all that ssh tries, also missing ones
-
-
-def rename_destination(destination: SshDestination, host: str) -> SshDestination:
-    """Give a machine another `host` without changing the connection. Its proxy command keeps the former name."""
-    command = destination.proxy_command
-    if command and not destination.hops and host != destination.host:
-        former = {"n": destination.host, "k": "%k" if destination.host_key_alias else destination.host}
-        command = TOKEN.sub(lambda token: former.get(token[1], token[0]), command)
-    return replace(destination, host=host, proxy_command=command)
 
 
 def build_ssh_settings(destination: SshDestination, known_hosts: str = "") -> Ssh:

@@ -51,11 +51,3 @@ def build_trend(kind: str, rows: Sequence[ComparedOperation]) -> OperationTrend:
 def compute_median(values: Iterable[float | None]) -> float | None:
     known = [value for value in values if value is not None]
     return round(median(known), 3) if known else None
-
-
-def select_previous_operations(
-    rows: Iterable[ComparedOperation], kind: str, began: float, operation: str
-) -> tuple[ComparedOperation, ...]:
-    """Select the last five earlier operations of the same kind, the newest first."""
-    own = [row for row in rows if row.kind == kind and row.operation != operation and row.began <= began]
-    return tuple(sorted(own, key=lambda row: row.began, reverse=True)[:PREVIOUS_MAX])

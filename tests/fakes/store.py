@@ -57,8 +57,8 @@ class MemoryStore:
             IncompleteUpload(key, key, self.began) for key in sorted(self.half_done) if key.startswith(prefix)
         )
 
-    def abandon(self, each: IncompleteUpload) -> None:
-        self.half_done.pop(each.key, None)
+    def abandon(self, upload: IncompleteUpload) -> None:
+        self.half_done.pop(upload.key, None)
 
     def remove(self, key: str) -> None:
         if key in self.under_lock:

@@ -16,7 +16,6 @@ from quorate.backup.catalogue import (
     load_backup_index,
     load_manifests,
     parse_manifest,
-    trace_lineage,
 )
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result, load_lineages
@@ -130,10 +129,10 @@ def test_clusters_with_common_name_prefix_are_separate() -> None:
 
 def test_newest_backup_belongs_to_lineage_of_cluster() -> None:
     mine, other = prod_manifest(0), prod_manifest(5, cluster_id="c1")
-    assert find_newest_backup((mine, other), trace_lineage(CLUSTER)) == mine
-    assert find_newest_backup((mine, other), trace_lineage("c1", [(CLUSTER, "c1")])) == other
-    assert find_newest_backup((mine,), trace_lineage("c2", [("c1", "c2"), (CLUSTER, "c1")])) == mine
-    assert find_newest_backup((mine,), trace_lineage("c2")) is None
+    assert find_newest_backup((mine, other), {CLUSTER}) == mine
+    assert find_newest_backup((mine, other), {"c1", CLUSTER}) == other
+    assert find_newest_backup((mine,), {"c2", "c1", CLUSTER}) == mine
+    assert find_newest_backup((mine,), {"c2"}) is None
 
 
 @pytest.mark.parametrize("dated", [60, -60])
@@ -163,19 +162,15 @@ def test_newest_backup_without_lineage_is_chosen_by_time() -> None:
     )
 
 
-def test_circular_lineage_is_traced_once() -> None:
-    assert trace_lineage("a", [("a", "b"), ("b", "a")]) == {"a", "b"}
-
-
 def test_backup_is_found_by_id_or_as_latest() -> None:
     manifests = prod_manifest(0), prod_manifest(5)
-    assert find_backup(manifests, "prod/20261121T104500Z-100", "prod", trace_lineage(CLUSTER)) == prod_manifest(0)
-    assert find_backup(manifests, "latest", "prod", trace_lineage(CLUSTER)) == prod_manifest(5)
+    assert find_backup(manifests, "prod/20261121T104500Z-100", "prod", {CLUSTER}) == prod_manifest(0)
+    assert find_backup(manifests, "latest", "prod", {CLUSTER}) == prod_manifest(5)
 
 
 def test_unknown_backup_lists_newest_existing_ones() -> None:
     with pytest.raises(BadInput, match="the newest are: prod/20261121T104500Z-100"):
-        find_backup((prod_manifest(0),), "prod/20261121T104500Z-99", "prod", trace_lineage(CLUSTER))
+        find_backup((prod_manifest(0),), "prod/20261121T104500Z-99", "prod", {CLUSTER})
     with pytest.raises(BadInput, match=r"latest with the cluster ids c1; the newest are: prod/20261121"):
         find_backup((prod_manifest(0),), "latest", "prod", trace_lineage("c1"))
 

@@ -21,7 +21,7 @@ from quorate.report.input import CANARY_LEASE, ReportInput, get_recovery_times
 from quorate.report.markdown import render_markdown
 from quorate.report.objectives import build_compared_operation, judge_outcome
 from quorate.report.svg_charts import CHART_LEFT, CHART_WIDTH
-from quorate.report.trends import build_trends, select_previous_operations
+from quorate.report.trends import build_trends
 from quorate.runbooks import get_runbook
 from quorate.runbooks.drill import DataLoss
 from tests.support.sample_reports import (
@@ -364,12 +364,6 @@ class TestTrend:
         apart = rows[3].began - rows[1].began  # type: ignore[attr-defined]
         assert (backups.longest_gap_s, backups.passed) == (pytest.approx(apart), 5)
         assert build_trends(rows[:1])[0].longest_gap_s is None  # type: ignore[arg-type]
-
-    def test_report_is_compared_with_five_previous_operations(self) -> None:
-        rows = self.rows()
-        last = rows[-1]
-        found = select_previous_operations(rows, "backup", last.began, last.operation)  # type: ignore[arg-type,attr-defined]
-        assert [each.duration_s for each in found] == [40.0, 30.0, 20.0, 10.0, 60.0]
 
 
 @pytest.mark.parametrize("name", sorted(REPORTS))

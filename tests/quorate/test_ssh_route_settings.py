@@ -20,7 +20,6 @@ from quorate.remote.ssh_destination import (
     build_own_ssh,
     build_shared_ssh,
     build_ssh_settings,
-    rename_destination,
 )
 from quorate.rolling.membership_gates import MembershipContext
 from quorate.runbooks.scale import plan_scale
@@ -136,8 +135,3 @@ def test_shared_and_own_settings_together_reach_member_as_ssh_does(other: SshDes
 
     shared, wanted = build_shared_ssh(build_ssh_settings(replace(CP1, hops=(GATE,)))), build_ssh_settings(other)
     assert describe(shared.apply_own(build_own_ssh(shared, wanted))) == describe(wanted)
-
-
-def test_renamed_destination_runs_same_proxy_command() -> None:
-    renamed = rename_destination(replace(CP1, proxy_command="go %n %k %h %%n"), "10.0.0.1")
-    assert expand_proxy_command(Node("a", renamed.host, build_ssh_settings(renamed), "", "")) == "go cp1 cp1 i-1 %n"

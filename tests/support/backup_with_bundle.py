@@ -16,6 +16,7 @@ from temporalio.worker import Worker
 
 from activities.backup.bundle_upload import BundleActivities
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.registration import collect_activities
 from deploy.lab.pki import create_authority
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BundleRequest
@@ -124,8 +125,7 @@ def unpack_bundle(tar: bytes) -> dict[str, bytes]:
 
 def snapshot_steps(bundle_backup: BundleBackup) -> tuple[Callable[..., Any], ...]:
     """But for the bundle's."""
-    snapshots = bundle_backup.backup_run.snapshots
-    return snapshots.choose, snapshots.stream, snapshots.read_back, snapshots.publish, seal_record
+    return tuple(collect_activities(bundle_backup.backup_run.snapshots, seal_record))
 
 
 @asynccontextmanager

@@ -20,6 +20,7 @@ from activities.backup.backup_verification import VerifyActivities
 from activities.backup.preflight import BEAT_S, PreflightActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.registration import collect_activities
 from quorate.inventory.parser import parse_inventory
 from tests.support.backup_steps import BackupRun, seal_record
 from tests.support.demo_cluster import INVENTORY
@@ -49,8 +50,7 @@ async def run_daemon_workers(client: Client, backup_run: BackupRun) -> AsyncIter
     verifying = VerifyActivities(services)
     pruning = PruneActivities(services, Path("/nonexistent"))
     sandbox = SandboxActivities(services)
-    steps = [snapshots.choose, snapshots.stream, snapshots.read_back, snapshots.publish, seal_record]
-    steps += [verifying.due, verifying.verify, pruning.judge, pruning.prune, sandbox.choose]
+    steps = collect_activities(snapshots, verifying, pruning, sandbox.choose, seal_record)
     flows, situation = (
         [Backup, ScheduledBackup, Verify, Prune, Prove],
         PreflightActivities(order_search_attributes).situation,

@@ -19,6 +19,7 @@ from temporalio.worker import Worker
 from activities.backup.backup_removal import PruneActivities
 from activities.engine.audited import AuditedStores
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.registration import collect_activities
 from quorate.engine.plan import HoldChoice
 from quorate.errors import Denied, Refusal
 from quorate.inventory.backup_policy import Retention
@@ -315,7 +316,7 @@ async def in_vault(kind: str, outcome: str, fakes: RestoreOnFakes) -> Handle:
         stores = AuditedStores(MemoryStores(ClosedStore()), lambda _: MemoryJournal(), backups.clock)
         verifying = replace(verifying, services=replace(verifying.services, stores=stores))
     pruning = PruneActivities(verifying.services, fakes.root)
-    activities = [verifying.due, verifying.verify, pruning.judge, pruning.prune, seal_record]
+    activities = collect_activities(verifying, pruning, seal_record)
     retention = Retention(last=1, min_verified=1)
     request = (
         backups.request if kind == "verify" else PruneRequest("prune-1", "prod", STORE_SETTINGS, "ada", retention)

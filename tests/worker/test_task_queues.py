@@ -12,6 +12,7 @@ from temporalio import activity
 from temporalio.client import Client
 from temporalio.testing import WorkflowEnvironment
 
+from activities.engine.registration import collect_activities
 from quorate.engine.runbook import Outcome
 from quorate.runbooks.backup import BackupResult
 from quorate.schedule.temporal_names import ServerNames
@@ -35,8 +36,7 @@ class Heartbeats(list[str]):
 @asynccontextmanager
 async def polled(client: Client, fakes: RestoreOnFakes, backup_run: BackupRun) -> AsyncIterator[None]:
     """By the workers that a daemon has."""
-    snapshots = backup_run.snapshots
-    bulk = [snapshots.choose, snapshots.stream, snapshots.read_back, snapshots.publish, seal_record]
+    bulk = collect_activities(backup_run.snapshots, seal_record)
     async with (
         AsyncExitStack() as stack,
         build_queue_workers(client, ServerNames(), "tests", fakes.activities(), bulk, stack),

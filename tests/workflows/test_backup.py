@@ -28,6 +28,7 @@ from activities.adapters.directory_store import DirectoryStore
 from activities.backup.node_facts import ANSWER_S_MAX, NODES_S
 from activities.backup.snapshot_upload import get_streamed
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.registration import collect_activities
 from activities.streams.checksums import drain_stream
 from activities.streams.compression import compress_zstd, decompress_zstd
 from activities.streams.page_walk import PageWalk, read_page_uses
@@ -636,7 +637,7 @@ def workers(temporal: WorkflowEnvironment, backup_run: BackupRun) -> Iterator[tu
             Worker(
                 temporal.client,
                 task_queue=STREAMS_QUEUE,
-                activities=[snapshots.choose, snapshots.stream, snapshots.read_back, snapshots.publish, seal_record],
+                activities=collect_activities(snapshots, seal_record),
                 activity_executor=pool,
                 interceptors=[ErrorInterceptor()],
             ),

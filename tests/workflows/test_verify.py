@@ -14,6 +14,7 @@ from temporalio.worker import Worker
 
 from activities.backup.backup_removal import PruneActivities
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.registration import collect_activities
 from quorate.backup.catalogue import LATEST, find_backup, load_backup_index
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.engine.operation_records import RecordFile
@@ -161,7 +162,7 @@ async def test_verify_and_prune_workflows_leave_records(
             kind, request, id=request.operation, task_queue=STEPS_QUEUE, result_type=result
         )
 
-    activities = [backups.verifying.due, backups.verifying.verify, pruning.judge, pruning.prune, sealed]
+    activities = collect_activities(backups.verifying, pruning, sealed)
     with ThreadPoolExecutor(4) as pool:
         async with (
             Worker(temporal.client, task_queue=STEPS_QUEUE, workflows=[Verify, Prune], max_cached_workflows=0),
