@@ -19,6 +19,7 @@ from workflows import timeouts
 ADMIT_ACTIVITY = "requests.admit"
 ADMISSION_PATCH = "the daemon admits requests"
 ADMISSION_S = 180.0  # an adoption reads the claims on all nodes
+RENAMED_REQUEST_TYPES = {"OperationRequest": "RestoreRequest"}
 
 
 @runtime_checkable
@@ -39,19 +40,24 @@ class AdmittedWorkflow(WorkflowInboundInterceptor):
     async def execute_workflow(self, input: ExecuteWorkflowInput) -> Any:  # noqa: A002
         """Run the workflow with the admitted request. That of a child comes from the admitted one of its parent."""
         if workflow.info().parent is None and workflow.patched(ADMISSION_PATCH):
-            admitted = await admit(input.args[0])
-            input.args = [admitted]
+            request = await ask_for_admission(input.args[0])
+            input.args = [request]
             if isinstance(instance := workflow.instance(), HoldsRequest):
-                instance.use_request(admitted)
+                instance.use_request(request)
         return await super().execute_workflow(input)
 
 
-async def admit(request: object) -> object:
+def get_wire_name(request_type: type) -> str:
+    """Return the name by which the daemon learns the type of a request. Histories hold it, so it never changes."""
+    return RENAMED_REQUEST_TYPES.get(request_type.__name__, request_type.__name__)
+
+
+async def ask_for_admission(request: object) -> object:
     """Ask the daemon, on the queue of this workflow. `pyproject.toml` says why this is no local activity."""
     options = timeouts.build_step_options(ADMISSION_S) | {"task_queue": workflow.info().task_queue}
     try:
         return await workflow.execute_activity(
-            ADMIT_ACTIVITY, args=[type(request).__name__, request], result_type=type(request), **options
+            ADMIT_ACTIVITY, args=[get_wire_name(type(request)), request], result_type=type(request), **options
         )
     except ActivityError as error:
         if isinstance(error.cause, ApplicationError):

@@ -10,6 +10,7 @@ from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlr
 
 with workflow.unsafe.imports_passed_through():
     from quorate.audit import canonical_json
+    from quorate.backup.catalogue import LATEST
     from quorate.drill.checks import (
         check_backup_failure,
         check_backup_outcome,
@@ -19,6 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.drill.targets import replace_store_endpoint
     from quorate.engine.operation import OperationProgress, OperationResult, StepRecord
     from quorate.engine.operation_records import RecordFile
+    from quorate.engine.options import LayOptions, ReplacementOptions
     from quorate.engine.recovery_times import Check
     from quorate.engine.runbook import Lock
     from quorate.runbooks.backup import BACKUP_WORKFLOW as BACKUP
@@ -127,15 +129,16 @@ class DrillStages:
         """Run an operation that changes nodes. It is planned, approved and carried out as in an incident."""
         assert self.request.restore
         assert stage.run
-        member = "" if stage.run == "restore" else victim
         confirmed = (
             bool(self.request.confirmed)
             and not self.request.scenario.absent
             and workflow.patched(CONFIRMATION_REASON)
         )
-        asked = replace(self.request.restore, operation=self.begins(stage.run), member=member, confirmed=confirmed)
+        asked = replace(self.request.restore, operation=self.begins(stage.run), confirmed=confirmed)
         if stage.run == "lay":  # the bundle of a newer backup would lack the hidden files
-            asked = replace(asked, snapshot=self.bundled)
+            asked = replace(asked, options=LayOptions(victim, self.bundled))
+        elif stage.run == "replace-member":
+            asked = replace(asked, options=ReplacementOptions(victim, LATEST))
         if stage.store == "second":
             assert self.request.second
             asked = replace(asked, store=self.request.second)

@@ -10,7 +10,13 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.approval import EmergencyOverride
     from quorate.engine.approved_plan import Step
     from quorate.engine.before_and_after import LookInput, list_announcements
-    from quorate.engine.operation import AdoptedOperation, OperationError, OperationRequest, OperationResult
+    from quorate.engine.operation import (
+        AdoptedOperation,
+        OperationError,
+        OperationRequest,
+        OperationResult,
+        encode_request,
+    )
     from quorate.engine.operation_records import RecordFile, encode_plan, encode_result
     from quorate.engine.plan import Plan
     from quorate.engine.plan_differences import find_void_reason
@@ -179,7 +185,7 @@ class Restore(PlannedOperation):
         return OperationResult(
             operation=self.request.operation,
             outcome=Outcome.REFUSED,
-            snapshot=snapshot or self.request.snapshot,
+            snapshot=snapshot or encode_request(self.request).snapshot,
             revision=revision,
             error=trouble,
             decisions=tuple(self.decisions),

@@ -11,6 +11,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.converge import Receipt
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationError, OperationResult, StepRecord
+    from quorate.engine.options import MemberOptions
     from quorate.engine.plan import Plan
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.errors import Busy, Failed
@@ -91,7 +92,8 @@ class RollingOperation(Restore):
         )
 
     def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
-        whole = replace(super().result(plan, outcome, began), member=self.request.member)
+        member = self.request.options.member if isinstance(self.request.options, MemberOptions) else ""
+        whole = replace(super().result(plan, outcome, began), member=member)
         if outcome != self.runbook.success:
             return whole
         return replace(whole, findings=(*whole.findings, *self.remarks, *plan.afterwards))

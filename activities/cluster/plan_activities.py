@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from typing import Any
 
 from temporalio import activity
 
@@ -19,6 +20,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions, TidyOptions
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Runbook
 from quorate.errors import Refusal
@@ -40,6 +42,7 @@ from quorate.runbooks import freeze, lay, maintain, replace_member, rotate_certi
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.runbooks.tidy import LeftoverDecision
 
+AnyPlanner = Callable[[OperationRequest[Any]], Plan]
 Planner = Callable[[OperationRequest, ClusterState, dict[str, str]], Plan]
 
 
@@ -63,7 +66,7 @@ class PlanActivities:
     hosts: RemoteNodes
     clock: Clock
     secrets: SecretResolver
-    rolling: Mapping[str, Callable[[OperationRequest], Plan]] = field(default_factory=dict)  # planners, by runbook
+    rolling: Mapping[str, AnyPlanner] = field(default_factory=dict)  # planners, by runbook
     with_timeout: "Callable[[float], PlanActivities] | None" = None  # the same, waiting so long for each answer
 
     def make_activity(self, runbook: Runbook) -> Callable[[OperationRequest], Plan]:
@@ -77,9 +80,9 @@ class PlanActivities:
 
         return plan
 
-    def plan(self, runbook: Runbook, request: OperationRequest) -> Plan:
+    def plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:
         """Make the plan of a runbook that changes nodes. The methods below collect more than a survey has."""
-        planners = {
+        planners: dict[str, AnyPlanner] = {
             "restore": self.restore,
             "freeze": self.freeze,
             "thaw": self.thaw,
@@ -95,7 +98,7 @@ class PlanActivities:
         assert runbook.plan, f"{runbook.name} has neither `plan` nor a method here"
         return runbook.plan(request, self.surveyor.survey(request.cluster, request.settings, request.store))
 
-    def restore(self, request: OperationRequest) -> Plan:
+    def restore(self, request: OperationRequest[RestoreOptions]) -> Plan:
         request.settings.check_managed(request.cluster)
         return self.surveyor.plan(request)
 
@@ -105,7 +108,7 @@ class PlanActivities:
     def thaw(self, request: OperationRequest) -> Plan:
         return self._planned(request, thaw.plan_thaw)
 
-    def tidy(self, request: OperationRequest) -> TidySurvey:
+    def tidy(self, request: OperationRequest[TidyOptions]) -> TidySurvey:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         rows = tidy.decide_leftovers(
             request, seen, self._kept(request.cluster, request.settings, seen), self.clock.time()
@@ -113,13 +116,13 @@ class PlanActivities:
         plan = tidy.plan_tidy(request, seen, rows) if any(not row.stays for row in rows) else None
         return TidySurvey(rows, plan, {name: each.reason for name, each in seen.unreachable.items()})
 
-    def remove_leftovers(self, request: OperationRequest) -> Plan:
+    def remove_leftovers(self, request: OperationRequest[TidyOptions]) -> Plan:
         """Plan the removal; Refusal if every copy stays."""
         if plan := self.tidy(request).plan:
             return plan
         raise Refusal(f"no kept data of {request.cluster} can be removed any more")
 
-    def replace_member(self, request: OperationRequest) -> Plan:
+    def replace_member(self, request: OperationRequest[ReplacementOptions]) -> Plan:
         """Plan the replacement. For a refusal add other ways to repair the member."""
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         plan = replace_member.plan_replace_member(request, seen, read_hashes(self.surveyor.etcds, request, seen))
@@ -138,7 +141,7 @@ class PlanActivities:
         reached = add_api_machines(self.hosts, request, seen).reachable  # a lost API server is no reason to refuse
         return maintain.plan_maintain(request, replace(seen, nodes={**seen.nodes, **reached}), hashes)
 
-    def lay(self, request: OperationRequest) -> Plan:
+    def lay(self, request: OperationRequest[LayOptions]) -> Plan:
         """Plan the restore of files.
 
         Refusal if the bundle cannot be decrypted, which is tested with its first bytes.

@@ -20,6 +20,7 @@ from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.startup import is_member_starting, may_soon_serve
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import LayOptions, RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import Archived, BadInput, QuorateError, Refusal
 from quorate.inventory.models import Cluster
@@ -69,7 +70,7 @@ class RestoreSurveyor(ClusterSurveyor):
     why_no_rights: Callable[[str, Cluster], str] = skip_rights_check  # the missing rights on API servers
     read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
 
-    def plan(self, request: OperationRequest) -> Plan:
+    def plan(self, request: OperationRequest[RestoreOptions]) -> Plan:
         """Survey the cluster, then plan a restore. Commands and workers use the same code.
 
         Members that an operation has removed are left out, even if the inventory still lists them.
@@ -84,12 +85,12 @@ class RestoreSurveyor(ClusterSurveyor):
         notices = () if narrowed is request else tuple(map(describe_removed_member, still))
         return replace(plan, afterwards=(*notices, *plan.afterwards))
 
-    def _plan_surveyed(self, request: OperationRequest, seen: ClusterState) -> Plan:
-        if request.from_kept:
+    def _plan_surveyed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
+        if request.options.from_kept:
             seen = self._formerly(request, seen)
-        if request.without:
+        if request.options.without:
             seen = self._listed(request, seen)
-        if not (request.from_member or request.from_kept):
+        if not (request.options.from_member or request.options.from_kept):
             seen = self._sealed(request, self._afresh(request, seen))
         seen = self.with_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
         if kubernetes := request.settings.kubernetes:
@@ -100,7 +101,7 @@ class RestoreSurveyor(ClusterSurveyor):
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         return replace(plan_restore(request, seen), ways=find_recovery_options(exclude_left_out_nodes(case)))
 
-    def _add_installed_versions(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
+    def _add_installed_versions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Ask etcd's program for its version, where neither a member nor a backup tells it."""
         settings = request.settings
 
@@ -115,13 +116,15 @@ class RestoreSurveyor(ClusterSurveyor):
         answers = ask_all(list_doubtful_versions(settings, seen), read_version)
         return replace(seen, installed={name: each for name, each in answers.items() if isinstance(each, str)})
 
-    def bundled(self, request: OperationRequest) -> tuple[ClusterState, Manifest]:
+    def bundled(self, request: OperationRequest[LayOptions]) -> tuple[ClusterState, Manifest]:
         """Return the survey, and the present manifest of the backup with the node's bundle.
 
         Refusal if the bundle cannot be decrypted.
         """
         seen = self.survey(request.cluster, request.settings, request.store)
-        named = replace(request, snapshot=lay.choose_bundle_backup(request, seen).id)
+        named = replace(
+            request, options=replace(request.options, snapshot=lay.choose_bundle_backup(request, seen).id)
+        )
         seen = self._afresh(named, seen)
         manifest = lay.choose_bundle_backup(named, seen)
         if manifest.bundle and manifest.encryption:
@@ -151,27 +154,27 @@ class RestoreSurveyor(ClusterSurveyor):
         }
         return replace(seen, unforwarded=refused, unreached=unreached)
 
-    def _settled(self, request: OperationRequest) -> ClusterState:
+    def _settled(self, request: OperationRequest[RestoreOptions]) -> ClusterState:
         """Survey again while a kubelet, a majority, or the source member is starting."""
         until = time.monotonic() + self.patience.settle_s
-        gone = {*request.without, *parse_power_claims(request.powered_off)}
+        gone = {*request.options.without, *parse_power_claims(request.options.powered_off)}
         while True:
             seen = self.survey(request.cluster, request.settings, request.store, gone)
-            awaited = [each for each in request.settings.members if each.name == request.from_member]
+            awaited = [each for each in request.settings.members if each.name == request.options.from_member]
             starting = any(is_member_starting(request.settings, each, seen) for each in awaited)
             starting = starting or is_kubelet_starting(seen) or may_soon_serve(request.settings, seen)
             if not starting or time.monotonic() > until:
                 return seen
             time.sleep(1.0)
 
-    def _afresh(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
+    def _afresh(self, request: OperationRequest[RestoreOptions | LayOptions], seen: ClusterState) -> ClusterState:
         """Replace the cached manifest of the chosen backup by the present one.
 
         A restore never relies on the cache.
         """
         try:
             known = find_backup(
-                seen.manifests, request.snapshot, request.cluster, seen.related(), seen.discounted, seen.store
+                seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted, seen.store
             )
         except BadInput:
             return seen
@@ -187,10 +190,12 @@ class RestoreSurveyor(ClusterSurveyor):
             doubted={**rest, **find_untrusted_backups((there,), request.settings.trust, self.signatures)},
         )
 
-    def _sealed(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
+    def _sealed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Add the reason why the chosen snapshot is unreadable, which is tested with its first bytes."""
         with suppress(BadInput):
-            wanted = find_backup(seen.manifests, request.snapshot, request.cluster, seen.related(), seen.discounted)
+            wanted = find_backup(
+                seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted
+            )
             store = self.stores.at(request.store)
             if wanted.encryption:
                 why = self._unopened(store, wanted.key, request.settings.backup.identities)
@@ -207,21 +212,21 @@ class RestoreSurveyor(ClusterSurveyor):
             return str(error)
         return ""
 
-    def _formerly(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
+    def _formerly(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Replace the positions of the live logs by those of the logs that an earlier operation has kept."""
         nodes = {m.name: build_node(request.cluster, request.settings, m) for m in request.settings.members}
         kept = {
             name: found
             for name, node in seen.reachable.items()
-            if (found := find_kept_data(request.settings, node, request.from_kept))
+            if (found := find_kept_data(request.settings, node, request.options.from_kept))
         }
         dbs = {name: f"{found.member}/snap/db" for name, found in kept.items()}
         disks = ask_all(kept, lambda name: self._reach(nodes[name], kept[name].wal, dbs[name]))
         return replace(seen, disks=disks)
 
-    def _listed(self, request: OperationRequest, seen: ClusterState) -> ClusterState:
+    def _listed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Add the files of API servers that name removed nodes."""
-        gone = tuple(member for member in request.settings.members if member.name in request.without)
+        gone = tuple(member for member in request.settings.members if member.name in request.options.without)
         look = Probe(mentions=list_url_searches(request.settings, gone))
         nodes = {m.name: build_node(request.cluster, request.settings, m) for m in request.settings.members}
         found = ask_all(seen.reachable, lambda name: self.hosts.survey(nodes[name], look))

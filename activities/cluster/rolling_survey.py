@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from activities.cluster.api_rights import read_kubeadm_config, require_kubeadm_rights
 from activities.cluster.certificate_survey import CertificateSurveyor, ask_other_etcds
@@ -15,6 +15,7 @@ from activities.cluster.tunnels import ForwardedApis
 from activities.cluster.upgrade_survey import survey_upgrade
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import MemberOptions, MembershipOptions, UpgradeOptions
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import HashKV, build_etcd_target
@@ -49,8 +50,8 @@ class RollingSurveyor:
     releases: ReleaseFiles
 
     @property
-    def planners(self) -> dict[str, Callable[[OperationRequest], Plan]]:
-        planners: dict[str, Callable[[OperationRequest], Plan]] = {
+    def planners(self) -> dict[str, Callable[[OperationRequest[Any]], Plan]]:
+        planners: dict[str, Callable[[OperationRequest[Any]], Plan]] = {
             scale.RUNBOOK.name: lambda request: scale.plan_scale(self._survey_membership(request)),
             migrate.RUNBOOK.name: lambda request: migrate.plan_migrate(
                 self._survey_membership(request, all_leave=True)
@@ -61,12 +62,15 @@ class RollingSurveyor:
         }
         return {name: partial(self._plan, planner) for name, planner in planners.items()}
 
-    def _survey_membership(self, request: OperationRequest, *, all_leave: bool = False) -> MembershipContext:
+    def _survey_membership(
+        self, request: OperationRequest[MembershipOptions], *, all_leave: bool = False
+    ) -> MembershipContext:
         """Survey present and new nodes. With `all_leave` every present member leaves, unless some are named."""
         seen = self._survey(request)
         rows = get_member_list(seen.answering)
-        remove = request.remove or tuple(row.name or row.id for row in rows if all_leave)
-        whole = replace(request, remove=remove, settings=add_leaving_members(request.settings, rows, remove))
+        remove = request.options.remove or tuple(row.name or row.id for row in rows if all_leave)
+        settings = add_leaving_members(request.settings, rows, remove)
+        whole = replace(request, settings=settings, options=replace(request.options, remove=remove))
         if len(whole.settings.members) > len(request.settings.members):
             seen = self._survey(whole)
         case = MembershipContext(whole, seen, read_hashes(self.surveyor.etcds, whole, seen))
@@ -79,8 +83,8 @@ class RollingSurveyor:
         case = survey_changing_nodes(case, partial(self._read, case))
         return replace(case, trips=self._dial(case, [(source, url) for source, _, url in case.list_paths()]))
 
-    def _plan_update(self, request: OperationRequest) -> Plan:
-        member, seen = request.settings.member(request.member, request.cluster), self._survey(request)
+    def _plan_update(self, request: OperationRequest[MemberOptions]) -> Plan:
+        member, seen = request.settings.member(request.options.member, request.cluster), self._survey(request)
         asked, client_url = request, find_former_url(request, seen, member)
         if client_url:
             former = member.model_copy(update={"client_urls": (client_url,)})
@@ -99,9 +103,9 @@ class RollingSurveyor:
         )
         return update_member.plan_update(case, self._survey_certificates(request, seen))
 
-    def _plan_upgrade(self, request: OperationRequest) -> Plan:
-        assert request.upgrade, "the command has set it"
-        release = request.upgrade.release
+    def _plan_upgrade(self, request: OperationRequest[UpgradeOptions]) -> Plan:
+        assert request.options.upgrade, "the command has set it"
+        release = request.options.upgrade.release
         programs = self.releases.list_programs(release) if release else ()
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
         case = UpgradeContext(request, seen, read_hashes(self.surveyor.etcds, request, seen), programs=programs)
@@ -174,7 +178,7 @@ class RollingSurveyor:
     def _read_kubeadm_config(self, case: RollingContext) -> str:
         return self._ask_api(case, lambda api: read_kubeadm_config(api, case.settings)) or ""
 
-    def _plan(self, planner: Callable[[OperationRequest], Plan], request: OperationRequest) -> Plan:
+    def _plan(self, planner: Callable[[OperationRequest[Any]], Plan], request: OperationRequest) -> Plan:
         """Plan, and ask now for the permission that the step `record` needs after the point of no return."""
         plan = planner(request)
         if not plan.refusals and any(step.verb == RECORD_STEP.verb for step in plan.chosen.steps):

@@ -12,7 +12,8 @@ from typing import TypeVar
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan
-from quorate.engine.operation import AdoptedOperation, OperationRequest
+from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority
+from quorate.engine.options import RestoreOptions
 from quorate.errors import OtherInventory, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.machines import Ssh
@@ -68,7 +69,8 @@ def admit_adoption(request: OperationRequest, found: AdoptedOperation, inventory
 
 def check_request_names(request: AnyRequest, inventory: Inventory) -> None:
     """Refuse names that are unsafe in a path: they name folders here, on the nodes and in the store."""
-    kept = request.from_kept if isinstance(request, OperationRequest) else ""
+    options = request.options if isinstance(request, OperationRequest) else None
+    kept = options.from_kept if isinstance(options, RestoreOptions) else ""
     for name in (request.operation, *filter(None, (kept,))):
         if not is_operation_id(name):
             raise Refusal(f"{name[:80]!r} is not the id of an operation")
@@ -117,8 +119,7 @@ def rebuild_planned_request(request: OperationRequest, inventory: Inventory) -> 
         confirmed=False,
         adopted=None,
     )
-    if request.authority:
-        own = own.with_authority(request.authority)
+    own = apply_authority(own)
     if request.shown is None or request.shown.digest() != request.approved:
         return own
     shown = use_own_references(request.shown, request.settings, settings)

@@ -4,10 +4,10 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from quorate.advice import advise
-from quorate.backup.catalogue import LATEST
 from quorate.backup.request import BackupRequest
 from quorate.backup.request import build_backup_request as backup_request
-from quorate.engine.operation import OperationRequest
+from quorate.engine.operation import OperationRequest, build_operation_request
+from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
@@ -71,7 +71,9 @@ def build_drill_restore_request(
         others = tuple(each for each in settings.approval.approvers if each.name != actor)
         approval = settings.approval.model_copy(update={"approvers": others, "people": 1})
         settings = settings.model_copy(update={"approval": approval})
-    asked = OperationRequest("", cluster, settings, inventory.stores[settings.backup.store], LATEST, actor)
+    asked = replace(
+        build_operation_request(inventory, cluster, RestoreOptions(), operation="", actor=actor), settings=settings
+    )
     if not any(stage.mistake for stage in scenario.stages):
         return asked
     return replace(asked, overrides=("quorum-healthy",), reason=f"{operation}: keys were deleted on purpose")

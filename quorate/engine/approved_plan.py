@@ -53,27 +53,22 @@ ADDED_TO_SHARE = (
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One row of a runbook. The first step that `commits` is the point of no return.
+    """One row of a plan. Rolling work has a step for each member, so that each can be retried, skipped and undone."""
 
-    From the first step that `admits` on, clients may write. What a step that `keeps` has built stays once etcd was
-    started on it: its undo would remove it and is left out. Rolling work has a step for each `member`, so that it can
-    be retried, skipped, undone and adopted member by member.
-    """
-
-    key: str
-    title: str
-    verb: str
-    place: StepPlace = "node"
-    roles: str = "etcd"
-    undo: str = ""
-    patience_s: float = 60.0
-    expected_s: float = 1.0
-    commits: bool = False
-    admits: bool = False
-    keeps: bool = False
-    may_skip: bool = False
-    member: str = ""  # the only one that the step is about
-    detail: StepDetail | None = None
+    key: str  # unique in the plan; progress, holds and the claims on the nodes name the step by it
+    title: str  # what a person reads
+    verb: str  # the name of the activity that carries it out
+    place: StepPlace = "node"  # by default the activity runs for every node, side by side
+    roles: str = "etcd"  # its processes; with "control-plane" it leaves out the nodes that have none
+    undo: str = ""  # the name of the activity that reverses it; "" if an undo passes it by
+    patience_s: float = 60.0  # the time limit of one attempt; all attempts together have about twice as long
+    expected_s: float = 1.0  # its usual duration, for the estimate in the plan
+    commits: bool = False  # the first such step is the point of no return: from it on a failure holds
+    admits: bool = False  # clients may write from this step on, so restored data is no longer rolled back
+    keeps: bool = False  # its undo is left out once a step that commits has begun: etcd may have run on its data
+    may_skip: bool = False  # a person may choose `skip` if it is held
+    member: str = ""  # the only member that the step is about; "" leaves that to `place`
+    detail: StepDetail | None = None  # further input of a step of rolling work
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +90,13 @@ class SnapshotRef:
     compressed: bool = True
     recipients: tuple[str, ...] = ()  # age recipients it is encrypted for
     identities: tuple[str, ...] = ()  # references to the age identities that decrypt it
+
+    def __bool__(self) -> bool:
+        return bool(self.id)
+
+
+# Payloads, stored plans and the digest write "no snapshot" as one with empty fields. It is false.
+NO_SNAPSHOT = SnapshotRef("", "", 0, "", "", 0, "", "", 0, "", "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,27 +161,28 @@ class MemberReplacement:
 class ApprovedPlan:
     """The approved part of a plan. It holds no measured values and no operation id."""
 
-    runbook: str
-    cluster: str
+    runbook: str  # its name
+    cluster: str  # its name in the inventory
     cluster_id: str  # observed; "" if no member answers
-    snapshot: SnapshotRef
-    store: Store
-    shares: tuple[NodePlan, ...]
-    steps: tuple[Step, ...]
-    bump: int
-    overrides: tuple[str, ...] = ()
-    people: int = 1
-    approvers: tuple[str, ...] = ()
-    kubeconfig: str = ""
-    api_urls: tuple[str, ...] = ()
+    # The backup that is restored, or whose bundle is laid. Other runbooks have none.
+    snapshot: SnapshotRef = field(default_factory=lambda: NO_SNAPSHOT, kw_only=True)
+    store: Store  # that has the snapshot and gets the record; the digest covers only its URL
+    shares: tuple[NodePlan, ...]  # the plan of each node that takes part
+    steps: tuple[Step, ...]  # in the order in which they run
+    bump: int = 0  # by how much the restore tool raises the revision; for 0 see `Plan.mark`
+    overrides: tuple[str, ...] = ()  # ids of the gates that the request overrides, sorted
+    people: int = 1  # how many have to approve, the requester included
+    approvers: tuple[str, ...] = ()  # the names of those who may approve; empty if anyone may
+    kubeconfig: str = ""  # a reference to the kubeconfig for `api_urls`; "" if no step asks Kubernetes
+    api_urls: tuple[str, ...] = ()  # the API servers that steps ask
     source: MemberSource | None = None  # the member whose data is restored; `snapshot` then only describes it
     powered_off: tuple[str, ...] = ()  # NODE=EVIDENCE, each vouched for by a person
-    without: tuple[str, ...] = ()  # members that are gone for good and blocked
-    absent: BlockedAddresses | None = None
-    signers: tuple[Signer, ...] = ()
+    without: tuple[str, ...] = ()  # members that are gone for good; they have no plan in `shares`
+    absent: BlockedAddresses | None = None  # what the nodes block afterwards; None leaves their rules as they are
+    signers: tuple[Signer, ...] = ()  # the keys of the approvers; if there are any, only signed approvals count
     rehearsal: MemberSource | None = None  # on whose node etcd runs on a copy of staged data, to test the login
-    replaced: MemberReplacement | None = None
-    bundle: BundleRef | None = None  # the bundle whose files are laid
+    replaced: MemberReplacement | None = None  # only in `replace-member`; such a plan is never rolled back
+    bundle: BundleRef | None = None  # the bundle of `snapshot`, if its files are laid
 
     def digest(self) -> str:
         return hashlib.sha256(canonical_json(self.covered()).encode()).hexdigest()
@@ -192,15 +195,15 @@ class ApprovedPlan:
         if self.source:
             data["source"] = drop_empty_fields(data["source"], ADDED_TO_SOURCE)
             data["source"]["scratch"] = drop_empty_fields(data["source"]["scratch"] or {}, ADDED_TO_SCRATCH) or None
-        data["shares"] = [self._covered(share) for share in data["shares"]]
+        data["shares"] = [self._select_approved_fields(share) for share in data["shares"]]
         for step in data["steps"]:
             step["detail"] = drop_empty_fields(step["detail"] or {}, ADDED_TO_DETAIL)
         data["steps"] = [drop_empty_fields(step, ADDED_TO_STEP) for step in data["steps"]]
-        covered: dict[str, Any] = normalize_numbers(data)
-        return covered
+        normalized: dict[str, Any] = normalize_numbers(data)
+        return normalized
 
     @staticmethod
-    def _covered(share: dict[str, Any]) -> dict[str, Any]:
+    def _select_approved_fields(share: dict[str, Any]) -> dict[str, Any]:
         """Drop measured values, and empty fields that were added after the first release."""
         share["node"]["ssh"] = drop_empty_fields(share["node"]["ssh"].model_dump(mode="json"), ADDED_TO_SSH)
         del share["target"]["through"]  # derived from the node
@@ -216,9 +219,9 @@ class ApprovedPlan:
         return drop_empty_fields(share, ADDED_TO_SHARE)
 
 
-def drop_empty_fields(data: dict[str, Any], later: tuple[str, ...]) -> dict[str, Any]:
+def drop_empty_fields(data: dict[str, Any], added_fields: tuple[str, ...]) -> dict[str, Any]:
     """Drop empty fields that were added after the first release, so that older plans keep their digest."""
-    return {key: value for key, value in data.items() if value or key not in later}
+    return {key: value for key, value in data.items() if value or key not in added_fields}
 
 
 def normalize_numbers(value: Any) -> Any:

@@ -1,21 +1,28 @@
 """The request, progress and result of an operation."""
 
 import re
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
+from typing import Any, ClassVar, Generic
 
-from quorate.backup.request import BackupRequest
+from pydantic import GetCoreSchemaHandler
+from pydantic_core import CoreSchema, SchemaSerializer, core_schema
+from typing_extensions import TypeVar  # that of Python 3.11 has no default
+
+from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.comparison.descriptions import Regression
 from quorate.engine.approved_plan import ApprovedPlan
+from quorate.engine.options import OPTIONS_BY_RUNBOOK, CertificateOptions, Options, UpgradeTarget, build_options
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.machines import Authority
-from quorate.inventory.models import Cluster
+from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.ssh_signatures import Signer
 from quorate.text.step_titles import reword_step_title
 
 SIGNATURE_MAX = 8192
 DIGEST_LENGTH = 64
+OptionsT_co = TypeVar("OptionsT_co", bound=Options, default=Options, covariant=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,52 +43,112 @@ class AdoptedOperation:
 
 
 @dataclass(frozen=True, slots=True)
-class UpgradeTarget:
-    """The version of etcd that a person asks for, and where it comes from."""
+class OperationRequest(Generic[OptionsT_co]):
+    """The request of a runbook that changes nodes. It travels as a `RequestPayload`.
 
-    version: str
-    release: str = ""  # archive or directory with its programs, on this machine
-    image: str = ""  # for static pods; "" is the present image with the version in its tag
-    soak_s: float = 0.0  # wait before the last member
+    It carries all inventory settings that the operation reads: references, no secrets. The daemon replaces them by
+    its own before the operation begins. A planner names the type of its options: `OperationRequest[LayOptions]`.
+    """
+
+    operation: str  # the id, which begins with the runbook's name; "" until a drill or a schedule starts it
+    cluster: str  # its name in the inventory
+    settings: Cluster  # its entry in the inventory
+    store: Store  # where backups are read and the record is written
+    actor: str  # the person, schedule or remedy that asks
+    options: OptionsT_co  # those of the runbook that `operation` names
+    overrides: tuple[str, ...] = ()  # ids of the gates that shall not refuse; they need a `reason`
+    reason: str = ""  # for `overrides` and for `incident`; approvers read it
+    approved: str = ""  # the digest that the actor has confirmed; with "" the operation waits for every approval
+    shown: ApprovedPlan | None = None  # the plan with that digest, so that a difference can be described
+    confirmed: bool = False  # a drill or a schedule approves any plan in advance; `approved` is then ignored
+    incident: str = ""  # with --break-glass: no second person is waited for
+    adopted: AdoptedOperation | None = None  # continue this operation; nothing is planned or approved again
+    backup: BackupRequest | None = None  # for the steps that take a backup; with None they are skipped
+    timeout_s: float = 0.0  # of `quorate --timeout`: the daemon waits as long for each answer when it plans again
+
+    __pydantic_serializer__: ClassVar[SchemaSerializer]  # Temporal's converter encodes a value without its type
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, _source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
+        payload = handler.generate_schema(RequestPayload)
+        encoder = core_schema.plain_serializer_function_ser_schema(encode_request, return_schema=payload)
+        return core_schema.no_info_after_validator_function(decode_request, payload, serialization=encoder)
 
 
 @dataclass(frozen=True, slots=True)
-class OperationRequest:
-    """The request of an operation.
+class RequestPayload:
+    """A request as histories, schedules and other versions have it: the options of all runbooks side by side.
 
-    It carries all inventory settings that the operation reads: references, no secrets.
+    `OperationRequest` and `quorate/engine/options.py` explain the fields. A field is only added, with a default.
     """
 
     operation: str
     cluster: str
     settings: Cluster
     store: Store
-    snapshot: str
+    snapshot: str = field(default="", kw_only=True)
     actor: str
     overrides: tuple[str, ...] = ()
     reason: str = ""
-    approved: str = ""  # the digest the requester has seen and confirmed; "" = not yet
-    from_member: str = ""  # the member whose data is restored instead of a backup
+    approved: str = ""
+    from_member: str = ""
     adopted: AdoptedOperation | None = None
-    powered_off: tuple[str, ...] = ()  # each as NODE=EVIDENCE
-    without: tuple[str, ...] = ()  # members that are gone for good
-    shown: ApprovedPlan | None = None  # the plan with that digest, so that a difference can be described
-    incident: str = ""  # with --break-glass: no other approver is waited for
-    from_kept: str = ""  # the operation whose kept data is taken instead
-    older_than_s: float = 0.0  # remove kept data older than this; 0 uses the inventory's value
-    member: str = ""  # to replace ("" = the one whose data differs from the others), or to lay files for
-    backup: BackupRequest | None = None  # for a runbook that takes a backup first
-    confirmed: bool = False  # a confirmed drill, or a schedule of the inventory, approves whatever plan it makes
-    remove: tuple[str, ...] = ()  # members that leave the cluster
-    only_remove: bool = False  # members of the inventory that the cluster lacks are not added
+    powered_off: tuple[str, ...] = ()
+    without: tuple[str, ...] = ()
+    shown: ApprovedPlan | None = None
+    incident: str = ""
+    from_kept: str = ""
+    older_than_s: float = 0.0
+    member: str = ""
+    backup: BackupRequest | None = None
+    confirmed: bool = False
+    remove: tuple[str, ...] = ()
+    only_remove: bool = False
     upgrade: UpgradeTarget | None = None
-    authority: Authority | None = None  # named by a person; it replaces `etcd.authority` of the inventory
-    timeout_s: float = 0.0  # of `quorate --timeout`: the daemon waits as long for each answer when it plans again
+    authority: Authority | None = None
+    timeout_s: float = 0.0
 
-    def with_authority(self, authority: Authority) -> "OperationRequest":
-        """Return the request with the authority that a person has named."""
-        etcd = self.settings.etcd.model_copy(update={"authority": authority})
-        return replace(self, authority=authority, settings=self.settings.model_copy(update={"etcd": etcd}))
+
+COMMON_FIELDS = tuple(each.name for each in fields(OperationRequest) if each.name != "options")
+
+
+def encode_request(request: OperationRequest) -> RequestPayload:
+    options = {each.name: getattr(request.options, each.name) for each in fields(request.options)}
+    return RequestPayload(**{name: getattr(request, name) for name in COMMON_FIELDS}, **options)
+
+
+def decode_request(payload: RequestPayload) -> OperationRequest:
+    """Take the options of the runbook that the id names.
+
+    The requests in a drill and in a schedule have no id yet. That of a drill is for a restore, and names a snapshot.
+    """
+    runbooks = (name for name in OPTIONS_BY_RUNBOOK if payload.operation.startswith(f"{name}-"))
+    values = {each.name: getattr(payload, each.name) for each in fields(payload)}
+    options = build_options(next(runbooks, "restore" if payload.snapshot else ""), **values)
+    return OperationRequest(**{name: values[name] for name in COMMON_FIELDS}, options=options)
+
+
+OperationRequest.__pydantic_serializer__ = SchemaSerializer(
+    core_schema.any_schema(serialization=core_schema.plain_serializer_function_ser_schema(encode_request))
+)
+
+
+def build_operation_request(
+    inventory: Inventory, cluster: str, options: Options, *, operation: str, actor: str, takes_backup: bool = False
+) -> OperationRequest:
+    """Build a request from the inventory, for commands, remedies, schedules and drills alike."""
+    settings = inventory.cluster(cluster)
+    backup = build_backup_request(inventory, cluster, "", actor) if takes_backup else None
+    store = inventory.stores[settings.backup.store]
+    return apply_authority(OperationRequest(operation, cluster, settings, store, actor, options, backup=backup))
+
+
+def apply_authority(request: OperationRequest) -> OperationRequest:
+    """Put the authority that a person has named, if any, into the settings. Every step reads it there."""
+    if not isinstance(request.options, CertificateOptions) or request.options.authority is None:
+        return request
+    etcd = request.settings.etcd.model_copy(update={"authority": request.options.authority})
+    return replace(request, settings=request.settings.model_copy(update={"etcd": etcd}))
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from quorate.advice import Advice, decode_advice
 from quorate.cluster.data_source import MemberSource
 from quorate.comparison.announcements import Announcement
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef, Step
@@ -50,6 +51,10 @@ class RecoveryOption:
     member: str = ""
 
     @property
+    def advice(self) -> Advice:
+        return decode_advice(self.command)
+
+    @property
     def lossless(self) -> bool:
         return self.loses == NO_LOSS
 
@@ -58,30 +63,29 @@ class RecoveryOption:
 class Plan:
     """What an operation will do, the gates that refuse it, and what it will lose.
 
-    `mark` is the revision that canary writes have to pass if `chosen.bump` is 0. It is measured, so the digest leaves
-    it out. `taken` is the snapshot of the member whose data is restored, once it exists.
+    The digest covers only `chosen`. The other fields are measured or only explain, and may differ in a later look.
     """
 
-    operation: str
-    chosen: ApprovedPlan
-    refusals: tuple[Gate, ...] = ()
-    overridden: tuple[Gate, ...] = ()
-    losses: tuple[str, ...] = ()
-    seen: tuple[str, ...] = ()
-    high_water: int = 0
-    had_quorum: bool = True
-    mark: int = 0
-    taken: SnapshotRef | None = None
-    afterwards: tuple[str, ...] = ()  # what remains for a person to do
+    operation: str  # the id of the operation
+    chosen: ApprovedPlan  # what people approve, and the steps carry out
+    refusals: tuple[Gate, ...] = ()  # the gates that refuse; with any of them no step runs
+    overridden: tuple[Gate, ...] = ()  # the gates that would refuse, had the request not overridden them
+    losses: tuple[str, ...] = ()  # what will be lost and what may go wrong, one sentence each
+    seen: tuple[str, ...] = ()  # the state of the members at the survey, one line each
+    high_water: int = 0  # the highest revision that the cluster is known to have reached; 0 if unknown
+    had_quorum: bool = True  # at the survey; without one the result reports no outage of its own
+    mark: int = 0  # the revision that canary writes have to pass if `chosen.bump` is 0; 0 if there are none
+    taken: SnapshotRef | None = None  # the snapshot of `chosen.source`, once the step `take` has stored it
+    afterwards: tuple[str, ...] = ()  # what remains for a person to do after a success
     ways: tuple[RecoveryOption, ...] = ()  # recovery options, the least loss first
     incident: str = ""  # with --break-glass: no second person is waited for
-    reason: str = ""  # of the broken glass and of the overridden gates
+    reason: str = ""  # for `incident` and for `overridden`, in the words of the requester
     quorum: tuple[str, ...] = ()  # number of voters, and of those that answer, step by step
-    size_bytes: int = 0  # of the database that a joining member receives from the others; measured
-    recent_backup: str = ""  # so young that the step `backup` takes no other; measured
+    size_bytes: int = 0  # of the database that a joining member receives from the others
+    recent_backup: str = ""  # the id of a backup that is so young that the step `backup` takes no other
     changes: tuple[str, ...] = ()  # what is different afterwards, for the person who approves
     announced: tuple[Announcement, ...] = ()  # what will be worse afterwards, and is then not reported
-    added_members: tuple[str, ...] = ()  # that the snapshot does not know
+    added_members: tuple[str, ...] = ()  # members of the inventory that the snapshot does not know
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
 
     def announce(self, announcements: Iterable[Announcement]) -> "Plan":

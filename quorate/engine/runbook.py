@@ -95,11 +95,11 @@ class Runbook:
     fields: tuple[str, ...]  # of the JSON output, beside `operation` and `outcome`; always present
     result: type[Any]
     steps: "tuple[Step, ...]" = ()
-    plan: "Callable[[OperationRequest, ClusterState], Plan] | None" = None
+    plan: "Callable[[OperationRequest[Any], ClusterState], Plan] | None" = None
     question: str = ""  # asked before the cluster's name; default: the runbook's name
     scope: str = CLUSTER_SCOPE  # in reports
     serves: bool = False  # the cluster serves all along, so scheduled backups go on while it is held
-    gates: tuple[str, ...] = ()  # of work on one member after another: the ids that `--override-gate` knows
+    gates: tuple[str, ...] = ()  # the ids that `--override-gate` knows
     changes_members: bool = False  # who is a member, or its address; the inventory changes with it
     cancellable: bool = True  # a cancel is followed by an undo or by a clean-up
 

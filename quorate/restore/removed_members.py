@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput
 from quorate.etcd.membership import get_member_list
 from quorate.inventory.machines import Member
@@ -44,23 +45,25 @@ def drop_removed_members(cluster: Cluster, removed: Iterable[RemovedMember]) -> 
     return cluster.model_copy(update={"members": staying, "kubernetes": kubernetes})
 
 
-def leave_out_removed(request: OperationRequest, removed: Iterable[RemovedMember]) -> OperationRequest:
+def leave_out_removed(
+    request: OperationRequest[RestoreOptions], removed: Iterable[RemovedMember]
+) -> OperationRequest[RestoreOptions]:
     """Return the request for the remaining members; the same object if all remain."""
     settings = drop_removed_members(request.settings, removed)
     if settings is request.settings:
         return request
     gone = {each.name for each in request.settings.members} - {each.name for each in settings.members}
-    if request.from_member in gone:
+    if request.options.from_member in gone:
         raise BadInput(
-            f"{request.from_member} was removed from {request.cluster}, so its data is not the cluster's",
+            f"{request.options.from_member} was removed from {request.cluster}, so its data is not the cluster's",
             next=f"quorate inspect {request.cluster}",
         )
-    return replace(
-        request,
-        settings=settings,
-        without=tuple(name for name in request.without if name not in gone),
-        powered_off=tuple(claim for claim in request.powered_off if claim.partition("=")[0] not in gone),
+    options = replace(
+        request.options,
+        without=tuple(name for name in request.options.without if name not in gone),
+        powered_off=tuple(claim for claim in request.options.powered_off if claim.partition("=")[0] not in gone),
     )
+    return replace(request, settings=settings, options=options)
 
 
 def has_rejoined(member: RemovedMember, seen: ClusterState) -> bool:

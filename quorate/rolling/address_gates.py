@@ -5,6 +5,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import MemberOptions
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row
 from quorate.inventory.machines import Member
@@ -31,13 +33,14 @@ FURTHER_LISTEN_FLAGS = ("listen-metrics-urls", "listen-client-http-urls")  # etc
 class AddressContext(RollingContext):
     """A request to give a member the URLs of the inventory. The member was asked at `client_url`."""
 
+    request: OperationRequest[MemberOptions]
     client_url: str = ""
     trips: Mapping[str, Mapping[str, RoundTrips]] = field(default_factory=dict)  # to the new URLs, by node
     resolved: Mapping[str, str] = field(default_factory=dict)  # addresses of names in the URLs, as its node has them
 
     @property
     def member(self) -> Member:
-        return self.settings.member(self.request.member, self.request.cluster)
+        return self.settings.member(self.request.options.member, self.request.cluster)
 
     @property
     def row(self) -> ListedMember:

@@ -3,6 +3,8 @@
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import MembershipOptions
 from quorate.errors import BadInput
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row
@@ -34,6 +36,7 @@ from quorate.rolling.rolling_gates import RollingContext
 class MembershipContext(RollingContext):
     """A request to add and remove members. The settings also have those that leave."""
 
+    request: OperationRequest[MembershipOptions]
     trips: Mapping[str, Mapping[str, RoundTrips]] = field(default_factory=dict)  # by node and `host:port`
     versions: Mapping[str, str] = field(default_factory=dict)  # of etcd on new nodes that are prepared
     kube_nodes: tuple[KubeNode, ...] = ()
@@ -48,14 +51,16 @@ class MembershipContext(RollingContext):
 
     @property
     def leaving(self) -> tuple[Member, ...]:
-        return tuple(each for each in self.members if each.name in self.request.remove and self.find_row(each))
+        return tuple(
+            each for each in self.members if each.name in self.request.options.remove and self.find_row(each)
+        )
 
     @property
     def joining(self) -> tuple[Member, ...]:
-        if self.request.only_remove or not self.rows:
+        if self.request.options.only_remove or not self.rows:
             return ()
         return tuple(
-            each for each in self.members if each.name not in self.request.remove and not self.find_row(each)
+            each for each in self.members if each.name not in self.request.options.remove and not self.find_row(each)
         )
 
     @property

@@ -153,7 +153,7 @@ def check_second_etcd(case: MembershipContext) -> str:
 
 def describe_lost_etcds(case: MembershipContext, leaving: Iterable[Member]) -> Iterator[str]:
     """Name the URLs on these nodes at which the API servers that stay reach a second etcd."""
-    apis = [api for api in case.list_apis() if api.node not in case.request.remove]
+    apis = [api for api in case.list_apis() if api.node not in case.request.options.remove]
     for member in leaving:
         used = (url for api in apis for url in list_override_urls(case, api) if find_owner(api, url, (member,)))
         if urls := ", ".join(dict.fromkeys(used)):

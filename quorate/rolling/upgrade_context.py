@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from quorate.engine.operation import UpgradeTarget
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.etcd.members import EtcdStatus, parse_vendor_version
 from quorate.node.etcd_release import ReleaseProgram, derive_image
 from quorate.node.other_etcd import OtherEtcd
@@ -18,6 +19,7 @@ from quorate.rolling.shared_program import ProgramUser, SharedProgram
 class UpgradeContext(RollingContext):
     """A request for another version, and the programs of its release."""
 
+    request: OperationRequest[UpgradeOptions]
     programs: tuple[ReleaseProgram, ...] = ()
     auth_enabled: bool = False
     archive_sha256: str = ""  # "" if the release is a directory or an image
@@ -25,8 +27,8 @@ class UpgradeContext(RollingContext):
 
     @property
     def target(self) -> UpgradeTarget:
-        assert self.request.upgrade, "the command has set it"
-        return self.request.upgrade
+        assert self.request.options.upgrade, "the command has set it"
+        return self.request.options.upgrade
 
     @property
     def target_minor(self) -> int:

@@ -12,7 +12,7 @@ from quorate.cluster.history import find_cluster_id, find_impostor_evidence
 from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import OBJECT_KINDS, Kind
-from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
+from quorate.engine.approved_plan import ApprovedPlan, NodePlan, Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
@@ -43,7 +43,6 @@ FREEZE_STEPS = (
     FENCE_STEP,
     RELEASE_STEP,
 )
-NO_SNAPSHOT = SnapshotRef("", "", 0, "", "", 0, "", "", 0, "", "")  # a freeze restores no snapshot
 
 NodeNotes = Mapping[str, str]  # by member, the note that an earlier freeze left on each reachable node
 PrepareNode = Callable[[NodePlan, dict[str, str]], NodePlan]
@@ -97,11 +96,9 @@ def build_fence_plan(
         runbook=runbook,
         cluster=request.cluster,
         cluster_id=find_cluster_id(seen),
-        snapshot=NO_SNAPSHOT,
         store=request.store,
         shares=shares,
         steps=select_fence_steps(settings, steps),
-        bump=0,
         overrides=tuple(sorted(set(request.overrides))),
         people=settings.approval.people,
         approvers=settings.approval.names,
@@ -219,4 +216,5 @@ RUNBOOK = Runbook(
     ),
     fields=("duration_s", "steps"),
     result=OperationResult,
+    gates=FREEZE_GATES,
 )

@@ -9,6 +9,7 @@ from quorate.backup.catalogue import LATEST, Manifest, find_backup, find_newest_
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import BundleRef, Step
 from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.options import LayOptions
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import NoAnswer, Refusal
@@ -43,36 +44,36 @@ API_STEPS = ("start-api", "ready")
 START_ETCD_STEP = Step("start", "Start its etcd", "nodes.start", commits=True, patience_s=180, expected_s=2)
 
 
-def get_requested_member(request: OperationRequest) -> Member:
-    return request.settings.member(request.member, request.cluster)
+def get_requested_member(request: OperationRequest[LayOptions]) -> Member:
+    return request.settings.member(request.options.member, request.cluster)
 
 
-def build_requested_node(request: OperationRequest) -> Node:
+def build_requested_node(request: OperationRequest[LayOptions]) -> Node:
     return build_node(request.cluster, request.settings, get_requested_member(request))
 
 
-def choose_bundle_backup(request: OperationRequest, seen: ClusterState) -> Manifest:
+def choose_bundle_backup(request: OperationRequest[LayOptions], seen: ClusterState) -> Manifest:
     """Return the requested backup, or the best one whose bundle has files of the node; Refusal if there is none."""
     taking = f"quorate backup {request.cluster}"
     if seen.store:
         raise Refusal(f"the store cannot be read: {seen.store}; nothing was changed", next="quorate doctor")
-    holding = tuple(each for each in seen.manifests if request.member in list_bundle_nodes(each))
-    if request.snapshot not in {"", LATEST}:
+    holding = tuple(each for each in seen.manifests if request.options.member in list_bundle_nodes(each))
+    if request.options.snapshot not in {"", LATEST}:
         found = find_backup(
-            seen.manifests, request.snapshot, request.cluster, seen.related(), seen.discounted, seen.store
+            seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted, seen.store
         )
         if why := seen.doubted.get(found.id, seen.quarantined.get(found.id, "")):
             raise Refusal(f"{found.id}: {why}; nothing was changed", next=f"quorate snapshots ls {request.cluster}")
         if found not in holding:
             raise Refusal(
-                f"the bundle of {found.id} has no files of {request.member}; nothing was changed", next=taking
+                f"the bundle of {found.id} has no files of {request.options.member}; nothing was changed", next=taking
             )
         return found
-    node = seen.nodes.get(request.member)
+    node = seen.nodes.get(request.options.member)
     lost = find_lost_files(request.settings, node) if isinstance(node, NodeState) else ()
-    if most := find_fullest_backup(holding, seen, request.member, lost):
+    if most := find_fullest_backup(holding, seen, request.options.member, lost):
         return most
-    said = f"no backup that counts has a bundle with files of {request.member}; nothing was changed"
+    said = f"no backup that counts has a bundle with files of {request.options.member}; nothing was changed"
     raise Refusal(said, next=taking)
 
 
@@ -120,9 +121,9 @@ def list_bundle_files(manifest: Manifest, node: str) -> tuple[str, ...]:
     )
 
 
-def build_lay_probe(request: OperationRequest, manifest: Manifest) -> Probe:
+def build_lay_probe(request: OperationRequest[LayOptions], manifest: Manifest) -> Probe:
     """Probe each path where a file of the node would be laid, and the folders above it."""
-    held = list_bundle_files(manifest, request.member)
+    held = list_bundle_files(manifest, request.options.member)
     return Probe(
         paths=(
             *held,
@@ -138,10 +139,10 @@ def list_pod_manifests(settings: Cluster) -> tuple[str, ...]:
     return tuple(each for each in named if each)
 
 
-def plan_lay(request: OperationRequest, seen: ClusterState, manifest: Manifest, there: NodeState) -> Plan:
+def plan_lay(request: OperationRequest[LayOptions], seen: ClusterState, manifest: Manifest, there: NodeState) -> Plan:
     """Plan which files are laid and what starts then; Busy or Refusal if it is impossible or nothing is missing."""
     require_unclaimed(request.cluster, seen)
-    member, node = get_requested_member(request), seen.nodes.get(request.member)
+    member, node = get_requested_member(request), seen.nodes.get(request.options.member)
     if not isinstance(node, NodeState):
         why = node.reason if isinstance(node, NoAnswer) else "it was not asked"
         said = f"{member.name} cannot be inspected: {why}; nothing was changed"
@@ -192,11 +193,11 @@ def has_no_data(settings: Cluster, node: NodeState) -> bool:
     return not node.has_database(settings.etcd.data_dir)
 
 
-def list_lay_followups(request: OperationRequest, seen: ClusterState, node: NodeState) -> Iterator[str]:
+def list_lay_followups(request: OperationRequest[LayOptions], seen: ClusterState, node: NodeState) -> Iterator[str]:
     """Name what remains to do if etcd has lost its data too."""
     if has_no_data(request.settings, node):
         gives = "replace-member" if seen.has_quorum else "restore"
-        yield f"{request.member} has no etcd data: a {gives} provides it and starts the control plane"
+        yield f"{request.options.member} has no etcd data: a {gives} provides it and starts the control plane"
 
 
 def format_next_command(plan: Plan) -> str:
@@ -211,7 +212,7 @@ def format_next_command(plan: Plan) -> str:
 
 
 def find_missing_files(
-    request: OperationRequest, manifest: Manifest, there: NodeState
+    request: OperationRequest[LayOptions], manifest: Manifest, there: NodeState
 ) -> tuple[tuple[tuple[str, str], ...], tuple[str, ...]]:
     """List missing files as pairs of target path and bundle path, and missing folders.
 
@@ -219,7 +220,7 @@ def find_missing_files(
     there.
     """
     manifests = list_pod_manifests(request.settings)
-    pairs = [(get_lay_path(path, manifests), path) for path in list_bundle_files(manifest, request.member)]
+    pairs = [(get_lay_path(path, manifests), path) for path in list_bundle_files(manifest, request.options.member)]
     lays = tuple((at, of) for at, of in pairs if at not in there.paths and of not in there.paths)
     return lays, tuple(
         each for each in list_parent_directories(path for pair in lays for path in pair) if each not in there.paths

@@ -10,6 +10,7 @@ from dataclasses import replace
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, Step
 from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.options import ReplacementOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import BadInput
@@ -23,8 +24,14 @@ from quorate.node.static_pod import STOPPED_STATES
 from quorate.node.systemd import SupervisedProcess
 from quorate.remote.command import format_root_shell
 from quorate.restore.node_plans import build_node_plan, get_etcd_unit
-from quorate.restore.replace_gates import HashesByMember, ReplaceContext, build_replacement_etcd, list_replace_gates
-from quorate.runbooks.freeze import NO_SNAPSHOT, require_unclaimed
+from quorate.restore.replace_gates import (
+    REPLACE_GATE_IDS,
+    HashesByMember,
+    ReplaceContext,
+    build_replacement_etcd,
+    list_replace_gates,
+)
+from quorate.runbooks.freeze import require_unclaimed
 from quorate.runbooks.lay import has_no_data
 from quorate.runbooks.restore import (
     BAR_STEP,
@@ -69,7 +76,9 @@ START_MEMBER_API_STEP = Step(
 )
 
 
-def plan_replace_member(request: OperationRequest, seen: ClusterState, hashes: HashesByMember) -> Plan:
+def plan_replace_member(
+    request: OperationRequest[ReplacementOptions], seen: ClusterState, hashes: HashesByMember
+) -> Plan:
     """Plan the steps, the nodes and the quorum during the replacement; Busy if an operation has claimed a node."""
     require_unclaimed(request.cluster, seen)
     aim = ReplaceContext(request, seen, hashes, choose_replaced_member(request, hashes))
@@ -90,9 +99,9 @@ def plan_replace_member(request: OperationRequest, seen: ClusterState, hashes: H
     )
 
 
-def choose_replaced_member(request: OperationRequest, hashes: HashesByMember) -> Member:
+def choose_replaced_member(request: OperationRequest[ReplacementOptions], hashes: HashesByMember) -> Member:
     """Return the named member, or the only one whose data differs from the others."""
-    name = request.member
+    name = request.options.member
     if not name:
         found = find_differing_members(hashes)
         if len(found) != 1:
@@ -115,11 +124,9 @@ def approve_replace_plan(aim: ReplaceContext) -> ApprovedPlan:
         runbook="replace-member",
         cluster=aim.request.cluster,
         cluster_id=next(iter(sorted({each.cluster_id for each in aim.others.values()})), ""),
-        snapshot=NO_SNAPSHOT,
         store=aim.request.store,
         shares=shares,
         steps=select_replace_steps(shares, lets_in=shut is not None, fences=aim.name in aim.seen.left_out_by),
-        bump=0,
         overrides=tuple(sorted(set(aim.request.overrides))),
         people=settings.approval.people,
         approvers=settings.approval.names,
@@ -243,6 +250,7 @@ RUNBOOK = Runbook(
     ),
     fields=("member", "duration_s", "steps"),
     result=OperationResult,
+    gates=REPLACE_GATE_IDS,
     serves=True,
     question="Replace a member of",
 )

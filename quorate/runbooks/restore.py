@@ -22,6 +22,7 @@ from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
 from quorate.errors import BadInput, NoAnswer
@@ -46,7 +47,7 @@ from quorate.remote.disk_sync import get_parent
 from quorate.restore import environment_gates
 from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
-from quorate.restore.gates import describe_newer_etcd, list_old_tools, list_restore_gates
+from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
 from quorate.restore.kept_data import choose_kept_data
 from quorate.restore.kept_data import describe_kept_data_losses as given_up
 from quorate.restore.login_rehearsal import choose_rehearsal_source
@@ -222,7 +223,7 @@ def list_processes(cluster: Cluster) -> tuple[str, ...]:
 class RestoreContext:
     """A request evaluated on an observed cluster: what is restored, and onto which members."""
 
-    request: OperationRequest
+    request: OperationRequest[RestoreOptions]
     seen: ClusterState
     staying: tuple[Member, ...]
     gone: tuple[Member, ...]
@@ -239,7 +240,7 @@ class RestoreContext:
         return compare_members(self.origin, self.settings.members)
 
 
-def plan_restore(request: OperationRequest, seen: ClusterState) -> Plan:
+def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
     """Plan one request on an observed cluster. The digest leaves out what was only measured."""
     aim = build_restore_context(request, seen)
     chosen = approve_restore_plan(aim)
@@ -271,7 +272,7 @@ def plan_restore(request: OperationRequest, seen: ClusterState) -> Plan:
     )
 
 
-def build_restore_context(request: OperationRequest, seen: ClusterState) -> RestoreContext:
+def build_restore_context(request: OperationRequest[RestoreOptions], seen: ClusterState) -> RestoreContext:
     """Build the context, in which nodes vouched for as powered off, or left out, count as such.
 
     A member that an earlier operation left out and that is still unreachable stays out without being named again.
@@ -281,8 +282,9 @@ def build_restore_context(request: OperationRequest, seen: ClusterState) -> Rest
         for name, operation in sorted(seen.left_out_by.items())
         if name in seen.unreachable and name not in seen.answering
     }
-    request = replace(request, without=tuple(dict.fromkeys((*request.without, *away))))
-    seen = replace(seen, off={**away, **parse_power_claims(request.powered_off)}, left_out=request.without)
+    without = tuple(dict.fromkeys((*request.options.without, *away)))
+    request = replace(request, options=replace(request.options, without=without))
+    seen = replace(seen, off={**away, **parse_power_claims(request.options.powered_off)}, left_out=without)
     staying, gone = split_members(request, seen)
     source, origin, snapshot = find_restore_source(request, seen)
     return RestoreContext(request, seen, staying, gone, source, origin, snapshot)
@@ -309,7 +311,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         people=settings.approval.people,
         approvers=settings.approval.names,
         signers=settings.approval.signers,
-        powered_off=tuple(sorted(set(request.powered_off))),
+        powered_off=tuple(sorted(set(request.options.powered_off))),
         kubeconfig=settings.kubernetes.kubeconfig if settings.kubernetes else "",
         api_urls=list_remaining_apis(settings, aim.gone),
         source=aim.source,
@@ -370,12 +372,14 @@ def describe_restore_costs(aim: RestoreContext) -> Iterator[str]:
     yield from list_return_risks(aim.settings, aim.gone)
 
 
-def split_members(request: OperationRequest, seen: ClusterState) -> tuple[tuple[Member, ...], tuple[Member, ...]]:
+def split_members(
+    request: OperationRequest[RestoreOptions], seen: ClusterState
+) -> tuple[tuple[Member, ...], tuple[Member, ...]]:
     """Split the members into restored ones and those gone for good.
 
     BadInput if one to leave out answers, since it could be fenced.
     """
-    gone = tuple(member for member in request.settings.members if member.name in request.without)
+    gone = tuple(member for member in request.settings.members if member.name in request.options.without)
     if here := sorted(member.name for member in gone if member.name in (seen.reachable | seen.answering)):
         raise BadInput(f"{', '.join(here)} can be reached and is restored with the others: omit --without")
     staying = tuple(member for member in request.settings.members if member not in gone)
@@ -393,7 +397,9 @@ def list_remaining_apis(settings: Cluster, gone: tuple[Member, ...]) -> tuple[st
 
 def has_earlier_block(aim: RestoreContext) -> bool:
     """Tell whether an earlier operation blocks addresses on a node that this one restores."""
-    return any(has_block_rule(node) for name, node in aim.seen.reachable.items() if name not in aim.request.without)
+    return any(
+        has_block_rule(node) for name, node in aim.seen.reachable.items() if name not in aim.request.options.without
+    )
 
 
 def build_blocked_addresses(
@@ -410,24 +416,26 @@ def list_etcd_ports(settings: Cluster) -> tuple[int, ...]:
 
 
 def find_restore_source(
-    request: OperationRequest, seen: ClusterState
+    request: OperationRequest[RestoreOptions], seen: ClusterState
 ) -> tuple[MemberSource | None, RestoreOrigin, SnapshotRef]:
     """Return the source as the plan approves it, as the gates judge it, and as every step names it."""
-    if request.from_kept:
+    if request.options.from_kept:
         source, holdings = choose_kept_data(
-            request.from_kept, request.from_member, request.cluster, request.settings, seen
+            request.options.from_kept, request.options.from_member, request.cluster, request.settings, seen
         )
         return source, holdings, build_member_snapshot_ref(request, holdings)
-    if request.from_member:
-        source, holdings = find_member_source(request.from_member, request.cluster, request.settings, seen)
+    if request.options.from_member:
+        source, holdings = find_member_source(request.options.from_member, request.cluster, request.settings, seen)
         return source, holdings, build_member_snapshot_ref(request, holdings)
     copies = " or ".join(f"--store {each}" for each in request.settings.backup.copies)
     unread = f"{seen.store}; to restore from a copy, add {copies}" if seen.store and copies else seen.store
-    manifest = find_backup(seen.manifests, request.snapshot, request.cluster, seen.related(), seen.discounted, unread)
+    manifest = find_backup(
+        seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted, unread
+    )
     return None, manifest, build_snapshot_ref(manifest, request.settings.backup.identities)
 
 
-def build_member_snapshot_ref(request: OperationRequest, holdings: MemberHoldings) -> SnapshotRef:
+def build_member_snapshot_ref(request: OperationRequest[RestoreOptions], holdings: MemberHoldings) -> SnapshotRef:
     """Build a placeholder for a snapshot that does not exist yet. It holds no measured values."""
     return SnapshotRef(
         id=f"{request.cluster}/member:{holdings.member}",
@@ -607,5 +615,6 @@ RUNBOOK = Runbook(
     ),
     fields=("snapshot", "revision", "served_revision", "outage_s", "api_outage_s", "duration_s", "steps"),
     result=OperationResult,
+    gates=RESTORE_GATE_IDS,
     scope="a restore of the cluster itself: an incident, or a rehearsal on it",
 )

@@ -156,7 +156,7 @@ class MembershipOrder:
                 complete = all(each.name in self.voters for each in case.joining)
                 yield from self._follow(without=[each.name for each in alive if complete or each == old])
                 yield from self._remove(old)
-        if case.request.only_remove and not alive:
+        if case.request.options.only_remove and not alive:
             return  # a remedy restarts no API server
         yield from self._follow(without=[])
         recorded = ApiProcess("", "", read_etcd_servers(case.kubeadm_config))
@@ -235,7 +235,7 @@ class MembershipOrder:
 
 def adjust_node_plan(case: MembershipContext, share: NodePlan) -> NodePlan:
     """Expect nothing to run on a node that leaves, and give a new static pod the etcd of its image."""
-    if share.member in case.request.remove:
+    if share.member in case.request.options.remove:
         control = tuple(replace(each, before="inactive") for each in share.control)
         return replace(share, etcd=replace(share.etcd, before="inactive"), control=control)
     if share.member in case.forecasts:

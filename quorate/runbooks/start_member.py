@@ -1,11 +1,12 @@
 """The runbook `start-member`: start one member whose process has failed, once, and see it vote."""
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.options import MemberOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
@@ -35,6 +36,13 @@ START_STEP = Step(
 START_STEPS = (CLAIM_STEP, START_STEP, replace(RELEASE_STEP, commits=True))
 
 
+@dataclass(frozen=True, slots=True)
+class StartContext(RollingContext):
+    """A request to start one member."""
+
+    request: OperationRequest[MemberOptions]
+
+
 def explain_not_failed(unit: UnitState) -> str:
     """Say why a process is not for Quorate to start; "" if it has failed by itself."""
     if unit.unit.startswith("/"):
@@ -48,24 +56,26 @@ def explain_not_failed(unit: UnitState) -> str:
     return "" if unit.state == "failed" else f"{unit.unit} is {unit.state}, not failed"
 
 
-def check_failed(case: RollingContext) -> str:
-    name = case.request.member
+def check_failed(case: StartContext) -> str:
+    name = case.request.options.member
     return silent.reason if (silent := case.seen.unreachable.get(name)) else explain_not_failed(case.get_unit(name))
 
 
-def check_data(case: RollingContext) -> str:
-    name = case.request.member
+def check_data(case: StartContext) -> str:
+    name = case.request.options.member
     if name not in case.seen.reachable or case.get_node(name).has_database(case.settings.etcd.data_dir):
         return ""
     return f"{name} has no data: `quorate replace-member {case.request.cluster} {name}`"
 
 
-def check_causes(case: RollingContext) -> str:
-    mine = (each for each in find_outage_causes(case.settings, case.seen) if each.member == case.request.member)
+def check_causes(case: StartContext) -> str:
+    mine = (
+        each for each in find_outage_causes(case.settings, case.seen) if each.member == case.request.options.member
+    )
     return "; ".join(f"{each} (`{each.remedy}`)" for each in mine)
 
 
-START_GATES: GateTable[RollingContext] = (
+START_GATES: GateTable[StartContext] = (
     *omit_gates(ROLLING_GATES, "member-down", "members-differ", "no-backup"),
     ("not-failed", check_failed, False),
     ("no-data", check_data, False),
@@ -73,9 +83,9 @@ START_GATES: GateTable[RollingContext] = (
 )
 
 
-def plan_start(request: OperationRequest, seen: ClusterState) -> Plan:
+def plan_start(request: OperationRequest[MemberOptions], seen: ClusterState) -> Plan:
     require_unclaimed(request.cluster, seen)
-    case, name = RollingContext(request, seen, {}), request.member
+    case, name = StartContext(request, seen, {}), request.options.member
     refusals, overridden = split_gates(list_gates(START_GATES, case), request.overrides)
     start = assign_step(START_STEP, name, StepDetail(case.serving, restarts=(ETCD_PROGRAM,)))
     steps = tuple(start if step is START_STEP else step for step in START_STEPS)

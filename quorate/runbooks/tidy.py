@@ -7,6 +7,7 @@ from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.options import TidyOptions
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.inventory.models import Cluster
@@ -30,13 +31,13 @@ class LeftoverDecision:
 
 
 def decide_leftovers(
-    request: OperationRequest, seen: ClusterState, found: Iterable[Leftover], now: float
+    request: OperationRequest[TidyOptions], seen: ClusterState, found: Iterable[Leftover], now: float
 ) -> tuple[LeftoverDecision, ...]:
     """Decide for each copy whether it stays; Busy if an operation has claimed a node, since a copy may be its own."""
     require_unclaimed(request.cluster, seen)
     copies = sorted(found, key=lambda each: (each.node, -each.began, each.path))
     newest = {(each.node, each.kind): each.operation for each in reversed(copies)}
-    limit_s = request.older_than_s or request.settings.keep
+    limit_s = request.options.older_than_s or request.settings.keep
     return tuple(
         LeftoverDecision(each, now - each.began, find_keep_reason(each, now, limit_s, request.settings, seen, newest))
         for each in copies
@@ -75,7 +76,7 @@ def find_need_reason(since: float, settings: Cluster, seen: ClusterState) -> str
     return ""
 
 
-def plan_tidy(request: OperationRequest, seen: ClusterState, rows: tuple[LeftoverDecision, ...]) -> Plan:
+def plan_tidy(request: OperationRequest[TidyOptions], seen: ClusterState, rows: tuple[LeftoverDecision, ...]) -> Plan:
     """Build the plan. The digest covers the paths to remove, so exactly the approved ones are removed."""
     goes: dict[str, tuple[str, ...]] = {}
     for row in rows:

@@ -6,7 +6,8 @@ from dataclasses import dataclass, field, replace
 
 from quorate.backup.request import BackupRequest
 from quorate.backup.request import build_backup_request as backup_request
-from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.operation import OperationRequest, OperationResult, build_operation_request
+from quorate.engine.options import NO_OPTIONS
 from quorate.engine.runbook import Outcome
 from quorate.inventory.models import Inventory
 from quorate.runbooks.backup import BackupResult
@@ -102,18 +103,10 @@ def build_due_backup(inventory: Inventory, cluster: str, version: str) -> DueBac
 
 def build_due_maintenance(inventory: Inventory, cluster: str, version: str) -> DueMaintenance:
     """Build the request that `quorate maintain` would send. The schedule in the inventory confirms its plan."""
-    settings = inventory.clusters[cluster]
-    request = OperationRequest(
-        operation="",
-        cluster=cluster,
-        settings=settings,
-        store=inventory.stores[settings.backup.store],
-        snapshot="",
-        actor=SCHEDULE_ACTOR,
-        backup=backup_request(inventory, cluster, "", SCHEDULE_ACTOR),
-        confirmed=True,
+    request = build_operation_request(
+        inventory, cluster, NO_OPTIONS, operation="", actor=SCHEDULE_ACTOR, takes_backup=True
     )
-    return DueMaintenance(request, version)
+    return DueMaintenance(replace(request, confirmed=True), version)
 
 
 def compute_schedule_offset_s(name: str, every_s: float) -> int:

@@ -10,6 +10,7 @@ from pyrage import decrypt
 from activities.cluster.restore_survey import OPENED_BYTES, read_beginning
 from quorate.backup.catalogue import Manifest, load_manifests, parse_manifest
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput, Corrupt, Denied
 from quorate.inventory.parser import parse_inventory as parsed
@@ -121,8 +122,8 @@ class TestDecryptionGate:
                 "demo",
                 settings.model_copy(update={"backup": policy}),
                 whole.stores["here"],
-                snapshot,
                 "ann",
+                RestoreOptions(snapshot=snapshot),
                 ("quorum-healthy",),
             )
         )

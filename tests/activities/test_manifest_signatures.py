@@ -12,6 +12,7 @@ from activities.adapters.signing_key import Ed25519SigningKey, load_signing_key
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, load_manifests, parse_manifest
 from quorate.backup.manifest_signature import find_signature_problem, find_untrusted_backups, sign_manifest
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput, Denied
 from quorate.ssh_signatures import format_fingerprint, parse_signature
@@ -89,7 +90,13 @@ class TestSignatureGate:
         whole = inventory(surveyed.root)
         settings = whole.clusters["demo"].model_copy(update={"trust": tuple(each.public_key for each in trusted)})
         request = OperationRequest(
-            "restore-1", "demo", settings, whole.stores["here"], snapshot, "ann", ("quorum-healthy",)
+            "restore-1",
+            "demo",
+            settings,
+            whole.stores["here"],
+            "ann",
+            RestoreOptions(snapshot=snapshot),
+            ("quorum-healthy",),
         )
         return surveyed.surveyor().plan(request)
 

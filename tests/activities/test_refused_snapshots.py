@@ -11,6 +11,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.backup.backup_verification import VerifyActivities
 from quorate.backup.catalogue import Manifest, load_manifests
+from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput
 from quorate.runbooks.restore import OperationRequest
 from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
@@ -129,6 +130,12 @@ def test_unsigned_backup_is_noted_by_verify_and_refused_by_restore(surveyed: Sur
     settings = whole.clusters["demo"].model_copy(update={"trust": (SIGNING_KEY.public_key,)})
     for snapshot, gates in ((manifest.id, ["manifest-unsigned"]), ("latest", [])):
         request = OperationRequest(
-            "restore-1", "demo", settings, whole.stores["here"], snapshot, "ann", ("quorum-healthy",)
+            "restore-1",
+            "demo",
+            settings,
+            whole.stores["here"],
+            "ann",
+            RestoreOptions(snapshot=snapshot),
+            ("quorum-healthy",),
         )
         assert [gate.id for gate in surveyed.surveyor().plan(request).refusals] == gates

@@ -17,6 +17,7 @@ from quorate.cluster.data_source import STREAM
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import encode_result
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.runbook import Outcome
 from quorate.errors import Archived, Denied, NoAnswer, QuorateError, Unreachable
@@ -58,7 +59,7 @@ def test_unusable_kubeconfig_refuses_restore(surveyed: SurveyedCluster) -> None:
     kubernetes = Kubernetes(kubeconfig="file:/gone", api_urls=("https://127.0.0.1:6443",))
     demo = whole.clusters["demo"].model_copy(update={"kubernetes": kubernetes})
     surveyor = replace(surveyed.surveyor(), why_no_kubeconfig="{} is not there".format)
-    plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
+    plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "ann", RestoreOptions()))
     gates = {gate.id: gate.evidence for gate in plan.refusals}
     assert gates["no-kubeconfig"] == "the API servers could not be verified: file:/gone is not there"
 
@@ -73,7 +74,7 @@ def test_missing_api_right_refuses_restore(surveyed: SurveyedCluster, serves: bo
     surveyor = replace(
         surveyed.surveyor(), why_no_rights=lambda name, _: f"{name} does not allow this user to list nodes"
     )
-    plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
+    plan = surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "ann", RestoreOptions()))
     gates = {gate.id: gate.evidence for gate in plan.refusals}
     assert ("does not allow this user to list nodes" in gates.get("no-kubeconfig", "")) is refused
 
@@ -103,7 +104,9 @@ class TestForwarding:
         surveyor = replace(surveyed.surveyor(), why_not_forwarded=lambda node, *_: f"{node.name}: {self.FORBIDDEN}")
         if not answers:
             surveyor = replace(surveyor, etcds=Slow(surveyed.backup_run.cluster, "b", 99))
-        return surveyor.plan(OperationRequest("restore-1", "demo", demo, whole.stores["here"], "latest", "ann"))
+        return surveyor.plan(
+            OperationRequest("restore-1", "demo", demo, whole.stores["here"], "ann", RestoreOptions())
+        )
 
     def test_restore_without_ssh_forwarding_verifies_members_directly(self, surveyed: SurveyedCluster) -> None:
         for machine in surveyed.backup_run.machines.values():
@@ -144,7 +147,7 @@ def test_survey_asks_slow_running_member_again(surveyed: SurveyedCluster) -> Non
     surveyed.backup_run.machines["b"].files[f"{LIVE}/member/snap/db"] = "a database"
     surveyor = replace(surveyed.surveyor(), etcds=(slow := Slow(cluster, "b", 6)))
     request = OperationRequest(
-        "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "", "ann", from_member="b"
+        "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions(from_member="b")
     )
     source = surveyor.plan(request).chosen.source
     assert source
@@ -167,7 +170,9 @@ class Starting(FakeHosts):
 
 def test_survey_waits_for_starting_kubelet(surveyed: SurveyedCluster) -> None:
     hosts, whole = Starting(surveyed.backup_run.machines, looks=5), inventory(surveyed.root)
-    request = OperationRequest("restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
+    request = OperationRequest(
+        "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions()
+    )
     plan = surveyed.surveyor(hosts).plan(request)
     assert hosts.looks <= 0
     assert [gate.id for gate in plan.refusals] == ["quorum-healthy"]

@@ -9,7 +9,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.adapters.release_files import LocalReleases
 from activities.rolling.rolling_cluster import RollingServices
 from activities.rolling.version_change import UpgradeActivities
-from quorate.engine.operation import UpgradeTarget
+from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.node.etcd_release import ReleaseProgram
 from quorate.remote.command import Command, Node, Ticket
 from quorate.rolling.upgrade_context import UpgradeContext
@@ -32,7 +32,7 @@ def test_member_without_a_tool_for_the_check_is_reported(tmp_path: Path, usage: 
     tool.chmod(0o755)
     (tmp_path / "data/member/wal").mkdir(parents=True)
     (tmp_path / "data/member/wal/0.wal").touch()
-    asked = request(settings(lock_dir=str(tmp_path / "lock")), upgrade=UpgradeTarget("3.6.14", "/release"))
+    asked = request(settings(lock_dir=str(tmp_path / "lock")), UpgradeOptions(UpgradeTarget("3.6.14", "/release")))
     plan = plan_upgrade(
         UpgradeContext(asked, observe(version="3.5.33"), {}, programs=(ReleaseProgram("etcd", 1, "ff"),))
     )

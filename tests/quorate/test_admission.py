@@ -10,6 +10,7 @@ from quorate.admission.requests import AnyRequest, admit_adoption, admit_request
 from quorate.backup.request import build_backup_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.operation import AdoptedOperation, OperationRequest
+from quorate.engine.options import MembershipOptions, RestoreOptions
 from quorate.errors import Refusal
 from quorate.inventory.models import Inventory
 from quorate.restore.removed_members import RemovedMember
@@ -20,6 +21,7 @@ from quorate.runbooks.scale import plan_scale
 from quorate.runbooks.verify import build_verify_request
 from tests.support.demo_plans import plan
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, build_inventory
+from tests.support.request_changes import change_request
 from tests.support.rolling_states import entry, observe, url
 from worker.cli.rotate_certificates import add_authority
 from worker.scenarios import find_scenario
@@ -39,7 +41,9 @@ def request_restore(inventory: Inventory) -> OperationRequest:
     settings = inventory.cluster("demo")
     backup = build_backup_request(inventory, "demo", "", "ann")
     store = inventory.stores[settings.backup.store]
-    return OperationRequest("restore-1", "demo", settings, store, "latest", "ann", incident="INC-1", backup=backup)
+    return OperationRequest(
+        "restore-1", "demo", settings, store, "ann", RestoreOptions(), incident="INC-1", backup=backup
+    )
 
 
 BUILDERS: dict[str, Callable[[Inventory], AnyRequest]] = {
@@ -96,7 +100,7 @@ def test_operation_id_that_is_no_plain_name_is_refused(name: str) -> None:
     with pytest.raises(Refusal, match="is not the id of an operation"):
         admit_request(replace(request_restore(OWN), operation=name), OWN)
     with pytest.raises(Refusal, match="is not the id of an operation"):
-        admit_request(replace(request_restore(OWN), from_kept=name or "."), OWN)
+        admit_request(change_request(request_restore(OWN), from_kept=name or "."), OWN)
 
 
 def test_restore_from_a_copy_without_a_removed_member_is_admitted() -> None:
@@ -135,7 +139,7 @@ def test_drill_needs_the_permission_of_the_daemons_inventory(edit: dict[str, Any
 
 def test_plan_that_was_confirmed_with_other_references_is_the_plan_of_the_daemon() -> None:
     def confirm(inventory: Inventory) -> OperationRequest:
-        asked = replace(request_restore(inventory), remove=("c",))
+        asked = replace(request_restore(inventory), options=MembershipOptions(("c",)))
         shown = plan_scale(MembershipContext(asked, observe(), {})).chosen
         return replace(asked, shown=shown, approved=shown.digest())
 

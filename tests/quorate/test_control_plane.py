@@ -13,6 +13,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import NO_OPTIONS
 from quorate.errors import NoAnswer, Refusal
 from quorate.inventory.machines import Component, EtcdSettings, Kubernetes
 from quorate.inventory.models import Cluster
@@ -81,7 +82,7 @@ def test_node_without_crictl_refuses_restore_and_freeze(cluster: Cluster) -> Non
     blind = with_b(WELL, replace(NODE, units={**RUNS, **parse_probe_output(answer).units}))
     assert shut(cluster, blind)["no-crictl"].startswith("b has no crictl")
     assert "no-crictl" not in shut(cluster, WELL)
-    request = OperationRequest("freeze-1", "demo", cluster, Store(directory="/store"), "", "ann")
+    request = OperationRequest("freeze-1", "demo", cluster, Store(directory="/store"), "ann", NO_OPTIONS)
     with pytest.raises(Refusal, match="b has no crictl"):
         freeze.plan_freeze(request, blind, {})
 
@@ -142,7 +143,7 @@ class TestDuplicateManifests:
         seen = with_b(WELL, self.node(tmp_path, name))
         assert f"the kubelet of b would start {tmp_path}/{name}" in shut(settings, seen)["second-manifest"]
         assert "second-manifest" in {each.id for each in found(settings, seen)}
-        request = OperationRequest("freeze-1", "demo", settings, Store(directory="/store"), "", "ann")
+        request = OperationRequest("freeze-1", "demo", settings, Store(directory="/store"), "ann", NO_OPTIONS)
         with pytest.raises(Refusal, match="would start") as refused:
             freeze.plan_freeze(request, seen, {})
         on_node = shlex.split(" ".join(shlex.split(refused.value.next)))

@@ -9,6 +9,7 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate
 from quorate.errors import NoAnswer
 from quorate.etcd.members import ListedMember
@@ -171,13 +172,13 @@ def test_inspect_warns_of_certificate_before_it_expires(tmp_path: Path) -> None:
 def test_certificate_valid_for_two_days_is_mentioned_in_restore_plan(tmp_path: Path) -> None:
     seen, whole = certified(PEER, replace(GOOD, not_after=NOW + 2 * DAY)), inventory(tmp_path)
     assert shut(seen, whole.clusters["demo"]) == ()
-    request = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
+    request = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions())
     assert "renew /pki/peer.crt on b: it expires in 2.0 days" in plan_restore(request, seen).afterwards
 
 
 def test_restore_digest_ignores_environment_measurements(tmp_path: Path) -> None:
     whole = inventory(tmp_path)
-    request = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
+    request = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions())
     digests = {
         plan_restore(request, seen).chosen.digest()
         for seen in (DOWN, calls("10.9.9.9"), keys(a=(SA,)), certified(PEER, replace(GOOD, not_after=NOW - DAY)))
@@ -187,7 +188,7 @@ def test_restore_digest_ignores_environment_measurements(tmp_path: Path) -> None
 
 def test_restore_plan_shows_time_span_of_lost_writes(tmp_path: Path) -> None:
     whole = inventory(tmp_path)
-    request = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
+    request = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions())
     later = replace(DOWN, nodes=dict.fromkeys("abc", replace(SOUND, now=NOW + 3 * 3600 + 300)))
     text = "every write after 2026-11-21 10:45:00Z (revision 41): at most 3 h 5 min of writes"
     assert plan_restore(request, later).losses[0] == text

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from activities.adapters.release_files import LocalReleases
-from quorate.engine.operation import UpgradeTarget
+from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.errors import BadInput, Refusal
 from quorate.kubernetes.kubeadm_config import set_etcd_image
@@ -27,7 +27,7 @@ WITH_SANDBOX = settings(sandbox={"host": "10.0.2.1"})
 def plan(present: str, target: str, *, cluster=WITH_SANDBOX, first: str = "", auth: bool = False, **state) -> Plan:
     seen = observe(version=present, **state)
     seen = replace(seen, etcd=seen.etcd | {"a": replace(seen.etcd["a"], version=first or present)})
-    asked = request(cluster, upgrade=UpgradeTarget(target, "/release"))
+    asked = request(cluster, UpgradeOptions(UpgradeTarget(target, "/release")))
     return plan_upgrade(
         UpgradeContext(asked, seen, {}, programs=(ReleaseProgram("etcd", 1, "ff"),), auth_enabled=auth)
     )

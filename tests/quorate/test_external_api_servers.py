@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.models import Cluster
@@ -25,7 +26,7 @@ def planned(root: Path, **changes: object) -> Plan:
     whole = inventory(root)
     settings: Cluster = whole.clusters["demo"].model_copy(update=changes)
     return plan_restore(
-        OperationRequest("restore-1", "demo", settings, whole.stores["here"], "latest", "ann"), TWO_NODES_GONE
+        OperationRequest("restore-1", "demo", settings, whole.stores["here"], "ann", RestoreOptions()), TWO_NODES_GONE
     )
 
 

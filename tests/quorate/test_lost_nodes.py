@@ -8,6 +8,7 @@ import pytest
 
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput
 from quorate.node.block_removed import (
@@ -26,6 +27,7 @@ from quorate.node.probe import NodeState, PathState, UnitState
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan_without_c
+from tests.support.request_changes import change_request
 from tests.support.stopped_clusters import BOTH_REASONS, CLUSTER_DOWN, RESTORABLE_NODE, TWO_NODES_GONE
 
 FILE = PathState("regular file", "root:root", "644", "1", 10)
@@ -39,8 +41,10 @@ def made(root: Path, *without: str, off: tuple[str, ...] = ()) -> Plan:
 
 def planned(root: Path, there: ClusterState, **asked: Any) -> Plan:
     whole = inventory(root)
-    request = OperationRequest("restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
-    return plan_restore(replace(request, **asked), there)
+    request = OperationRequest(
+        "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions()
+    )
+    return plan_restore(change_request(request, **asked), there)
 
 
 def test_restore_without_lost_member_forms_cluster_of_others(tmp_path: Path) -> None:

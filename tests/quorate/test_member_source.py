@@ -20,6 +20,7 @@ from quorate.converge import Wait
 from quorate.database.wal import LogPosition
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput, CommandFailed, NoAnswer, Refusal
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
@@ -159,7 +160,7 @@ def test_replay_timeout_grows_with_database_size(gib: int, least_s: float, setti
     """And systemd, which would end a start after 90 s, sets no limit."""
     large = node(paths={f"{LIVE}/member/snap/db": replace(DB, size_bytes=gib * 2**30)})
     whole = seen(nodes={"a": large, "b": large, "c": NoAnswer("connection refused")})
-    request = OperationRequest("op", "demo", settings, Store(directory="/s"), "", "ann", from_member="a")
+    request = OperationRequest("op", "demo", settings, Store(directory="/s"), "ann", RestoreOptions(from_member="a"))
     steps = {step.key: step for step in restore.plan_restore(request, whole).chosen.steps}
     assert steps["replay"].patience_s == least_s
     (run,) = DATA_REPLAY.start(here(STOPPED, LIVE, COPY), 0)  # type: ignore[misc]

@@ -13,6 +13,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import NO_OPTIONS, LayOptions, ReplacementOptions
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
@@ -24,6 +25,7 @@ from quorate.node.processes import KUBELET_UNIT
 from quorate.runbooks import lay, replace_member, thaw
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.request_changes import change_request
 
 FOLDER, DATA = "/etc/kubernetes/manifests", "/var/lib/etcd"
 ETCD, API = f"{FOLDER}/etcd.yaml", f"{FOLDER}/kube-apiserver.yaml"
@@ -76,7 +78,7 @@ def cluster(tmp_path: Path) -> Cluster:
 @pytest.fixture
 def request_(cluster: Cluster, tmp_path: Path) -> OperationRequest:
     store = inventory(tmp_path).stores["here"]
-    return OperationRequest("lay-1", "demo", cluster, store, "latest", "ann", member="b")
+    return OperationRequest("lay-1", "demo", cluster, store, "ann", LayOptions(member="b"))
 
 
 def advised(cluster: Cluster, whole: ClusterState) -> Finding:
@@ -131,7 +133,7 @@ class TestAdvice:
         assert {each.next for each in findings} == {"quorate replace-member demo b"}
         with pytest.raises(Refusal, match="no node of demo is frozen"):
             thaw.plan_thaw(
-                OperationRequest("thaw-1", "demo", cluster, None, "", "ann"),  # type: ignore[arg-type]
+                OperationRequest("thaw-1", "demo", cluster, None, "ann", NO_OPTIONS),  # type: ignore[arg-type]
                 seen(LAID),
                 {},
             )
@@ -203,7 +205,9 @@ class TestLaying:
 
 class TestReplacing:
     def plan(self, request_: OperationRequest, node: NodeState, **changes: Any) -> Plan:
-        asked = replace(request_, operation="replace-member-1", snapshot="", **changes)
+        asked = change_request(
+            replace(request_, operation="replace-member-1", options=ReplacementOptions("b")), **changes
+        )
         return replace_member.plan_replace_member(asked, seen(node), {})
 
     def test_replacement_starts_control_plane_that_lay_left_stopped(self, request_: OperationRequest) -> None:

@@ -35,6 +35,7 @@ from quorate.runbooks.backup import (
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.request_changes import change_request
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN, ETCD_UNIT, RESTORABLE_NODE
 
@@ -60,7 +61,7 @@ def cluster_with(tool: str, *flags: str) -> ClusterState:
 
 
 def plan_of(backup: Manifest, seen: ClusterState = CLUSTER_DOWN, **settings: object) -> Plan:
-    request = replace(REQUEST, snapshot=backup.id, settings=REQUEST.settings.model_copy(update=settings))
+    request = change_request(REQUEST, snapshot=backup.id, settings=REQUEST.settings.model_copy(update=settings))
     return plan_restore(request, replace(seen, manifests=(backup, *seen.manifests)))
 
 

@@ -9,6 +9,7 @@ import pytest
 from quorate.admission.requests import admit_request
 from quorate.backup.recovery_kit import list_kit_files
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import MembershipOptions
 from quorate.errors import BadInput
 from quorate.inventory.machines import Ssh
 from quorate.inventory.models import Cluster, Inventory
@@ -110,7 +111,7 @@ def test_equal_addresses_behind_different_proxy_commands_are_different_clusters(
 def test_admitted_request_has_only_proxy_commands_of_daemon() -> None:
     def confirm(inventory: Inventory) -> OperationRequest:
         settings, store = inventory.cluster("demo"), inventory.stores["here"]
-        asked = OperationRequest("scale-1", "demo", settings, store, "latest", "ann", remove=("c",))
+        asked = OperationRequest("scale-1", "demo", settings, store, "ann", MembershipOptions(remove=("c",)))
         shown = plan_scale(MembershipContext(asked, observe(), {})).chosen
         return replace(asked, shown=shown, approved=shown.digest())
 

@@ -7,6 +7,7 @@ import pytest
 import zstandard
 
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.errors import Corrupt, Refusal
 from quorate.node.probe import NodeState, PathState
@@ -42,7 +43,7 @@ def planned(root: Path) -> Plan:
     whole = inventory(root)
     asked = ("quorum-healthy",)
     request = OperationRequest(
-        "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann", asked
+        "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions(), asked
     )
     made = surveyed.surveyor().plan(request)
     assert [share.pushed for share in made.chosen.shares] == [None, find_tool_manifest(keeping).stored, None]

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from quorate.comparison.observations import Kind
-from quorate.engine.operation import UpgradeTarget
+from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer, Refusal
 from quorate.node.etcd_release import ReleaseProgram
@@ -37,7 +37,7 @@ PROGRAM, EVENTS, MANIFEST = "/usr/local/bin/etcd", "etcd-events.service", "/etc/
 
 
 def plan(present: str, target: str, state: dict[str, Any] | None = None, **surveyed: Any) -> Plan:
-    asked = request(settings(sandbox={"host": "10.0.2.1"}), upgrade=UpgradeTarget(target, "/release"))
+    asked = request(settings(sandbox={"host": "10.0.2.1"}), UpgradeOptions(UpgradeTarget(target, "/release")))
     seen = observe(version=present, **(state or {}))
     return plan_upgrade(UpgradeContext(asked, seen, {}, programs=(ReleaseProgram("etcd", 1, "ff"),), **surveyed))
 
@@ -73,7 +73,7 @@ def test_node_whose_second_etcd_alone_was_left_behind_is_restarted_again() -> No
     shared = share_with_events({"a": "3.6.4", "b": "3.6.14", "c": "3.6.4"}, "3.6.4")
     seen = observe(version="3.6.14")
     seen = replace(seen, etcd=seen.etcd | {"c": replace(seen.etcd["c"], version="3.6.4")})
-    case = UpgradeContext(request(settings(), upgrade=UpgradeTarget("3.6.14")), seen, {}, shared=shared)
+    case = UpgradeContext(request(settings(), UpgradeOptions(UpgradeTarget("3.6.14"))), seen, {}, shared=shared)
     assert case.changing == ("a", "c")
 
 
@@ -154,7 +154,7 @@ def build_kubeadm_case(record: str, version: str, image: str = "", *, containerd
     unit = UnitState(MANIFEST, manifest=PodManifest(MANIFEST, "etcd", "etcd", ("etcd",), image=present))
     node = replace(etcd_node("a"), units={MANIFEST: unit}, images=frozenset([present] * containerd))
     cluster = settings("a", etcd={"data_dir": LIVE, "manifest": MANIFEST})
-    asked = request(cluster, upgrade=UpgradeTarget(version, image=image))
+    asked = request(cluster, UpgradeOptions(UpgradeTarget(version, image=image)))
     return UpgradeContext(asked, observe("a", nodes={"a": node}, version="3.5.30"), {}, kubeadm_config=record)
 
 

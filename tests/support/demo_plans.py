@@ -6,7 +6,7 @@ from dataclasses import replace
 import zstandard
 
 from quorate.cluster.data_source import REPLAY, STAGED, MemberSource
-from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef
+from quorate.engine.approved_plan import NO_SNAPSHOT, ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef
 from quorate.engine.plan import Plan
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.stores import Store
@@ -18,7 +18,6 @@ from quorate.node.systemd import SystemdUnit
 from quorate.node.temporary_etcd import TemporaryEtcd
 from quorate.node.text_search import TextSearch
 from quorate.runbooks import replace_member
-from quorate.runbooks.freeze import NO_SNAPSHOT
 from quorate.runbooks.restore import REHEARSAL_STEPS, RESTORE_STEPS, add_node_steps, order_restore_steps
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, DATABASE_BYTES, LIVE, SNAPSHOT_BYTES, node
 

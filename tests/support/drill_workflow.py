@@ -114,10 +114,12 @@ class FakeLay:
 
     @workflow.run
     async def run(self, asked: OperationRequest) -> OperationResult:
-        assert (asked.snapshot, asked.cluster) == ("demo/1", "demo")
-        outcome = "laid" if asked.member == "a" else Outcome.UNDONE
+        assert (asked.options.snapshot, asked.cluster) == ("demo/1", "demo")
+        outcome = "laid" if asked.options.member == "a" else Outcome.UNDONE
         decided = ("approved by ada", "retry at step ready by kim") if asked.confirmed else ()
-        return OperationResult(asked.operation, outcome, asked.snapshot, 1, member=asked.member, decisions=decided)
+        return OperationResult(
+            asked.operation, outcome, asked.options.snapshot, 1, member=asked.options.member, decisions=decided
+        )
 
 
 @dataclass

@@ -17,6 +17,7 @@ from quorate.backup.bundle import NodeBundle, write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.options import build_options
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember
@@ -35,6 +36,7 @@ from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import snapshot_ref
 from tests.support.manifests import manifest
 from tests.support.queues import STEPS_QUEUE
+from tests.support.request_changes import change_request
 from tests.support.restore_on_fakes import RestoreOnFakes
 from workflows.freeze import Freeze
 from workflows.lay import Lay
@@ -181,13 +183,12 @@ class OperationsOnFakes(RestoreOnFakes):
             "demo",
             self.settings,
             inventory(INVENTORY_ROOT).stores["here"],
-            "latest" if kind == "restore" else "",
             "ann",
+            build_options(kind, snapshot="latest" if kind == "restore" else "", member="a"),
             overrides=OVERRIDES.get(kind, ()),
             reason="a test",
-            member="a" if kind in {"replace-member", "lay"} else "",
         )
-        return replace(asked, **changes)
+        return change_request(asked, **changes)
 
     def planned(self, kind: str, request: OperationRequest) -> Plan:
         if kind == "restore":

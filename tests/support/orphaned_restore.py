@@ -6,6 +6,7 @@ from temporalio.client import WorkflowHandle
 
 from activities.cluster.claim_scan import ClaimScan
 from quorate.engine.operation import AdoptedOperation, OperationRequest, OperationResult
+from quorate.engine.options import RestoreOptions
 from quorate.restore.data_locations import describe_data_locations
 from quorate.runbooks.adopt import find_adoption_point, list_finished_steps
 from tests.fakes.machine import FakeHosts
@@ -58,7 +59,7 @@ async def adopt_restore(fakes: RestoreOnFakes) -> "WorkflowHandle[Restore, Opera
     """By somebody who has nothing but the inventory, and held."""
     whole, found = inventory(fakes.root), find_orphan(fakes)
     request = OperationRequest(
-        fakes.operation, "demo", whole.clusters["demo"], whole.stores["here"], "latest", "bob", adopted=found
+        fakes.operation, "demo", whole.clusters["demo"], whole.stores["here"], "bob", RestoreOptions(), adopted=found
     )
     handle = await fakes.client.start_workflow(
         Restore.run, request, id=f"quorate/{fakes.operation}", task_queue=STEPS_QUEUE

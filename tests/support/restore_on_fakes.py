@@ -36,6 +36,7 @@ from quorate.engine.operation import (
     OperationResult,
 )
 from quorate.engine.operation_records import RecordFile, get_type_adapter
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import BadInput, Failed
@@ -293,7 +294,7 @@ class RestoreOnFakes:
         settings = whole.clusters["demo"].model_copy(update={"approval": policy})
         digest = self.plan.chosen.digest() if approved is None else approved
         request = OperationRequest(
-            self.operation, "demo", settings, whole.stores["here"], "latest", "ann", approved=digest, **more
+            self.operation, "demo", settings, whole.stores["here"], "ann", RestoreOptions(), approved=digest, **more
         )
         return await self.client.start_workflow(
             Restore.run, request, id=f"quorate/{self.operation}", task_queue=STEPS_QUEUE

@@ -5,6 +5,7 @@ from typing import Any
 
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import MembershipOptions, Options
 from quorate.engine.plan import Plan
 from quorate.etcd.members import ListedMember
 from quorate.inventory.models import Cluster
@@ -13,6 +14,7 @@ from quorate.node.probe import NodeState, UnitState
 from tests.support.cluster_states import DATABASE_PATHS, NO_ANSWER
 from tests.support.demo_cluster import LIVE, SSH, etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.request_changes import change_request
 
 ETCD_UNIT, API_UNIT = "etcd.service", "kube-apiserver.service"
 KUBERNETES = {"kubeconfig": "file:/kubeconfig", "api_urls": ["https://10.0.1.1:6443"]}
@@ -38,8 +40,11 @@ def settings(names: str = "abc", **more: object) -> Cluster:
     return Cluster.model_validate(usual | more)
 
 
-def request(cluster: Cluster, **more: Any) -> OperationRequest:
-    return OperationRequest("scale-1", "demo", cluster, Store(directory="/store"), "", "ann", **more)
+def request(cluster: Cluster, options: Options | None = None, **more: Any) -> OperationRequest:
+    asked = OperationRequest(
+        "scale-1", "demo", cluster, Store(directory="/store"), "ann", options or MembershipOptions()
+    )
+    return change_request(asked, **more)
 
 
 def row(name: str, *, learner: bool = False) -> ListedMember:

@@ -9,6 +9,7 @@ from activities.adapters.signature_check import SshSignatures
 from activities.adapters.x509 import X509Reader
 from activities.cluster.restore_survey import RestoreSurveyor
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from tests.fakes.machine import FakeHosts, Unit
 from tests.fakes.memory import unremembered
@@ -46,7 +47,13 @@ class SurveyedCluster:
         overrides = ("quorum-healthy", *overrides)
         return self.surveyor().plan(
             OperationRequest(
-                "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], snapshot, "ann", overrides
+                "restore-1",
+                "demo",
+                whole.clusters["demo"],
+                whole.stores["here"],
+                "ann",
+                RestoreOptions(snapshot=snapshot),
+                overrides,
             )
         )
 

@@ -18,13 +18,13 @@ from activities.adapters.directory_store import DirectoryStore
 from activities.adapters.sqlite_revision_clock import SqliteRevisionSamples
 from quorate.backup.catalogue import MANIFEST_FILE, LiveKeyCounts, ManifestContent, PageCounts
 from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.engine.approved_plan import NO_SNAPSHOT
 from quorate.engine.operation_records import encode_plan
 from quorate.errors import NoDaemon
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.operation_ids import ULID_LETTERS
 from quorate.restore.gates import RESTORE_GATE_IDS
 from quorate.runbooks import get_runbook
-from quorate.runbooks.freeze import NO_SNAPSHOT
 from tests.support.demo_plans import plan, replacement_plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME, manifest

@@ -8,10 +8,12 @@ import pytest
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput
 from quorate.restore.gates import list_restore_gates
 from quorate.runbooks.restore import plan_restore
 from tests.support.demo_cluster import etcd_status, inventory
+from tests.support.request_changes import change_request
 from tests.support.stopped_clusters import BOTH_REASONS, DIALLED_PORTS, RESTORABLE_NODE, TWO_NODES_GONE
 from worker.cli.plan import check_powered_off
 
@@ -62,10 +64,10 @@ def test_unreachable_minority_needs_no_power_confirmation(tmp_path: Path) -> Non
 def test_plan_digest_covers_power_confirmations(tmp_path: Path) -> None:
     whole = inventory(tmp_path)
     said = ("c=seen on the console", "b=its power supply is out")
-    asked = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "latest", "ann")
+    asked = OperationRequest("r", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions())
     plain, vouching = (
         plan_restore(asked, TWO_NODES_GONE),
-        plan_restore(replace(asked, powered_off=said), TWO_NODES_GONE),
+        plan_restore(change_request(asked, powered_off=said), TWO_NODES_GONE),
     )
     assert vouching.chosen.powered_off == tuple(sorted(said))
     assert parse_power_claims(said) == BOTH_REASONS

@@ -16,6 +16,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import diagnose_backups
 from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
 from quorate.runbooks.restore import plan_restore
 from quorate.ssh_signatures import format_fingerprint
 from tests.support.demo_cluster import inventory
@@ -63,7 +64,12 @@ def test_plan_names_newer_backup_and_keeps_its_digest(case: DiagnosisContext, tm
     own, newer = case.seen.manifests
     for snapshot in ("latest", own.id):
         request = OperationRequest(
-            "restore-1", "demo", case.settings, inventory(tmp_path).stores["here"], snapshot, "ann"
+            "restore-1",
+            "demo",
+            case.settings,
+            inventory(tmp_path).stores["here"],
+            "ann",
+            RestoreOptions(snapshot=snapshot),
         )
         plan, plain = plan_restore(request, case.seen), plan_restore(request, with_backups(case.seen, own))
         (added,) = (each for each in plan.losses if "NEWER" in each)

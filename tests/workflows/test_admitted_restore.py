@@ -14,6 +14,7 @@ from temporalio.testing import WorkflowEnvironment
 
 from activities.cluster.claim_scan import ClaimScan
 from quorate.engine.operation import AdoptedOperation, GivenApproval, OperationRequest, OperationResult
+from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import HoldChoice
 from quorate.inventory.parser import parse_inventory
 from quorate.schedule.temporal_names import ServerNames
@@ -59,7 +60,7 @@ class AdmittingDaemon:
         """Ask for a restore from a copy of the inventory with other fields."""
         inventory, fakes = parse_inventory(format_inventory(**copy), "copy.yaml"), self.fakes
         asked = OperationRequest(
-            fakes.operation, "demo", inventory.cluster("demo"), inventory.stores["here"], "", "ann"
+            fakes.operation, "demo", inventory.cluster("demo"), inventory.stores["here"], "ann", RestoreOptions()
         )
         asked = replace(asked, approved=fakes.plan.chosen.digest(), **choices)
         return await fakes.client.start_workflow(

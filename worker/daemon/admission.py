@@ -25,9 +25,9 @@ from worker.daemon.inventory_reload import InventoryInForce
 from worker.inventory_file import Settings
 from worker.service.wanted_schedules import DueRun, list_wanted_schedules
 from worker.state.removed_members import RemovedMemberNotes
-from workflows.admission import ADMIT_ACTIVITY
+from workflows.admission import ADMIT_ACTIVITY, get_wire_name
 
-REQUEST_TYPES = {each.__name__: each for each in (*get_args(AnyRequest), *get_args(DueRun))}
+REQUEST_TYPES = {get_wire_name(each): each for each in (*get_args(AnyRequest), *get_args(DueRun))}
 log = structlog.get_logger("quorate.daemon")
 
 

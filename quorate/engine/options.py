@@ -1,0 +1,112 @@
+"""The options of each runbook: what a person chooses beyond the cluster. A planner sees only those of its runbook.
+
+Each option travels in the field of `RequestPayload` that has its name.
+"""
+
+from dataclasses import dataclass, fields
+from typing import Any
+
+from quorate.backup.catalogue import LATEST
+from quorate.inventory.machines import Authority
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The base of all options. A runbook that has none, such as `freeze` or `maintain`, gets this class itself."""
+
+
+NO_OPTIONS = Options()
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreOptions(Options):
+    """The source of a restore, and the nodes that take no part in it."""
+
+    snapshot: str = LATEST  # the backup to restore; ignored with `from_member` or `from_kept`
+    from_member: str = ""  # the member whose present data is restored; with `from_kept`, whose kept data
+    from_kept: str = ""  # the operation whose kept data is restored; by default from the member with the longest log
+    powered_off: tuple[str, ...] = ()  # NODE=EVIDENCE for each node that does not answer, and is off as a person says
+    without: tuple[str, ...] = ()  # members that are gone for good; the restored cluster blocks their addresses
+
+
+@dataclass(frozen=True, slots=True)
+class LayOptions(Options):
+    """The node that has lost files, and the backup that has them."""
+
+    member: str = ""  # the member on that node
+    snapshot: str = LATEST  # by default the newest of the backups whose bundles hold most of the lost files
+
+
+@dataclass(frozen=True, slots=True)
+class MemberOptions(Options):
+    """The member that is started, or that gets the addresses of the inventory."""
+
+    member: str = ""  # its name in the inventory
+
+
+@dataclass(frozen=True, slots=True)
+class ReplacementOptions(Options):
+    """The member that is replaced."""
+
+    member: str = ""  # by default the only one whose data differs from the others
+    snapshot: str = ""  # only a drill names one. No backup is read; the result of a refusal repeats the name
+
+
+@dataclass(frozen=True, slots=True)
+class MembershipOptions(Options):
+    """The members that leave in a `scale` or a `migrate`. Those that join are the new ones of the inventory."""
+
+    remove: tuple[str, ...] = ()  # by default none leaves in a `scale`, and all leave in a `migrate`
+    only_remove: bool = False  # no member joins, even if the inventory has new ones; a remedy sets it
+
+
+@dataclass(frozen=True, slots=True)
+class UpgradeTarget:
+    """The version of etcd that a person asks for, and where it comes from."""
+
+    version: str  # all three numbers, such as 3.6.14
+    release: str = ""  # for systemd units: the archive or directory with its programs, on the daemon's machine
+    image: str = ""  # for static pods; by default the present image with the version in its tag
+    soak_s: float = 0.0  # the wait before the last member is upgraded
+
+
+@dataclass(frozen=True, slots=True)
+class UpgradeOptions(Options):
+    """The target of an upgrade."""
+
+    upgrade: UpgradeTarget | None = None  # None only in an adoption, which continues a plan and makes none
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateOptions(Options):
+    """The authority that signs new certificates."""
+
+    authority: Authority | None = None  # it replaces `etcd.authority` of the inventory; None keeps that one
+
+
+@dataclass(frozen=True, slots=True)
+class TidyOptions(Options):
+    """The age from which kept data is removed."""
+
+    older_than_s: float = 0.0  # 0 uses `keep` of the inventory
+
+
+OPTIONS_BY_RUNBOOK: dict[str, type[Options]] = {
+    "restore": RestoreOptions,
+    "lay": LayOptions,
+    "replace-member": ReplacementOptions,
+    "start-member": MemberOptions,
+    "update-member": MemberOptions,
+    "scale": MembershipOptions,
+    "migrate": MembershipOptions,
+    "upgrade": UpgradeOptions,
+    "rotate-certificates": CertificateOptions,
+    "rotate-authority": CertificateOptions,
+    "tidy": TidyOptions,
+}
+
+
+def build_options(runbook: str, **values: Any) -> Options:
+    """Build the options of any runbook from those of `values` that it has."""
+    kind = OPTIONS_BY_RUNBOOK.get(runbook, Options)
+    return kind(**{each.name: values[each.name] for each in fields(kind) if each.name in values})
