@@ -4,8 +4,10 @@ from dataclasses import dataclass
 
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
+from quorate.advice import advise
 from quorate.errors import Denied, Forbidden, NoAnswer, Refusal
 from quorate.inventory.models import Cluster
+from quorate.node.supervised_processes import may_any_be_from_kubeadm
 from quorate.ports import ApiServerClient
 from quorate.remote.command import build_node
 
@@ -44,7 +46,7 @@ class ApiRights:
 
 def may_be_kubeadm(cluster: Cluster) -> bool:
     """Tell whether etcd or an API server is a static pod, as kubeadm makes them."""
-    return any(process.startswith("/") for process in (cluster.etcd.process, *cluster.api_processes))
+    return may_any_be_from_kubeadm((cluster.etcd.process, *cluster.api_processes))
 
 
 def read_kubeadm_config(api: ApiServerClient, cluster: Cluster) -> str:
@@ -63,5 +65,5 @@ def require_kubeadm_rights(api: ApiServerClient) -> None:
         raise Refusal(
             f"the user of `kubernetes.kubeconfig` may not {' or '.join(missing)}, which scale, migrate, "
             "update-member and upgrade need",
-            next="quorate page needs",
+            next=advise("page", "needs"),
         )

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from activities.engine.audited import AuditWriter, OpenJournal
+from quorate.advice import advise
 from quorate.converge import Clock
 from quorate.errors import HostKeyChanged, HostKeyUnknown, QuorateError, Refusal
 from quorate.ports import HostKeyReader, KnownHosts
@@ -75,7 +76,7 @@ class HostKeyTrust:
             raise Refusal(
                 f"{node.name} ({node.host}) has the host keys {format_host_keys(shown)}, none of which is "
                 f"{fingerprint}; pinned is {format_host_keys(pinned.keys)}; nothing was changed",
-                next=f"quorate hosts ls {node.cluster}  # and compare with the fingerprint on its console",
+                next=advise("hosts ls", node.cluster, comment="and compare with the fingerprint on its console"),
             )
         was = tuple(each for each in pinned.keys if each.type == key.type)
         if was == (key,) and pinned.accept(key):

@@ -12,10 +12,12 @@ import shlex
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
+from quorate.advice import Advice
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
 from quorate.node.probe import NodeState
 from quorate.node.processes import KUBELET_UNIT, PodManifest
+from quorate.node.supervised_processes import get_process
 from quorate.remote.command import format_root_shell
 
 
@@ -30,7 +32,8 @@ def is_kubelet_starting(seen: ClusterState) -> bool:
 
 def find_stopped_kubelets(cluster: Cluster, seen: ClusterState) -> dict[str, str]:
     """Describe stopped kubelets by member. The survey reads a kubelet's unit only if no kubelet process runs."""
-    if not any(name.startswith("/") for name in (cluster.etcd.process, *(c.process for c in cluster.control_plane))):
+    processes = (cluster.etcd.process, *(each.process for each in cluster.control_plane))
+    if not any(get_process(name).is_run_by_kubelet for name in processes):
         return {}
     found = {name: node.units.get(KUBELET_UNIT) for name, node in sorted(seen.reachable.items())}
     return {
@@ -63,18 +66,18 @@ def describe_duplicate_manifests(cluster: Cluster, found: dict[str, tuple[str, .
     """Describe the copies, with the command that removes each."""
     return "; ".join(
         f"the kubelet of {name} would start {', '.join(paths)} as soon as the original is moved away "
-        f"(`{format_manifest_removal(cluster, name, paths)}`)"
+        f"(`{advise_manifest_removal(cluster, name, paths)}`)"
         for name, paths in found.items()
     )
 
 
-def format_manifest_removal(cluster: Cluster, name: str, paths: tuple[str, ...]) -> str:
-    """Format the command that moves copies out of the kubelet's directory.
+def advise_manifest_removal(cluster: Cluster, name: str, paths: tuple[str, ...]) -> Advice:
+    """Advise the command that moves copies out of the kubelet's directory.
 
     Paths are quoted for two shells, local and remote.
     """
     quoted = " ".join(shlex.quote(shlex.quote(path)) for path in paths)
-    return f"{format_root_shell(cluster, name)} mv -n {quoted} {PurePosixPath(paths[0]).parent.parent}/"
+    return Advice(f"{format_root_shell(cluster, name)} mv -n {quoted} {PurePosixPath(paths[0]).parent.parent}/")
 
 
 def list_external_apis(settings: Cluster) -> tuple[str, ...]:
@@ -90,3 +93,7 @@ def list_external_api_followups(settings: Cluster) -> Iterator[str]:
             "stopped. Restart kube-apiserver on each of their machines, then kube-controller-manager, "
             "kube-scheduler and every kubelet: their caches are from before the restore"
         )
+
+
+def format_manifest_removal(cluster: Cluster, name: str, paths: tuple[str, ...]) -> str:
+    return str(advise_manifest_removal(cluster, name, paths))

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from quorate.advice import advise
 from quorate.cluster.history import collect_member_data, find_newcomers, read_disk_data
 from quorate.cluster.revision_loss import describe_lost_revisions
 from quorate.cluster.state import ClusterState
@@ -78,7 +79,7 @@ def find_member_source(
     etcd, node = seen.etcd.get(name), seen.nodes.get(name)
     if not isinstance(node, NodeState):
         reason = node.reason if node else "it was not asked"
-        raise BadInput(f"the node of {name} cannot be inspected: {reason}", next=f"quorate doctor {cluster}")
+        raise BadInput(f"the node of {name} cannot be inspected: {reason}", next=advise("doctor", cluster))
     if isinstance(etcd, EtcdStatus):
         return MemberSource(name, STREAM), MemberHoldings(
             name, etcd.cluster_id, etcd.revision, etcd.db_bytes, etcd.version
@@ -96,7 +97,7 @@ def find_stopped_source(
     name, unit = member.name, node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
     db = node.paths.get(f"{settings.etcd.data_dir}/member/snap/db")
     reach = seen.disks.get(name)
-    inspect = f"quorate inspect {cluster}"
+    inspect = advise("inspect", cluster)
     if not unit.gone:
         raise BadInput(f"{name} does not answer, but {unit.unit} is {unit.state}: stop it first", next=inspect)
     if db is None:

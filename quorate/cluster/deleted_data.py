@@ -5,17 +5,17 @@ etcd exits by itself within half a minute, when it looks for old snapshots to re
 
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState, UnitState
+from quorate.node.probe import NodeState
+from quorate.node.supervised_processes import get_etcd_process
 
 
 def is_data_deleted(settings: Cluster, node: NodeState | None) -> bool:
     """Tell whether etcd runs on the inventory's data directory although that has no database."""
     if node is None:
         return False
-    etcd = settings.etcd
-    unit = node.units.get(etcd.process, UnitState(etcd.process))
-    runs = unit.state == "active" if unit.manifest else unit.pid != 0  # a static pod has no pid here
-    return runs and unit.data_dir == etcd.data_dir and not node.has_database(etcd.data_dir)
+    process, data_dir = get_etcd_process(settings), settings.etcd.data_dir
+    state = process.seen(node)
+    return process.is_running(state) and state.data_dir == data_dir and not node.has_database(data_dir)
 
 
 def find_ending_members(settings: Cluster, seen: ClusterState) -> frozenset[str]:

@@ -5,6 +5,7 @@ A machine that accepts no connection is not slow: the kernel of a busy machine s
 
 from collections.abc import Collection, Iterator, Mapping
 
+from quorate.advice import Advice, advise
 from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import EtcdStatus
@@ -13,6 +14,11 @@ from quorate.node.probe import NodeState
 
 LONGER_LOOK_S = 30.0  # operations wait this long by themselves; what is silent for so long counts as lost
 ADVISED_TIMEOUT_S = 60.0
+
+
+def advise_longer_look(command: str, *arguments: str, comment: str = "") -> Advice:
+    """Advise a command of Quorate, such as `inspect`, so that it waits longer for every answer."""
+    return advise(f"--timeout {ADVISED_TIMEOUT_S:g}s {command}", *arguments, comment=comment)
 
 
 def format_longer_look(command: str) -> str:

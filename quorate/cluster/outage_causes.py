@@ -6,10 +6,11 @@ other recovery option.
 
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
+from quorate.advice import Advice, advise
 from quorate.cluster.connectivity import DIAL_ANSWERS, get_connection_results, list_member_ports
 from quorate.cluster.control_plane import find_stopped_kubelets
 from quorate.cluster.state import ClusterState
@@ -21,7 +22,8 @@ from quorate.node.certificates import Certificate, list_in_use, normalize_addres
 from quorate.node.log_errors import format_log_line
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.processes import KUBELET_UNIT
-from quorate.node.unknown_flags import format_flag_edit, list_unknown_flags
+from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process
+from quorate.node.unknown_flags import list_unknown_flags
 from quorate.remote.command import format_root_shell, quote_script
 
 DISK_BYTES_MIN = 64 * 1024 * 1024  # etcd preallocates its log in files of 64 MB and does not start without the space
@@ -34,12 +36,16 @@ WILDCARD_ADDRESSES = {"0.0.0.0", "::"}  # noqa: S104 - not used to bind a socket
 
 @dataclass(frozen=True, slots=True)
 class OutageCause:
-    """A cause at one member. `remedy` is the command that removes it, or that shows what a person has to correct."""
+    """A cause at one member. `advice` is the command that removes it, or that shows what a person has to correct."""
 
     member: str
     id: str
     what: str
-    remedy: str
+    advice: Advice
+
+    @property
+    def remedy(self) -> str:
+        return str(self.advice)
 
     def __str__(self) -> str:
         return f"{self.member}: {self.what}"
@@ -56,12 +62,12 @@ class SuspectMember:
     cluster: str = "CLUSTER"
 
     @property
-    def process(self) -> str:
-        return self.settings.etcd.process
+    def process(self) -> SupervisedProcess:
+        return get_etcd_process(self.settings)
 
     @property
     def unit(self) -> UnitState:
-        return self.node.units.get(self.process, UnitState(self.process))
+        return self.process.seen(self.node)
 
     @property
     def data_dir(self) -> str:
@@ -79,9 +85,9 @@ class SuspectMember:
         found = [word for word in self.node.signs.words if re.search(pattern, word, re.IGNORECASE)]
         return format_log_line(found[-1]) if found else ""
 
-    def cause(self, key: str, what: str, command: str, *, terminal: bool = False) -> OutageCause:
+    def cause(self, key: str, what: str, advice: Advice, *, terminal: bool = False) -> OutageCause:
         on_node = format_root_shell(self.settings, self.member.name, terminal=terminal)
-        return OutageCause(self.member.name, key, what, f"{on_node} {command}")
+        return OutageCause(self.member.name, key, what, replace(advice, command=f"{on_node} {advice.command}"))
 
 
 def find_expired_certificates(suspect: SuspectMember) -> Iterator[OutageCause]:
@@ -91,30 +97,21 @@ def find_expired_certificates(suspect: SuspectMember) -> Iterator[OutageCause]:
         if found.expired(now):
             what = f"the certificate {path} expired {-found.days_left(now):.1f} days ago"
             if found.authority or suspect.settings.distribution:
-                yield suspect.cause("certificate", what, format_renewal_command(suspect.process, path))
+                yield suspect.cause("certificate", what, suspect.process.advise_renewal(path))
             else:
-                yield OutageCause(suspect.member.name, "certificate", what, format_rotation_command(suspect.cluster))
+                yield OutageCause(suspect.member.name, "certificate", what, advise_rotation(suspect.cluster))
         elif found.early(now):
-            clock = "timedatectl set-ntp true  # or issue a new certificate"
+            clock = Advice("timedatectl set-ntp true", comment="or issue a new certificate")
             yield suspect.cause("certificate", f"the certificate {path} is not yet valid by the node's clock", clock)
     for path in suspect.node.signs.absent:
-        yield suspect.cause("certificate", f"etcd is configured with {path}, which does not exist", f"ls -l {path}")
+        yield suspect.cause(
+            "certificate", f"etcd is configured with {path}, which does not exist", Advice(f"ls -l {path}")
+        )
 
 
-def format_rotation_command(cluster: str) -> str:
-    """Format the command that renews the certificates of etcd's members and their clients, but no authority."""
-    return f"quorate rotate-certificates {cluster}"
-
-
-def format_renewal_command(process: str, path: str) -> str:
-    """Format the command that renews an authority, or a certificate that etcd does not see.
-
-    kubeadm renews its own. For others it shows subject and issuer, so that they can be signed again.
-    """
-    if process.startswith("/"):
-        return "kubeadm certs renew all  # then restart the static pods"
-    show = f"openssl x509 -noout -subject -issuer -enddate -ext subjectAltName -in {path}"
-    return f"{show}  # issue a new one, replace the file, then restart {process}"
+def advise_rotation(cluster: str) -> Advice:
+    """Advise the command that renews the certificates of etcd's members and their clients, but no authority."""
+    return advise("rotate-certificates", cluster)
 
 
 def list_etcd_certificates(seen: ClusterState, name: str) -> Iterator[tuple[str, Certificate]]:
@@ -149,7 +146,7 @@ def find_missing_addresses(suspect: SuspectMember) -> Iterator[OutageCause]:
             f"no interface has the address {', '.join(sorted(gone))}; the node has "
             f"{has or 'only the loopback address'}"
         )
-        yield suspect.cause("address", what, "ip -o addr  # give the node that address again")
+        yield suspect.cause("address", what, Advice("ip -o addr", comment="give the node that address again"))
 
 
 def list_listen_urls(suspect: SuspectMember) -> tuple[str, ...]:
@@ -165,8 +162,8 @@ def list_listen_urls(suspect: SuspectMember) -> tuple[str, ...]:
 def find_stopped_kubelet_cause(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find a stopped kubelet if etcd is a static pod, which only the kubelet starts."""
     stopped = find_stopped_kubelets(suspect.settings, suspect.seen).get(suspect.member.name)
-    if suspect.silent and suspect.process.startswith("/") and stopped:
-        yield suspect.cause("kubelet", f"{stopped}, which starts etcd", f"systemctl start {KUBELET_UNIT}")
+    if suspect.silent and suspect.process.is_run_by_kubelet and stopped:
+        yield suspect.cause("kubelet", f"{stopped}, which starts etcd", Advice(f"systemctl start {KUBELET_UNIT}"))
 
 
 def is_loopback(address: str) -> bool:
@@ -185,14 +182,16 @@ def find_full_disk(suspect: SuspectMember) -> Iterator[OutageCause]:
         return
     room = f"{free // 2**20} MiB free at {suspect.data_dir}" if free is not None else ""
     what = f"its disk is full: {'; '.join(filter(None, (room, said and f'last log line: {said}')))}"
-    yield suspect.cause("disk", what, f"df -h {suspect.data_dir}  # free space, then start {suspect.process}")
+    yield suspect.cause(
+        "disk", what, Advice(f"df -h {suspect.data_dir}", comment=f"free space, then start {suspect.process.name}")
+    )
 
 
 def find_wrong_owner(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find data that does not belong to the unit's user. Root may read everything."""
     user = suspect.unit.user
     said = suspect.said("permission denied")
-    if not suspect.silent or suspect.process.startswith("/") or user in {"", "root", "0"}:
+    if not suspect.silent or suspect.process.is_run_by_kubelet or user in {"", "root", "0"}:
         return
     paths = (suspect.data_dir, f"{suspect.data_dir}/member/snap/db")
     wrong = [
@@ -205,7 +204,7 @@ def find_wrong_owner(suspect: SuspectMember) -> Iterator[OutageCause]:
     ]
     if wrong or said:
         what = "; ".join([*wrong, f"etcd runs as {user}", *([f"last log line: {said}"] if said else [])])
-        yield suspect.cause("owner", what, quote_script(format_ownership_fix(suspect)))
+        yield suspect.cause("owner", what, Advice(quote_script(format_ownership_fix(suspect))))
 
 
 def format_ownership_fix(suspect: SuspectMember) -> str:
@@ -215,7 +214,7 @@ def format_ownership_fix(suspect: SuspectMember) -> str:
     """
     above = PurePosixPath(suspect.data_dir).parent
     way_through = f"runuser -u {suspect.unit.user} -- test -x {above} || chmod o+x {above}"
-    again = f"systemctl reset-failed {suspect.process}; systemctl restart {suspect.process}"
+    again = f"systemctl reset-failed {suspect.process.name}; systemctl restart {suspect.process.name}"
     return f"chown -R {suspect.unit.owner} {suspect.data_dir}; {way_through}; {again}"
 
 
@@ -224,14 +223,18 @@ def find_oom_kill(suspect: SuspectMember) -> Iterator[OutageCause]:
     if suspect.silent and (suspect.unit.result == "oom-kill" or said):
         what = "etcd was killed because memory ran out" + (f": {said}" if said else "")
         yield suspect.cause(
-            "memory", what, f"systemctl show -p MemoryMax {suspect.process}  # raise the limit, or see free -m"
+            "memory",
+            what,
+            Advice(f"systemctl show -p MemoryMax {suspect.process.name}", comment="raise the limit, or see free -m"),
         )
 
 
 def find_downgrade(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find data that a newer etcd has written than the one that is to serve it."""
     if suspect.silent and (said := suspect.said("invalid downgrade|cannot be downgraded|cannot downgrade")):
-        look = f"journalctl -u {suspect.process} -n 50  # install the etcd version that ran before"
+        look = Advice(
+            f"journalctl -u {suspect.process.name} -n 50", comment="install the etcd version that ran before"
+        )
         yield suspect.cause("version", f"an upgrade has stopped halfway, last log line: {said}", look)
 
 
@@ -249,10 +252,10 @@ def find_invalid_flags(suspect: SuspectMember) -> Iterator[OutageCause]:
         known = [(refused[1], f"last log line: {refused[0]}; an upgrade removes old flags")]
     for flag, right in known:
         what = f"etcd does not start, since it has no flag --{flag}: {right}"
-        yield suspect.cause("flag", what, format_flag_edit(suspect.process, flag), terminal=True)
+        yield suspect.cause("flag", what, suspect.process.advise_flag_removal(flag), terminal=True)
     if not known and (said := suspect.said(CONFLICTING_SETTINGS_ERROR)):
         what = f"etcd does not start with its settings, last log line: {said}"
-        yield suspect.cause("settings", what, format_flag_edit(suspect.process, "the wrong setting"), terminal=True)
+        yield suspect.cause("settings", what, suspect.process.advise_flag_removal("the wrong setting"), terminal=True)
 
 
 def find_blocked_ports(suspect: SuspectMember) -> Iterator[OutageCause]:
@@ -272,7 +275,9 @@ def find_blocked_ports(suspect: SuspectMember) -> Iterator[OutageCause]:
     if shut:
         what = "; ".join(f"it listens on {at}, but {', '.join(names)}" for at, names in sorted(shut.items()))
         yield suspect.cause(
-            "firewall", what, "nft list ruleset  # find the rule that blocks it, here or on the network"
+            "firewall",
+            what,
+            Advice("nft list ruleset", comment="find the rule that blocks it, here or on the network"),
         )
 
 
@@ -312,9 +317,9 @@ def find_nospace_alarm(settings: Cluster, cluster: str, seen: ClusterState) -> I
     for member in sorted(raised):
         name = names.get(member, member)
         what = "it has raised the alarm NOSPACE: its quota is used up, and etcd refuses writes"
-        yield OutageCause(name, "alarm", what, format_space_command(settings, cluster))
+        yield OutageCause(name, "alarm", what, advise_freeing_space(settings, cluster))
 
 
-def format_space_command(settings: Cluster, cluster: str) -> str:
-    """Format the command that frees space in etcd. Of a distribution's own etcd Quorate claims no nodes."""
-    return f"quorate {'defrag' if settings.distribution else 'maintain'} {cluster}"
+def advise_freeing_space(settings: Cluster, cluster: str) -> Advice:
+    """Advise the command that frees space in etcd. Of a distribution's own etcd Quorate claims no nodes."""
+    return advise("defrag" if settings.distribution else "maintain", cluster)

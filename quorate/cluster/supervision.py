@@ -2,7 +2,7 @@
 
 from quorate.errors import Refusal
 from quorate.inventory.models import Cluster
-from quorate.node.containers import PAGE_COMMAND
+from quorate.node.containers import NEEDS_PAGE
 from quorate.node.probe import NodeState, UnitState
 
 
@@ -22,5 +22,5 @@ def require_supervised(settings: Cluster, member: str, node: NodeState) -> None:
         raise Refusal(
             f"{member}: {reason}. Quorate can stop and start etcd only as a process of a system unit or as a "
             "static pod; nothing was changed",
-            next=PAGE_COMMAND,
+            next=NEEDS_PAGE,
         )

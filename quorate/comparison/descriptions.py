@@ -4,18 +4,20 @@ import shlex
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
 from quorate.comparison.node_observations import list_cluster_processes
 from quorate.comparison.observations import MISSING, STOPPED, Kind, Observation
 from quorate.comparison.regressions import Difference, Verdict
 from quorate.inventory.models import Cluster
 from quorate.node.static_pod_state import NAMESPACE_LABEL, POD_NAME_LABEL, get_container_name
+from quorate.node.supervised_processes import get_process
 from quorate.remote.command import format_root_ssh, list_machines, quote_script
 
 MIB = 1 << 20
 EDIT_RECORD = "kubectl -n kube-system edit configmap kubeadm-config"
 PROCESS_KINDS = (Kind.UNIT, Kind.STATIC_POD, Kind.POD, Kind.FILE_USER)
 
-Description = tuple[str, str]  # the message, and the command; "" stands for `quorate inspect`
+Description = tuple[str, Advice]  # the message, and the next command; no advice stands for `quorate inspect`
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +33,10 @@ class Regression:
     next: str
     path: str = ""
     detail: str = ""
+
+    @property
+    def advice(self) -> Advice:
+        return decode_advice(self.next)
 
     @property
     def observation(self) -> Observation:
@@ -57,9 +63,9 @@ def describe_differences(
 def describe_difference(cluster: str, settings: Cluster, difference: Difference) -> Regression:
     old, new = difference.before, difference.after
     if old.kind in PROCESS_KINDS:
-        message, command = describe_process(old, new), format_node_command(cluster, settings, old, new)
+        message, advice = describe_process(old, new), advise_process_start(cluster, settings, old, new)
     else:
-        message, command = DESCRIBERS[old.kind](old, new)
+        message, advice = DESCRIBERS[old.kind](old, new)
     return Regression(
         kind=old.kind,
         node=old.node,
@@ -67,7 +73,7 @@ def describe_difference(cluster: str, settings: Cluster, difference: Difference)
         old=old.value,
         new=new.value if new else STOPPED if old.kind in PROCESS_KINDS else MISSING,
         message=f"{old.node}: {message}" if old.node else message,
-        next=command or f"quorate inspect {cluster}",
+        next=str(advice or advise("inspect", cluster)),
         path=old.path,
         detail=old.detail,
     )
@@ -82,33 +88,33 @@ def describe_process(old: Observation, new: Observation | None) -> str:
 
 def describe_api_server(old: Observation, new: Observation | None) -> Description:
     assert new, "one that is not asked again is not worse"
-    return f"the API server {old.name} worked before, and is {new.value}: {new.detail}", ""
+    return f"the API server {old.name} worked before, and is {new.value}: {new.detail}", NO_ADVICE
 
 
 def describe_certificate(old: Observation, new: Observation | None) -> Description:
     if new is None or new.value == MISSING:
-        return f"the certificate {old.name} is missing", ""
+        return f"the certificate {old.name} is missing", NO_ADVICE
     message = f"the certificate {old.name} ends on {new.value}; the one before ended on {old.value}"
-    return message, "quorate page rotate-certificates"
+    return message, advise("page", "rotate-certificates")
 
 
 def describe_quota(old: Observation, new: Observation | None) -> Description:
     assert new, "an unknown quota is not worse"
     message = f"etcd's quota is {int(new.value) // MIB} MiB; it was {int(old.value) // MIB} MiB"
-    return message, f"quorate page EtcdQuotaLow  # set quota-backend-bytes to {old.value} in {old.name}"
+    return message, advise("page", "EtcdQuotaLow", comment=f"set quota-backend-bytes to {old.value} in {old.name}")
 
 
 def describe_label(old: Observation, new: Observation | None) -> Description:
     label = f"{old.name}={old.value}"
     message = f"its Node has lost the label {label}" + (f"; the value is now {new.value!r}" if new else "")
-    return message, shlex.join(("kubectl", "label", "--overwrite", "node", old.detail, label))
+    return message, Advice("kubectl label --overwrite node", (old.detail, label))
 
 
 def describe_taints(old: Observation, new: Observation | None) -> Description:
     if new is None:
-        return f"its kubelet has not registered the Node {old.name} again", ""
+        return f"its kubelet has not registered the Node {old.name} again", NO_ADVICE
     message = f"the taints of its Node are {new.value or 'none'}; they were {old.value or 'none'}"
-    return message, shlex.join(("kubectl", "taint", "--overwrite", "node", old.name, *list_taint_edits(old, new)))
+    return message, Advice("kubectl taint --overwrite node", (old.name, *list_taint_edits(old, new)))
 
 
 def describe_kubeadm_field(old: Observation, new: Observation | None) -> Description:
@@ -116,7 +122,7 @@ def describe_kubeadm_field(old: Observation, new: Observation | None) -> Descrip
     instead = f"{running} runs" if running else f"it was {old.value or 'not set'}"
     message = f"in kubeadm's record {old.name} is {recorded or 'not set'}, but {instead}"
     edit = f"set {old.name} to {running or old.value}" if running or old.value else f"remove {old.name}"
-    return message, f"{EDIT_RECORD}  # {edit}"
+    return message, Advice(EDIT_RECORD, comment=edit)
 
 
 DESCRIBERS: dict[Kind, Callable[[Observation, Observation | None], Description]] = {
@@ -129,18 +135,20 @@ DESCRIBERS: dict[Kind, Callable[[Observation, Observation | None], Description]]
 }
 
 
-def format_node_command(cluster: str, settings: Cluster, old: Observation, new: Observation | None) -> str:
-    """Format the command that starts or restarts a process, or else the one that shows why it does not run."""
+def advise_process_start(cluster: str, settings: Cluster, old: Observation, new: Observation | None) -> Advice:
+    """Advise the command that starts or restarts a process, or else the one that shows why it does not run."""
     if is_cluster_process(settings, old):
-        return ""
+        return NO_ADVICE
     shell = next(format_root_ssh(each) for each in list_machines(cluster, settings) if each.name == old.node)
-    return f"{shell} {format_process_command(old, starting=new is not None)}"
+    return Advice(f"{shell} {format_process_command(old, starting=new is not None)}")
 
 
 def is_cluster_process(settings: Cluster, old: Observation) -> bool:
     """Tell whether etcd or the control plane is down. A diagnosis knows whether a start by hand is safe."""
     processes = list_cluster_processes(settings, old.node)
-    pods = tuple(f"kube-system/{get_container_name(each)}-" for each in processes if each.startswith("/"))
+    pods = tuple(
+        f"kube-system/{get_container_name(each)}-" for each in processes if get_process(each).is_run_by_kubelet
+    )
     return (
         old.name in processes if old.kind is Kind.UNIT else old.kind is Kind.STATIC_POD and old.name.startswith(pods)
     )

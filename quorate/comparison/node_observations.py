@@ -9,9 +9,10 @@ from quorate.inventory.models import Cluster
 from quorate.node.certificates import Certificate
 from quorate.node.diagnostics import DiagnosticsRequest
 from quorate.node.file_users import FileUser
-from quorate.node.probe import NodeState, Probe, build_process_probe
+from quorate.node.probe import NodeState, Probe
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT
 from quorate.node.running_services import RunningServices
+from quorate.node.supervised_processes import build_process_probe, get_etcd_process
 
 # These read their own certificate and key again at each handshake, but their authorities only when they start.
 REREADING_PROGRAMS = (ETCD_PROGRAM, API_SERVER_PROGRAM)
@@ -37,7 +38,7 @@ def build_node_probe(settings: Cluster, node: str) -> Probe:
 def list_replaceable_files(settings: Cluster, state: NodeState) -> tuple[str, ...]:
     """List the files that operations replace: certificates, and the program of etcd's unit."""
     unit = state.units.get(settings.etcd.process)
-    program = unit.argv[0] if unit and unit.argv and not settings.etcd.manifest else ""
+    program = unit.argv[0] if unit and unit.argv and not get_etcd_process(settings).runs_from_image else ""
     return (*state.signs.pems, *((program,) if PurePosixPath(program).is_absolute() else ()))
 
 

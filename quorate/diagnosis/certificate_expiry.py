@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from quorate.cluster.outage_causes import format_renewal_command, format_rotation_command, list_etcd_certificates
+from quorate.advice import Advice, advise
+from quorate.cluster.outage_causes import advise_rotation, list_etcd_certificates
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
@@ -21,13 +22,14 @@ def find_first_expiry(seen: ClusterState, name: str) -> tuple[str, Certificate] 
     return next(iter(ends), None)
 
 
-def format_etcd_renewal(case: DiagnosisContext, name: str, path: str, found: Certificate) -> str:
-    """Format the command that renews a certificate in etcd's flags."""
+def advise_etcd_renewal(case: DiagnosisContext, name: str, path: str, found: Certificate) -> Advice:
+    """Advise the command that renews a certificate in etcd's flags."""
     if case.settings.distribution:
-        return f"{case.at(name)} {format_renewal_command(case.settings.etcd.process, path)}"
+        renewal = case.process.advise_renewal(path)
+        return case.advise_on_node(name, renewal.command, comment=renewal.comment)
     if needs_new_authority(case.seen, name, found):
-        return f"quorate rotate-authority {case.name}"
-    return format_rotation_command(case.name)
+        return advise("rotate-authority", case.name)
+    return advise_rotation(case.name)
 
 
 def needs_new_authority(seen: ClusterState, name: str, found: Certificate) -> bool:
@@ -52,5 +54,5 @@ def diagnose_certificate_expiry(case: DiagnosisContext) -> Iterator[Finding]:
             if CERTIFICATE_DAYS_MIN <= (left := found.days_left(node.now)) < EXPIRY_NOTICE_DAYS:
                 message = f"{name}: {path} expires in {left:.0f} days"
                 evidence = describe_renewal(case.seen, name, found)
-                aid = format_etcd_renewal(case, name, path, found)
-                yield Finding("certificate-soon", "NOTE", message, evidence, aid)
+                advice = advise_etcd_renewal(case, name, path, found)
+                yield Finding("certificate-soon", "NOTE", message, evidence, advice)

@@ -3,9 +3,10 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from quorate.cluster.outage_causes import format_space_command
+from quorate.advice import advise
+from quorate.cluster.outage_causes import advise_freeing_space
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.finding import Finding, format_page_command, join_names
+from quorate.diagnosis.finding import Finding, join_names
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus
 from quorate.node.free_space import compute_staging_bytes
@@ -77,7 +78,7 @@ def diagnose_latency(case: DiagnosisContext) -> Iterator[Finding]:
                 "NOTE",
                 message,
                 evidence,
-                f"quorate preflight {case.name}  # measures it now; causes: {format_page_command(mark.alert)}",
+                advise("preflight", case.name, comment="measures it now; causes", then=advise("page", mark.alert)),
             )
 
 
@@ -89,7 +90,7 @@ def diagnose_disk_space(case: DiagnosisContext) -> Iterator[Finding]:
         if etcd and free is not None and free < (needed := compute_staging_bytes(etcd.db_bytes)):
             message = f"{name}: only {free // MIB} MiB are free at {data_dir}"
             evidence = f"a restore needs {needed // MIB} MiB beside the live data and would be refused"
-            yield Finding("disk-low", "WARN", message, evidence, f"{case.at(name)} df -h {data_dir}")
+            yield Finding("disk-low", "WARN", message, evidence, case.advise_on_node(name, f"df -h {data_dir}"))
 
 
 def diagnose_lagging_members(case: DiagnosisContext) -> Iterator[Finding]:
@@ -102,7 +103,7 @@ def diagnose_lagging_members(case: DiagnosisContext) -> Iterator[Finding]:
                 f"it has applied revision {etcd.revision}, the highest is {highest}; its disk or its connection "
                 "to the leader is slow"
             )
-            yield Finding("member-behind", "WARN", message, evidence, format_page_command("EtcdSlowApplies"))
+            yield Finding("member-behind", "WARN", message, evidence, advise("page", "EtcdSlowApplies"))
 
 
 def is_fragmented(etcd: EtcdStatus) -> bool:
@@ -118,33 +119,35 @@ def diagnose_fragmentation(case: DiagnosisContext) -> Iterator[Finding]:
     if loose:
         message = f"more than half of the database is empty: {', '.join(loose.values())}"
         evidence = "every backup and restore also copies the free pages, and they count against the quota"
-        yield Finding("fragmented", "NOTE", message, evidence, format_space_command(case.settings, case.name))
+        yield Finding("fragmented", "NOTE", message, evidence, advise_freeing_space(case.settings, case.name))
 
 
 def diagnose_member_count(case: DiagnosisContext) -> Iterator[Finding]:
     voters, nodes = len(case.settings.members), case.seen.vitals.nodes or 0
-    aid = "quorate page scale  # how members are added and removed"
+    advice = advise("page", "scale", comment="how members are added and removed")
     if voters == 1:
         evidence = "if its machine is lost, everything written since the newest backup is lost"
-        yield Finding("members", "NOTE", "with a single member, the loss of one machine is an outage", evidence, aid)
+        yield Finding(
+            "members", "NOTE", "with a single member, the loss of one machine is an outage", evidence, advice
+        )
     elif voters % 2 == 0:
         message = f"{voters} members tolerate no more lost machines than {voters - 1}"
         evidence = (
             f"every write needs {voters // 2 + 1} of {voters} members; with {voters - 1} members it needs "
             f"{voters // 2}"
         )
-        yield Finding("members", "NOTE", message, evidence, aid)
+        yield Finding("members", "NOTE", message, evidence, advice)
     elif voters > MEMBERS_MAX:
         evidence = (
             f"every write waits for {voters // 2 + 1} disks; {MEMBERS_MAX} members already tolerate the loss of three"
         )
-        yield Finding("members", "NOTE", f"{voters} members slow down writes without a benefit", evidence, aid)
+        yield Finding("members", "NOTE", f"{voters} members slow down writes without a benefit", evidence, advice)
     if 1 < voters < (wanted := get_advised_size(nodes).members):
         message = f"{voters} members are few for {nodes} Kubernetes nodes"
         evidence = (
             f"from 500 nodes on {wanted} members are recommended: one can be in maintenance while another fails"
         )
-        yield Finding("members-few", "NOTE", message, evidence, aid)
+        yield Finding("members-few", "NOTE", message, evidence, advice)
 
 
 def diagnose_machine_size(case: DiagnosisContext) -> Iterator[Finding]:
@@ -161,7 +164,7 @@ def diagnose_machine_size(case: DiagnosisContext) -> Iterator[Finding]:
     if small:
         message = f"too small for {nodes} Kubernetes nodes: {group_equal_values(small)}"
         evidence = f"{size.cpus} CPUs and {size.memory_gib} GiB are recommended for etcd alone"
-        yield Finding("machine-small", "NOTE", message, evidence, f"{case.at(next(iter(small)))} free -h")
+        yield Finding("machine-small", "NOTE", message, evidence, case.advise_on_node(next(iter(small)), "free -h"))
 
 
 def group_equal_values(found: Mapping[str, str]) -> str:

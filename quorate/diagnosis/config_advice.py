@@ -6,16 +6,15 @@ Only observed settings are judged. If etcd's settings could not be read complete
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.finding import Finding, format_page_command, join_names
+from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.versions import get_etcd_versions
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.node import effective_flags
 from quorate.node.probe import UnitState
-from quorate.node.unknown_flags import format_flag_edit, is_renamed_flag, list_unknown_flags
-from quorate.node.unknown_flags import list_dropped_flags as dropped
+from quorate.node.unknown_flags import is_renamed_flag, list_dropped_flags, list_unknown_flags
 from quorate.node.v2_keys import V2_FLAG, serves_v2_api
-from quorate.remote.command import format_root_shell
 
 GIB, MIB = 2**30, 2**20
 
@@ -28,7 +27,7 @@ class FlagLimit:
     flag: str
     most: int
     why: str
-    page: str = ""
+    page: Advice = NO_ADVICE
     minors: tuple[str, ...] = ()
 
     def passed(self, unit: UnitState, version: str) -> bool:
@@ -41,7 +40,7 @@ FLAG_LIMITS = (
         "quota-backend-bytes",
         8 * GIB,
         "etcd is tested with up to 8 GiB; above that, starts, snapshots and restores take minutes",
-        format_page_command("EtcdQuotaLow"),
+        advise("page", "EtcdQuotaLow"),
     ),
     FlagLimit(
         "request-large",
@@ -72,12 +71,10 @@ def get_etcd_units(case: DiagnosisContext) -> dict[str, UnitState]:
     return {name: unit for name, unit in units.items() if unit.flags}
 
 
-def format_flag_removal(case: DiagnosisContext, name: str, flag: str) -> str:
-    """Format the command that removes a flag from etcd's settings on a member's node."""
-    return (
-        f"{format_root_shell(case.settings, name, terminal=True)} "
-        f"{format_flag_edit(case.settings.etcd.process, flag)}"
-    )
+def advise_flag_removal(case: DiagnosisContext, name: str, flag: str) -> Advice:
+    """Advise the command that removes a flag from etcd's settings on a member's node."""
+    removal = case.process.advise_flag_removal(flag)
+    return case.advise_on_node(name, removal.command, comment=removal.comment, terminal=True)
 
 
 def diagnose_ignored_flags(case: DiagnosisContext) -> Iterator[Finding]:
@@ -89,15 +86,19 @@ def diagnose_ignored_flags(case: DiagnosisContext) -> Iterator[Finding]:
             found.setdefault((flag, right), []).append(name)
     for (flag, right), names in found.items():
         message = f"etcd does not know the setting `{flag}`: {join_names(names)}"
-        aid = format_flag_removal(case, names[0], flag)
-        yield Finding("flag-ignored", "NOTE", message, f"etcd ignores it: {right}", aid)
+        advice = advise_flag_removal(case, names[0], flag)
+        yield Finding("flag-ignored", "NOTE", message, f"etcd ignores it: {right}", advice)
     yield from diagnose_dropped_flags(case)
 
 
 def diagnose_dropped_flags(case: DiagnosisContext) -> Iterator[Finding]:
     """Report flags that the next minor version of etcd no longer accepts."""
     versions = get_etcd_versions(case)
-    flags = {name: dropped(unit, versions[name]) for name, unit in get_etcd_units(case).items() if name in versions}
+    flags = {
+        name: list_dropped_flags(unit, versions[name])
+        for name, unit in get_etcd_units(case).items()
+        if name in versions
+    }
     if found := {name: each for name, each in flags.items() if each}:
         first = next(iter(found))
         at = parse_vendor_version(versions[first])
@@ -109,7 +110,7 @@ def diagnose_dropped_flags(case: DiagnosisContext) -> Iterator[Finding]:
             else ""
         )
         evidence = f"on {join_names(found)}; {at[0]}.{at[1]} still accepts them{later}"
-        yield Finding("flag-ending", "NOTE", message, evidence, format_flag_removal(case, first, found[first][0]))
+        yield Finding("flag-ending", "NOTE", message, evidence, advise_flag_removal(case, first, found[first][0]))
 
 
 def diagnose_v2_api(case: DiagnosisContext) -> Iterator[Finding]:
@@ -118,7 +119,7 @@ def diagnose_v2_api(case: DiagnosisContext) -> Iterator[Finding]:
     if names:
         message = f"keys of the v2 API are in no backup: etcd runs with --{V2_FLAG} on {join_names(names)}"
         evidence = "a restore removes them all; move their clients to the v3 API, then remove the setting"
-        yield Finding("v2-keys", "NOTE", message, evidence, format_flag_removal(case, names[0], V2_FLAG))
+        yield Finding("v2-keys", "NOTE", message, evidence, advise_flag_removal(case, names[0], V2_FLAG))
 
 
 def diagnose_dangerous_flags(case: DiagnosisContext) -> Iterator[Finding]:
@@ -126,8 +127,8 @@ def diagnose_dangerous_flags(case: DiagnosisContext) -> Iterator[Finding]:
     for name, unit in get_etcd_units(case).items():
         for flag, evidence in DANGEROUS_FLAGS.items():
             if unit.flags.get(flag, "false").lower() not in {"false", "0", ""}:
-                aid = format_flag_removal(case, name, flag)
-                yield Finding(flag, "WARN", f"{name}: etcd runs with --{flag}", evidence, aid)
+                advice = advise_flag_removal(case, name, flag)
+                yield Finding(flag, "WARN", f"{name}: etcd runs with --{flag}", evidence, advice)
 
 
 def get_numeric_flag(unit: UnitState, flag: str, default: float) -> float:
@@ -167,7 +168,7 @@ def diagnose_election_timing(case: DiagnosisContext) -> Iterator[Finding]:
         each = ", ".join(f"{name} {time}" for name, time in times.items())
         message = f"heartbeat-interval and election-timeout differ between members: {each}"
         evidence = "the member with the shortest timeout starts elections although the leader works"
-        yield Finding("timing-differs", "NOTE", message, evidence, format_page_command("EtcdLeaderChanges"))
+        yield Finding("timing-differs", "NOTE", message, evidence, advise("page", "EtcdLeaderChanges"))
     yield from diagnose_short_election(
         {name: time for name, time in times.items() if time.election_ms < ELECTION_FACTOR_MIN * time.beat_ms}
     )
@@ -183,7 +184,7 @@ def diagnose_short_election(short: dict[str, ElectionTiming]) -> Iterator[Findin
             f"{first.beat_ms:.0f} ms: {join_names(short)}"
         )
         evidence = "a few late heartbeats cause an election, during which writes wait; below 5 x etcd does not start"
-        yield Finding("election-timeout", "NOTE", message, evidence, format_page_command("EtcdLeaderChanges"))
+        yield Finding("election-timeout", "NOTE", message, evidence, advise("page", "EtcdLeaderChanges"))
 
 
 def diagnose_slow_peers(case: DiagnosisContext, times: dict[str, ElectionTiming]) -> Iterator[Finding]:
@@ -199,7 +200,7 @@ def diagnose_slow_peers(case: DiagnosisContext, times: dict[str, ElectionTiming]
             f"round trips between members: {', '.join(far.values())}"
         )
         evidence = "these are median round-trip times; raise both intervals, to the same values on every member"
-        yield Finding("election-distance", "NOTE", message, evidence, format_page_command("EtcdPeerSlow"))
+        yield Finding("election-distance", "NOTE", message, evidence, advise("page", "EtcdPeerSlow"))
 
 
 def diagnose_compaction(case: DiagnosisContext) -> Iterator[Finding]:
@@ -218,16 +219,18 @@ def diagnose_compaction(case: DiagnosisContext) -> Iterator[Finding]:
         each = ", ".join(f"{name} {said}" for name, said in own.items())
         message = f"etcd and kube-apiserver both compact: auto-compaction-retention {each}"
         evidence = "kube-apiserver already compacts every 5 minutes: one of the two is enough"
-        aid = format_flag_removal(case, next(iter(own)), "auto-compaction-retention")
-        yield Finding("compaction-twice", "NOTE", message, evidence, aid)
+        advice = advise_flag_removal(case, next(iter(own)), "auto-compaction-retention")
+        yield Finding("compaction-twice", "NOTE", message, evidence, advice)
     if apis and len(off) == len(apis) and units and not own:
         message = (
             f"no compaction takes place: --etcd-compaction-interval=0 on {join_names(off)}, and etcd has no "
             "auto-compaction-retention"
         )
         evidence = "etcd keeps every revision until the quota is full, then it refuses writes"
-        aid = "quorate inspect " + case.name + "  # after you removed --etcd-compaction-interval from the API servers"
-        yield Finding("compaction-none", "NOTE", message, evidence, aid)
+        advice = advise(
+            "inspect", case.name, comment="after you removed --etcd-compaction-interval from the API servers"
+        )
+        yield Finding("compaction-none", "NOTE", message, evidence, advice)
 
 
 def is_zero_duration(span: str) -> bool:
@@ -241,7 +244,7 @@ def get_api_server_flags(case: DiagnosisContext) -> dict[str, Mapping[str, str]]
     out: dict[str, Mapping[str, str]] = {}
     for name, node in sorted(case.seen.reachable.items()):
         unit = node.units.get(process)
-        argv = (unit.manifest.argv if unit.manifest else unit.argv) if unit else ()
+        argv = unit.written_argv if unit else ()
         if unit and unit.state == "active" and argv:
             out[name] = effective_flags.parse_arguments(argv)
     return out
@@ -259,7 +262,7 @@ def diagnose_flag_limits(case: DiagnosisContext) -> Iterator[Finding]:
             "NOTE",
             message,
             "when the smallest quota is full, writes stop on all members",
-            format_page_command("EtcdQuotaLow"),
+            advise("page", "EtcdQuotaLow"),
         )
     for limit in FLAG_LIMITS:
         names = [
@@ -269,8 +272,8 @@ def diagnose_flag_limits(case: DiagnosisContext) -> Iterator[Finding]:
         ]
         if names:
             message = f"{limit.flag} is {units[names[0]].flags[limit.flag]} on {join_names(names)}"
-            aid = limit.page or format_flag_removal(case, names[0], limit.flag)
-            yield Finding(limit.id, "NOTE", message, limit.why, aid)
+            advice = limit.page or advise_flag_removal(case, names[0], limit.flag)
+            yield Finding(limit.id, "NOTE", message, limit.why, advice)
 
 
 def diagnose_disabled_units(case: DiagnosisContext) -> Iterator[Finding]:
@@ -280,8 +283,8 @@ def diagnose_disabled_units(case: DiagnosisContext) -> Iterator[Finding]:
         if units:
             message = f"{name}: {join_names(units)} runs but is not enabled"
             evidence = "after a reboot systemd does not start it, unless another unit requires it"
-            aid = f"{case.at(name)} systemctl enable {' '.join(units)}"
-            yield Finding("not-enabled", "NOTE", message, evidence, aid)
+            advice = case.advise_on_node(name, f"systemctl enable {' '.join(units)}")
+            yield Finding("not-enabled", "NOTE", message, evidence, advice)
 
 
 def diagnose_cron_jobs(case: DiagnosisContext) -> Iterator[Finding]:
@@ -289,7 +292,7 @@ def diagnose_cron_jobs(case: DiagnosisContext) -> Iterator[Finding]:
     by_age = {name: node.habits for name, node in sorted(case.seen.reachable.items()) if node.habits}
     for name, habits in by_age.items():
         for path, line in habits:
-            aid = f"{format_root_shell(case.settings, name, terminal=True)} vi {path}"
+            edit = case.advise_on_node(name, f"vi {path}", terminal=True)
             if "delete" in line or "rm" in line.split():
                 message = f"{name}: {path} deletes backups by age alone: `{line}`"
                 evidence = (
@@ -297,9 +300,15 @@ def diagnose_cron_jobs(case: DiagnosisContext) -> Iterator[Finding]:
                     "newest verified ones"
                 )
                 yield Finding(
-                    "cron-deletes", "NOTE", message, evidence, f"{aid}  # use quorate snapshots prune instead"
+                    "cron-deletes",
+                    "NOTE",
+                    message,
+                    evidence,
+                    edit.with_comment("use quorate snapshots prune instead"),
                 )
             else:
                 message = f"{name}: {path} also takes snapshots"
                 evidence = "these snapshots are not verified, and each one reads the whole database again"
-                yield Finding("cron-snapshot", "NOTE", message, evidence, f"{aid}  # use backup.schedule instead")
+                yield Finding(
+                    "cron-snapshot", "NOTE", message, evidence, edit.with_comment("use backup.schedule instead")
+                )

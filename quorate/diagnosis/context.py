@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime
 
+from quorate.advice import Advice
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.outage_causes import OutageCause, find_outage_causes
 from quorate.cluster.state import ClusterState
@@ -11,10 +12,9 @@ from quorate.errors import NoAnswer, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.node.log_errors import find_exit_reason
 from quorate.node.probe import NodeState, UnitState
-from quorate.node.static_pod_state import NAMESPACE_LABEL, POD_NAME_LABEL, get_container_name, get_parked_path
-from quorate.remote.command import format_root_shell, quote_script
-from quorate.runbooks.freeze import find_frozen_processes as units_frozen
-from quorate.runbooks.freeze import find_parked_manifests
+from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process
+from quorate.remote.command import format_root_shell
+from quorate.runbooks.freeze import find_frozen_processes, find_parked_manifests
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +26,11 @@ class DiagnosisContext:
     seen: ClusterState
     now: datetime
     waited: bool = False  # starting processes have had their time, so waiting is no longer advised
+
+    @property
+    def process(self) -> SupervisedProcess:
+        """The process of etcd."""
+        return get_etcd_process(self.settings)
 
     @property
     def newest(self) -> Manifest | None:
@@ -62,21 +67,22 @@ class DiagnosisContext:
     def frozen(self) -> dict[str, tuple[str, ...]]:
         """The processes that a freeze keeps from running, by member."""
         aside = find_parked_manifests(self.settings, self.seen)
-        return {name: units for name, units in units_frozen(self.settings, self.seen).items() if name not in aside}
+        return {
+            name: units
+            for name, units in find_frozen_processes(self.settings, self.seen).items()
+            if name not in aside
+        }
 
     def instead(self, name: str) -> str:
         node = self.seen.nodes.get(name)
         if not isinstance(node, NodeState):
             return f"{name}: {node.reason if node else 'its node was not asked'}"
         unit = self.unit(node)
-        state = unit.state
-        if unit.assert_failed and unit.gone:
-            is_pod = unit.unit.startswith("/")
-            state = f"moved to {get_parked_path(unit.unit)}, so etcd cannot start" if is_pod else "kept from starting"
+        state = self.process.describe_bar() if unit.assert_failed and unit.gone else unit.state
         data = "its data exists" if self.has_data(node) else f"no database in {self.settings.etcd.data_dir}"
-        said = find_exit_reason(node.signs.words) if unit.state in {"failed", "activating"} else ""
+        reason = find_exit_reason(node.signs.words) if unit.state in {"failed", "activating"} else ""
         verb = "has" if state == "failed" else "is"
-        return f"{name}: {unit.unit} {verb} {state}, {data}" + (f"; last log line: {said}" if said else "")
+        return f"{name}: {unit.unit} {verb} {state}, {data}" + (f"; last log line: {reason}" if reason else "")
 
     def stopped(self, name: str) -> bool:
         """Tell whether a member is only stopped, with its data and log present.
@@ -94,36 +100,11 @@ class DiagnosisContext:
         return isinstance(node, NodeState) and not self.has_data(node)
 
     def unit(self, node: NodeState) -> UnitState:
-        unit = self.settings.etcd.process
-        return node.units.get(unit, UnitState(unit))
+        return self.process.seen(node)
 
     def has_data(self, node: NodeState) -> bool:
         return node.has_database(self.settings.etcd.data_dir)
 
-    def at(self, name: str) -> str:
-        """Format the beginning of a command on a member's node."""
-        return format_root_shell(self.settings, name)
-
-
-def format_start_command(process: str) -> str:
-    """Format the command that starts a unit, or a static pod whose manifest is parked."""
-    return f"mv {get_parked_path(process)} {process}" if process.startswith("/") else f"systemctl start {process}"
-
-
-def format_restart_command(unit: UnitState) -> str:
-    """Format the command that restarts a unit, or stops a static pod's container, which the kubelet starts again."""
-    if not unit.unit.startswith("/"):
-        return f"systemctl restart --no-block {unit.unit}"
-    pod = f" --label {POD_NAME_LABEL}={unit.pod}" if unit.pod else ""
-    return quote_script(f"crictl ps -q {format_crictl_labels(unit.unit)}{pod} | xargs crictl stop")
-
-
-def format_log_command(process: str) -> str:
-    if not process.startswith("/"):
-        return f"journalctl -u {process} -n 50"
-    return quote_script(f"crictl ps -a -q {format_crictl_labels(process)} | head -n 1 | xargs crictl logs --tail 50")
-
-
-def format_crictl_labels(process: str) -> str:
-    """Format the options of crictl that select a static pod's container."""
-    return f"--label {NAMESPACE_LABEL}=kube-system --label io.kubernetes.container.name={get_container_name(process)}"
+    def advise_on_node(self, name: str, command: str, *, comment: str = "", terminal: bool = False) -> Advice:
+        """Advise a command that runs as root on a member's node. An editor needs a terminal."""
+        return Advice(f"{format_root_shell(self.settings, name, terminal=terminal)} {command}", comment=comment)

@@ -3,22 +3,22 @@
 from collections.abc import Callable, Iterator
 from typing import Literal
 
-from quorate.cluster.control_plane import find_duplicate_manifests as copies
-from quorate.cluster.control_plane import find_stopped_kubelets, format_manifest_removal
+from quorate.advice import NO_ADVICE
+from quorate.cluster.control_plane import advise_manifest_removal, find_duplicate_manifests, find_stopped_kubelets
 from quorate.cluster.outage_causes import (
-    format_renewal_command,
-    format_rotation_command,
+    advise_rotation,
     list_control_plane_certificates,
 )
-from quorate.diagnosis.context import DiagnosisContext, format_log_command, format_start_command
+from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.lost_files import format_lay_command
+from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.recovery_options import find_recovery_options
-from quorate.diagnosis.startup import format_wait_command, list_restarting_pods
+from quorate.diagnosis.startup import advise_waiting, list_restarting_pods
 from quorate.node.leaf_files import list_leaf_places
 from quorate.node.probe import UnitState
 from quorate.node.processes import KUBELET_UNIT
 from quorate.node.static_pod_state import get_parked_path
+from quorate.node.supervised_processes import get_process
 from quorate.remote.command import quote_script
 from quorate.restore.environment_gates import CERTIFICATE_DAYS_MIN, describe_certificate_end
 from quorate.runbooks.freeze import find_parked_manifests
@@ -31,17 +31,20 @@ def diagnose_stopped_components(case: DiagnosisContext) -> Iterator[Finding]:
         return
     aside, ahead = (
         find_parked_manifests(case.settings, case.seen),
-        {way.member: way.command for way in find_recovery_options(case)},
+        {way.member: way.advice for way in find_recovery_options(case)},
     )
     for name, node in sorted(case.seen.reachable.items()):
         for component in case.settings.control_plane:
             unit = node.units.get(component.process, UnitState(component.process))
             if unit.state != "active" and component.process not in aside.get(name, ()):
-                lays = format_lay_command(case.name, case.settings, case.seen, name)
-                waits = format_wait_command(case) if component.role in list_restarting_pods(case, name) else ""
-                aid = ahead.get(name) or lays or waits or f"{case.at(name)} {format_log_command(component.process)}"
+                lays = advise_lay(case.name, case.settings, case.seen, name)
+                waits = advise_waiting(case) if component.role in list_restarting_pods(case, name) else NO_ADVICE
+                log = case.advise_on_node(name, get_process(component.process).format_log_command())
+                advice = ahead.get(name) or lays or waits or log
                 message = f"{component.role} on {name} is {unit.state}"
-                yield Finding("control-plane", "WARN", message, f"{component.process}: {unit.load}, {unit.sub}", aid)
+                yield Finding(
+                    "control-plane", "WARN", message, f"{component.process}: {unit.load}, {unit.sub}", advice
+                )
 
 
 def diagnose_lost_files(case: DiagnosisContext) -> Iterator[Finding]:
@@ -50,7 +53,7 @@ def diagnose_lost_files(case: DiagnosisContext) -> Iterator[Finding]:
         return
     for name, node in sorted(case.seen.reachable.items()):
         units = (node.units.get(each.process, UnitState(each.process)) for each in case.settings.control_plane)
-        lays = format_lay_command(case.name, case.settings, case.seen, name)
+        lays = advise_lay(case.name, case.settings, case.seen, name)
         if lays and name not in case.gone and all(unit.state == "active" for unit in units):
             message = f"{name} has lost files that its control plane needs"
             evidence = (
@@ -68,9 +71,9 @@ def diagnose_parked_manifests(case: DiagnosisContext) -> Iterator[Finding]:
         roles = [each.role for each in case.settings.control_plane if each.process in manifests]
         message = f"{', '.join(roles)} on {name} cannot start: its manifest was moved out of the kubelet's directory"
         evidence = f"{', '.join(map(get_parked_path, manifests))}; neither a freeze nor an operation needs it there"
-        moves = " && ".join(map(format_start_command, manifests))
-        aid = f"{case.at(name)} {moves if len(manifests) == 1 else quote_script(moves)}"
-        yield Finding("control-plane", "WARN", message, evidence, aid)
+        moves = " && ".join(get_process(each).format_start_command() for each in manifests)
+        advice = case.advise_on_node(name, moves if len(manifests) == 1 else quote_script(moves))
+        yield Finding("control-plane", "WARN", message, evidence, advice)
 
 
 def diagnose_stopped_kubelets(case: DiagnosisContext) -> Iterator[Finding]:
@@ -84,19 +87,23 @@ def diagnose_stopped_kubelets(case: DiagnosisContext) -> Iterator[Finding]:
                 "is refused"
             )
             yield Finding(
-                "kubelet-stopped", "WARN", said, evidence, f"{case.at(name)} systemctl start {KUBELET_UNIT}"
+                "kubelet-stopped",
+                "WARN",
+                said,
+                evidence,
+                case.advise_on_node(name, f"systemctl start {KUBELET_UNIT}"),
             )
 
 
 def diagnose_duplicate_manifests(case: DiagnosisContext) -> Iterator[Finding]:
     """Report copies of manifests that the kubelet would run, usually left by an editor or as a backup."""
-    for name, paths in copies(case.settings, case.seen).items():
+    for name, paths in find_duplicate_manifests(case.settings, case.seen).items():
         message = f"{name}: the kubelet also runs copies of manifests: {', '.join(paths)}"
         evidence = (
             "the kubelet reads every file there whose name has no leading dot; a freeze or a restore is refused"
         )
         yield Finding(
-            "second-manifest", "WARN", message, evidence, format_manifest_removal(case.settings, name, paths)
+            "second-manifest", "WARN", message, evidence, advise_manifest_removal(case.settings, name, paths)
         )
 
 
@@ -116,13 +123,14 @@ def diagnose_control_plane_certificates(case: DiagnosisContext) -> Iterator[Find
                     evidence = (
                         "every server rejects this certificate: the control plane on this node cannot start with it"
                     )
-                aid = (
-                    format_rotation_command(case.name)
+                renewal = get_process(get_api_server_process(case)).advise_renewal(path)
+                advice = (
+                    advise_rotation(case.name)
                     if path in for_etcd
-                    else f"{case.at(name)} {format_renewal_command(get_api_server_process(case), path)}"
+                    else case.advise_on_node(name, renewal.command, comment=renewal.comment)
                 )
                 level: Literal["FAIL", "WARN"] = "FAIL" if expired else "WARN"
-                yield Finding("control-plane-certificate", level, f"{name}: {said}", evidence, aid)
+                yield Finding("control-plane-certificate", level, f"{name}: {said}", evidence, advice)
 
 
 def get_api_server_process(case: DiagnosisContext) -> str:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
 
+from quorate.advice import Advice, decode_advice
 from quorate.engine.plan import RecoveryOption
 from quorate.inventory.remedy_policy import FaultKind
 
@@ -17,10 +18,14 @@ class Remedy:
     member: str
     runbook: str
     mode: str  # propose | act
-    command: str
+    advice: Advice
     steps: tuple[str, ...]
     earliest_at: datetime | None = None  # when the daemon may start it; None if no daemon has seen the fault
     waits_for: str = ""  # the guards or gates that kept the daemon from starting it at its last look
+
+    @property
+    def command(self) -> str:
+        return str(self.advice)
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,14 +34,16 @@ class Finding:
     level: Literal["FAIL", "WARN", "NOTE"]  # a NOTE is advice: nothing is broken, and it changes no exit code
     message: str
     evidence: str
-    next: str
+    advice: Advice
     ways: tuple[RecoveryOption, ...] = ()  # recovery options, the least loss first
     remedy: Remedy | None = None
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "advice", decode_advice(self.advice) if type(self.advice) is str else self.advice)
 
-def format_page_command(alert: str) -> str:
-    """Format the command that prints an alert's page, for repairs that have no runbook yet."""
-    return f"quorate page {alert}"
+    @property
+    def next(self) -> str:
+        return str(self.advice)
 
 
 def join_names(names: Iterable[str]) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import TypeVar
 
+from quorate.advice import advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.node.probe import NodeState, UnitState
@@ -44,20 +45,22 @@ def exclude_nodes(case: DiagnosisContext, out: Collection[str]) -> DiagnosisCont
 def diagnose_left_out_nodes(case: DiagnosisContext) -> Iterator[Finding]:
     """Report what each left-out node does now, and how to bring it back into the cluster."""
     for name, operation in sorted(case.seen.left_out_by.items()):
-        node, again = case.seen.nodes.get(name), f"quorate replace-member {case.name} {name}"
+        node, again = case.seen.nodes.get(name), advise("replace-member", case.name, name)
         out = f"{operation} left out {name}"
         if not isinstance(node, NodeState):
             evidence = (
                 f"when it answers, its etcd and control plane are stopped; then `{again}` makes it a member again"
             )
-            aid = f"quorate doctor {case.name}"
-            yield Finding("left-out", "WARN", f"{out}, and it does not answer", evidence, aid)
+            advice = advise("doctor", case.name)
+            yield Finding("left-out", "WARN", f"{out}, and it does not answer", evidence, advice)
         elif running := list_running_processes(case, node):
             evidence = (
                 f"{', '.join(running)} runs there with the data from before the restore; the daemon stops it as "
                 "soon as it detects it: start a daemon if none runs"
             )
-            yield Finding("left-out", "FAIL", f"{out}, and its processes run again", evidence, "quorate up --detach")
+            yield Finding(
+                "left-out", "FAIL", f"{out}, and its processes run again", evidence, advise("up", "--detach")
+            )
         else:
             evidence = "it answers; its etcd and control plane are stopped and hold the data from before the restore"
             yield Finding("left-out", "WARN", f"{out}, and it is not a member", evidence, again)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.cluster.outage_causes import OutageCause
 from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer
@@ -16,16 +17,18 @@ def find_lost_file_causes(cluster: str, settings: Cluster, seen: ClusterState) -
         if not isinstance(seen.etcd.get(name), NoAnswer) or not {settings.etcd.process, *node.signs.absent} & {*lost}:
             continue
         gone = f"{', '.join(lost)} {'are' if len(lost) > 1 else 'is'} missing"
-        if command := format_lay_command(cluster, settings, seen, name):
-            yield OutageCause(name, "files", f"{gone}; a backup contains the files", command)
+        if advice := advise_lay(cluster, settings, seen, name):
+            yield OutageCause(name, "files", f"{gone}; a backup contains the files", advice)
         elif settings.etcd.process in lost:
             yield OutageCause(
-                name, "files", f"{gone}, and no backup contains the files", "quorate page replace-member"
+                name, "files", f"{gone}, and no backup contains the files", advise("page", "replace-member")
             )
 
 
-def format_lay_command(cluster: str, settings: Cluster, seen: ClusterState, name: str) -> str:
-    """Format the command that lays a node's missing files; "" if none are missing or no backup has them."""
+def advise_lay(cluster: str, settings: Cluster, seen: ClusterState, name: str) -> Advice:
+    """Advise to lay a node's missing files; no advice if none are missing or no backup has them."""
     lost = find_lost_files(settings, seen.reachable[name])
     backup = find_fullest_backup(seen.manifests, seen, name, lost) if lost else None
-    return f"quorate lay {cluster} --node {name}" if backup and list_files_in_backup(backup, name, lost) else ""
+    return (
+        advise("lay", cluster, "--node", name) if backup and list_files_in_backup(backup, name, lost) else NO_ADVICE
+    )

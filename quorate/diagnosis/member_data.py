@@ -6,6 +6,7 @@ A start does not help such a member. The others have the data.
 import re
 from collections.abc import Iterator
 
+from quorate.advice import advise
 from quorate.cluster.deleted_data import find_ending_members, is_quorum_ending
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
@@ -43,8 +44,8 @@ def diagnose_data_mismatch(case: DiagnosisContext) -> Iterator[Finding]:
             f"{'; '.join(differing)}; found by backup {newest.id}. A client reads different values from different "
             "members"
         )
-        aid = f"quorate replace-member {case.name} --odd-one-out"
-        yield Finding("data-differs", "FAIL", "the members hold different data", evidence, aid)
+        advice = advise("replace-member", case.name, "--odd-one-out")
+        yield Finding("data-differs", "FAIL", "the members hold different data", evidence, advice)
 
 
 def diagnose_deleted_data(case: DiagnosisContext) -> Iterator[Finding]:
@@ -61,11 +62,11 @@ def diagnose_deleted_data(case: DiagnosisContext) -> Iterator[Finding]:
             f"{case.settings.etcd.data_dir} is empty; {name} still serves from its open files and will stop "
             "within a minute. Do NOT restart it: the files are lost when the process ends"
         )
-        aid = f"quorate replace-member {case.name} {name}"
+        advice = advise("replace-member", case.name, name)
         if is_quorum_ending(case.settings, case.seen):
             evidence = f"{evidence}. The quorum will be lost too"
-            aid = f"quorate restore {case.name} --from-member {choose_best_member(case, ending)}"
-        yield Finding("data-deleted", "FAIL", f"the data of {name} was deleted while etcd runs", evidence, aid)
+            advice = advise("restore", case.name, "--from-member", choose_best_member(case, ending))
+        yield Finding("data-deleted", "FAIL", f"the data of {name} was deleted while etcd runs", evidence, advice)
 
 
 def choose_best_member(case: DiagnosisContext, ending: frozenset[str]) -> str:

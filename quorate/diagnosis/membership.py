@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from quorate.advice import advise
 from quorate.cluster.history import find_impostor_evidence
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
@@ -37,14 +38,14 @@ def diagnose_future_members(case: DiagnosisContext) -> Iterator[Finding]:
     present = exclude_left_out_nodes(case)
     if names := find_future_members(present):
         pairs = 2 * len(names) == len(present.settings.members)
-        command = f"quorate {'migrate' if pairs else 'scale'} {case.name} --dry-run"
+        advice = advise("migrate" if pairs else "scale", case.name, "--dry-run")
         evidence = "a restore would make them members. Let new nodes join, and delete those that have left"
         yield Finding(
             "not-a-member",
             "WARN",
             f"the inventory lists {join_names(names)}, the cluster does not",
             evidence,
-            command,
+            advice,
         )
 
 
@@ -63,7 +64,7 @@ def diagnose_learners(case: DiagnosisContext) -> Iterator[Finding]:
             "WARN",
             f"{name} is a learner without a vote",
             evidence,
-            f"quorate scale {case.name} --remove {name}",
+            advise("scale", case.name, "--remove", name),
         )
 
 
@@ -74,13 +75,13 @@ def diagnose_moved_members(case: DiagnosisContext) -> Iterator[Finding]:
         node, wanted = case.seen.reachable.get(member.name), ",".join(member.peer_urls)
         if node and case.has_data(node) and not is_same_value(rows.get(member.name, wanted), wanted):
             evidence = f"the cluster has it at {rows[member.name]}, the inventory at {wanted}"
-            command = f"quorate update-member {case.name} {member.name} --dry-run"
+            advice = advise("update-member", case.name, member.name, "--dry-run")
             yield Finding(
-                "member-moved", "NOTE", f"{member.name} has another address in the inventory", evidence, command
+                "member-moved", "NOTE", f"{member.name} has another address in the inventory", evidence, advice
             )
 
 
 def diagnose_zones(case: DiagnosisContext) -> Iterator[Finding]:
     if said := describe_deciding_zones([each.zone or "" for each in case.settings.members]):
         evidence = "with members in three zones the cluster survives the loss of any one"
-        yield Finding("zone-majority", "NOTE", said, evidence, "quorate page migrate")
+        yield Finding("zone-majority", "NOTE", said, evidence, advise("page", "migrate"))

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
+from quorate.advice import Advice
 from quorate.diagnosis.finding import Finding
 from quorate.engine.plan import RecoveryOption
 from quorate.inventory.fields import MEMBER_NAME
@@ -15,8 +16,8 @@ def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     """Merge findings, in the order of the first of each kind. The first member's command names the others."""
     groups: dict[object, list[tuple[str, Finding]]] = {}
     for number, finding in enumerate(findings):
-        member, said = split_member_prefix(finding.message)
-        alike = (finding.id, finding.level, said, finding.evidence) if member and not finding.ways else number
+        member, text = split_member_prefix(finding.message)
+        alike = (finding.id, finding.level, text, finding.evidence) if member and not finding.ways else number
         groups.setdefault(alike, []).append((member, finding))
     return tuple(merge_finding_group(group) for group in groups.values())
 
@@ -26,8 +27,8 @@ def merge_options(ways: Iterable[RecoveryOption]) -> tuple[RecoveryOption, ...]:
     groups: dict[object, list[tuple[str, RecoveryOption]]] = {}
     for number, way in enumerate(ways):
         before, _, cause = way.what.partition(": ")
-        member, said = split_member_prefix(cause)
-        alike = (way.id, before, said, way.loses) if member and member == way.member else number
+        member, text = split_member_prefix(cause)
+        alike = (way.id, before, text, way.loses) if member and member == way.member else number
         groups.setdefault(alike, []).append((member, way))
     return tuple(merge_option_group(group) for group in groups.values())
 
@@ -43,8 +44,10 @@ def merge_finding_group(group: list[tuple[str, Finding]]) -> Finding:
     if len(group) == 1:
         return replace(first, ways=merge_options(first.ways)) if first.ways else first
     message = f"{', '.join(names)}: {split_member_prefix(first.message)[1]}"
-    same = len({finding.next for _, finding in group}) == 1
-    return replace(first, message=message, next=first.next if same else add_other_members(first.next, names[1:]))
+    same = len({finding.advice for _, finding in group}) == 1
+    return replace(
+        first, message=message, advice=first.advice if same else add_other_members(first.advice, names[1:])
+    )
 
 
 def merge_option_group(group: list[tuple[str, RecoveryOption]]) -> RecoveryOption:
@@ -53,9 +56,10 @@ def merge_option_group(group: list[tuple[str, RecoveryOption]]) -> RecoveryOptio
         return first
     before, _, cause = first.what.partition(": ")
     what = f"{before}: {', '.join(names)}: {split_member_prefix(cause)[1]}"
-    return replace(first, what=what, command=add_other_members(first.command, names[1:]))
+    return replace(first, what=what, command=str(add_other_members(first.advice, names[1:])))
 
 
-def add_other_members(command: str, others: list[str]) -> str:
-    """Append a shell comment that names the other members."""
-    return f"{command}{'; ' if '  # ' in command else '  # '}the same on {', '.join(others)}"
+def add_other_members(advice: Advice, others: list[str]) -> Advice:
+    """Name the other members at the end of the comment."""
+    comments = filter(None, (advice.comment, f"the same on {', '.join(others)}"))
+    return replace(advice, comment="; ".join(comments))

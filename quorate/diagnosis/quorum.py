@@ -1,19 +1,19 @@
 """Findings about quorum and membership: lost members, foreign data, frozen and claimed clusters."""
 
-import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
+from quorate.advice import advise
 from quorate.cluster import history, late_answers, unreadable_members
-from quorate.cluster.outage_causes import format_rotation_command
+from quorate.cluster.outage_causes import advise_rotation
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis import timeouts
-from quorate.diagnosis.context import DiagnosisContext, format_log_command
+from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_recovery_options, find_thaw_problem
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
-from quorate.node.static_pod import FROZEN_STATE
+from quorate.node.process_kind import FROZEN_STATE
 
 
 def get_quorum_state(case: DiagnosisContext) -> str:
@@ -35,7 +35,7 @@ def diagnose_outage_causes(case: DiagnosisContext) -> Iterator[Finding]:
         "it would also keep a restored cluster down, and removing it loses no data: remove it first, then look again"
     )
     for cause in case.causes:
-        yield Finding("cause-not-removed", "FAIL", str(cause), evidence, cause.remedy)
+        yield Finding("cause-not-removed", "FAIL", str(cause), evidence, cause.advice)
 
 
 def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
@@ -43,7 +43,7 @@ def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
         message = "this is not the original cluster: the serving members are younger, or were replaced by a restore"
         meant = f"If you replaced the cluster on purpose: `quorate backup {case.name} --accept 'why'`"
         stop = f"{evidence}. {format_freeze_advice(case)}. {meant}"
-        yield Finding("impostor", "FAIL", message, stop, f"quorate freeze {case.name}")
+        yield Finding("impostor", "FAIL", message, stop, advise("freeze", case.name))
 
 
 def diagnose_mixed_cluster_ids(case: DiagnosisContext) -> Iterator[Finding]:
@@ -56,10 +56,10 @@ def diagnose_mixed_cluster_ids(case: DiagnosisContext) -> Iterator[Finding]:
     evidence = ", ".join(f"{name} in {etcd.cluster_id}" for name, etcd in sorted(case.seen.answering.items()))
     message = "the members are in different clusters"
     if found := tuple(way for way in find_recovery_options(case) if way.id == "replace-member"):
-        yield Finding("mixed-ids", "FAIL", message, f"{evidence}; a majority serves", found[0].command, found)
+        yield Finding("mixed-ids", "FAIL", message, f"{evidence}; a majority serves", found[0].advice, found)
         return
     yield Finding(
-        "mixed-ids", "FAIL", message, f"{evidence}. {format_freeze_advice(case)}", f"quorate freeze {case.name}"
+        "mixed-ids", "FAIL", message, f"{evidence}. {format_freeze_advice(case)}", advise("freeze", case.name)
     )
 
 
@@ -84,15 +84,15 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
                 f"{evidence}; after a thaw they would run beside a cluster that is not the original one: freeze that "
                 "one too"
             )
-            yield Finding(FROZEN_STATE, "FAIL", message, harm, f"quorate freeze {case.name}")
+            yield Finding(FROZEN_STATE, "FAIL", message, harm, advise("freeze", case.name))
             return
         if harm := find_thaw_problem(case):
             found = find_recovery_options(case)
-            aid = found[0].command if found else f"quorate plan restore {case.name}"
-            yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}; do not thaw it: {harm}", aid, found)
+            advice = found[0].advice if found else advise("plan restore", case.name)
+            yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}; do not thaw it: {harm}", advice, found)
             return
         restores = f"; to restore from a backup instead: quorate plan restore {case.name}"
-        yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}{restores}", f"quorate thaw {case.name}")
+        yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}{restores}", advise("thaw", case.name))
 
 
 def diagnose_claimed(case: DiagnosisContext) -> Iterator[Finding]:
@@ -102,7 +102,7 @@ def diagnose_claimed(case: DiagnosisContext) -> Iterator[Finding]:
             f"{case.settings.lock_dir}/{case.name}/claim on the nodes names it; if it was aborted or no record of "
             f"it is left: quorate adopt {case.name}"
         )
-        yield Finding("claimed", "WARN", message, evidence, f"quorate watch {case.claim}")
+        yield Finding("claimed", "WARN", message, evidence, advise("watch", case.claim))
 
 
 def mark_claim_running(claimed: Finding, case: DiagnosisContext) -> Finding:
@@ -130,8 +130,8 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         renews = (
             unreadable_members.has_own_certificate_expired(case.settings, seen) and not case.settings.distribution
         )
-        remedy = format_rotation_command(case.name) if renews else f"quorate doctor {case.name}"
-        yield Finding("unreadable", "FAIL", message, evidence, remedy)
+        advice = advise_rotation(case.name) if renews else advise("doctor", case.name)
+        yield Finding("unreadable", "FAIL", message, evidence, advice)
         return
     missing = (*case.gone.values(), *describe_unknown_voters(case))
     evidence = "; ".join(missing) or "every member answers, but none serves a linearizable read"
@@ -142,12 +142,12 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
             f"({', '.join(sorted(seen.unreachable))})"
         )
         warning = "do NOT restore before you know that these machines are off: they may be serving clients"
-        command = timeouts.format_longer_inspection(case) if undecided else f"quorate doctor {case.name}"
-        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", command)
+        advice = timeouts.advise_longer_inspection(case) if undecided else advise("doctor", case.name)
+        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice)
         return
     message, found = f"quorum is lost: {answer}", find_recovery_options(case)
-    aid = found[0].command if found else f"quorate doctor {case.name}"
-    yield Finding("quorum-lost", "FAIL", message, evidence, aid, found)
+    advice = found[0].advice if found else advise("doctor", case.name)
+    yield Finding("quorum-lost", "FAIL", message, evidence, advice, found)
 
 
 def count_answering_voters(seen: ClusterState) -> int:
@@ -188,9 +188,9 @@ def diagnose_unknown_voters(case: DiagnosisContext) -> Iterator[Finding]:
     evidence = list(describe_unknown_voters(case))
     if new := [name for name, row in find_inventory_rows(case).items() if not row and name not in seen.left_out_by]:
         evidence.append(f"`scale` would also add {', '.join(new)}, which has not joined")
-    removals = shlex.join(word for row in unknown for word in ("--remove", row.name or row.id))
-    command = f"quorate scale {case.name} {removals} --dry-run  # or add the missing member to the inventory"
-    yield Finding("voter-unknown", "WARN", message, "; ".join(evidence), command)
+    removals = (word for row in unknown for word in ("--remove", row.name or row.id))
+    advice = advise("scale", case.name, *removals, "--dry-run", comment="or add the missing member to the inventory")
+    yield Finding("voter-unknown", "WARN", message, "; ".join(evidence), advice)
 
 
 def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
@@ -209,9 +209,9 @@ def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
             f"{instead}. The other members serve: do NOT restore, that would discard the data of a working cluster"
         )
         way = by_member.get(name)
-        aid = way.command if way else f"{case.at(name)} {format_log_command(case.settings.etcd.process)}"
+        advice = way.advice if way else case.advise_on_node(name, case.process.format_log_command())
         yield Finding(
-            "member-lost", "FAIL", f"{name} is lost, the quorum holds", evidence, aid, (way,) if way else ()
+            "member-lost", "FAIL", f"{name} is lost, the quorum holds", evidence, advice, (way,) if way else ()
         )
 
 

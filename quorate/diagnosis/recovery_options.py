@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from quorate.cluster.data_source import MemberHoldings, MemberSource, find_member_source
-from quorate.cluster.data_source import describe_member_losses as left_behind
+from quorate.advice import Advice, advise
+from quorate.cluster.data_source import MemberHoldings, MemberSource, describe_member_losses, find_member_source
 from quorate.cluster.history import (
     ClusterHistory,
     MemberData,
@@ -17,20 +17,20 @@ from quorate.cluster.history import (
 )
 from quorate.cluster.state import ClusterState
 from quorate.cluster.unreadable_members import find_unreadable_members, is_member_hanging
-from quorate.diagnosis.context import (
-    DiagnosisContext,
-    format_log_command,
-    format_restart_command,
-    format_start_command,
-)
-from quorate.diagnosis.lost_files import format_lay_command
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem
-from quorate.diagnosis.startup import START_WAIT_S, format_wait_command, is_member_starting, list_restarting_members
+from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.plan import NO_LOSS, RecoveryOption
 from quorate.errors import BadInput, NoAnswer
 from quorate.restore.outage import format_age_limit
 from quorate.runbooks.restore import describe_backup_losses
+
+
+def build_option(option_id: str, what: str, loses: str, advice: Advice, member: str = "") -> RecoveryOption:
+    """Build an option. It travels in payloads, so it holds its advice as text."""
+    return RecoveryOption(option_id, what, loses, str(advice), member)
 
 
 def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
@@ -50,13 +50,11 @@ def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
 
 def offer_file_restore(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     """Offer to lay missing files first: without them a restore is refused and a control plane does not start."""
-    known = {cause.remedy for cause in case.causes}
+    known = {cause.advice for cause in case.causes}
     for name in sorted(case.seen.reachable):
-        command = format_lay_command(case.name, case.settings, case.seen, name)
-        if command and command not in known:
-            yield RecoveryOption(
-                "lay", f"restore the files that {name} has lost from a backup", NO_LOSS, command, name
-            )
+        advice = advise_lay(case.name, case.settings, case.seen, name)
+        if advice and advice not in known:
+            yield build_option("lay", f"restore the files that {name} has lost from a backup", NO_LOSS, advice, name)
 
 
 def find_majority_cluster_id(seen: ClusterState) -> str:
@@ -79,11 +77,11 @@ def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     yield from (offer_longer_look(case, name) for name in slow)
     for name in sorted({*case.gone, *apart} - set(slow)):
         if name in case.seen.unreachable:
-            yield RecoveryOption(
-                "reach", f"find out why {name} does not answer", NO_LOSS, f"quorate doctor {case.name}", name
+            yield build_option(
+                "reach", f"find out why {name} does not answer", NO_LOSS, advise("doctor", case.name), name
             )
         elif mine := [cause for cause in case.causes if cause.member == name]:
-            yield RecoveryOption("remove-cause", f"remove the cause: {mine[0]}", NO_LOSS, mine[0].remedy, name)
+            yield build_option("remove-cause", f"remove the cause: {mine[0]}", NO_LOSS, mine[0].advice, name)
         elif name in apart:
             yield offer_replacement(case, name, f"which is in another cluster, {apart[name]}")
         elif case.wiped(name):
@@ -97,20 +95,20 @@ def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
         elif name in list_restarting_members(case):
             yield offer_waiting(case, (name,))
         else:
-            log = f"{case.at(name)} {format_log_command(case.settings.etcd.process)}"
-            yield RecoveryOption("look", f"read in the log why {name} does not start", NO_LOSS, log, name)
+            log = case.advise_on_node(name, case.process.format_log_command())
+            yield build_option("look", f"read in the log why {name} does not start", NO_LOSS, log, name)
 
 
 def offer_lossless(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     if case.frozen and not find_thaw_problem(case):
-        yield RecoveryOption(
+        yield build_option(
             "thaw",
             "thaw the cluster: the processes that ran before the freeze start again",
             NO_LOSS,
-            f"quorate thaw {case.name}",
+            advise("thaw", case.name),
         )
     for cause in case.causes:
-        yield RecoveryOption("remove-cause", f"remove the cause: {cause}", NO_LOSS, cause.remedy, cause.member)
+        yield build_option("remove-cause", f"remove the cause: {cause}", NO_LOSS, cause.advice, cause.member)
     yield from offer_unstarted_voters(case)
     if names := find_startable_members(case):
         yield offer_start(case, names)
@@ -118,8 +116,10 @@ def offer_lossless(case: DiagnosisContext) -> Iterator[RecoveryOption]:
         yield offer_waiting(case, names)
     elif names := find_hanging_members(case):
         what = f"restart {', '.join(names)}, whose etcd runs but does not answer"
-        command = f"{case.at(names[0])} {format_restart_command(case.unit(case.seen.reachable[names[0]]))}"
-        yield RecoveryOption("restart", what, NO_LOSS, command, names[0])
+        advice = case.advise_on_node(
+            names[0], case.process.format_restart_command(case.unit(case.seen.reachable[names[0]]))
+        )
+        yield build_option("restart", what, NO_LOSS, advice, names[0])
 
 
 def offer_unstarted_voters(case: DiagnosisContext) -> Iterator[RecoveryOption]:
@@ -128,7 +128,7 @@ def offer_unstarted_voters(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     if urls and len(urls) + len(list_serving_members(case.seen)) >= case.seen.quorum:
         what = f"start the member at {', '.join(urls)}, which was added as a voter and never started"
         how = f"after you started etcd at {urls[0]} with --initial-cluster-state=existing"
-        yield RecoveryOption("start-added", what, NO_LOSS, f"quorate inspect {case.name}  # {how}")
+        yield build_option("start-added", what, NO_LOSS, advise("inspect", case.name, comment=how))
 
 
 def find_hanging_members(case: DiagnosisContext) -> tuple[str, ...]:
@@ -171,23 +171,19 @@ def offer_start(case: DiagnosisContext, names: tuple[str, ...]) -> RecoveryOptio
 
     etcd becomes ready only with a quorum. If one more member is not enough, the command does not wait for it.
     """
-    what, start = (
-        f"start {', '.join(names)}, which is stopped and has its data",
-        format_start_command(case.settings.etcd.process),
-    )
-    if len(case.seen.answering) + 1 < case.seen.quorum:
-        start = start.replace("systemctl start", "systemctl start --no-block", 1)
-    return RecoveryOption("start", what, NO_LOSS, f"{case.at(names[0])} {start}", names[0])
+    what = f"start {', '.join(names)}, which is stopped and has its data"
+    start = case.process.format_start_command(wait=len(case.seen.answering) + 1 >= case.seen.quorum)
+    return build_option("start", what, NO_LOSS, case.advise_on_node(names[0], start), names[0])
 
 
 def offer_waiting(case: DiagnosisContext, names: tuple[str, ...]) -> RecoveryOption:
     what = f"wait up to {START_WAIT_S / 60:.0f} minutes: etcd is being started on {', '.join(names)}"
-    return RecoveryOption("wait", what, NO_LOSS, format_wait_command(case), names[0])
+    return build_option("wait", what, NO_LOSS, advise_waiting(case), names[0])
 
 
 def offer_replacement(case: DiagnosisContext, name: str, why: str) -> RecoveryOption:
     what = f"replace {name}, {why}: it rejoins with an empty directory while the others serve"
-    return RecoveryOption("replace-member", what, NO_LOSS, f"quorate replace-member {case.name} {name}", name)
+    return build_option("replace-member", what, NO_LOSS, advise("replace-member", case.name, name), name)
 
 
 def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
@@ -213,8 +209,8 @@ def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
         return None
     name = max(sorted(slow), key=lambda each: seen.answering[each].revision if each in seen.answering else 0)
     what = f"restore from {name}, whose node is slow: its data is compared when the restore is planned"
-    command = f"quorate restore {case.name} --from-member {name}"
-    return RecoveryOption("from-member", what, f"every write that {name} does not hold", command, name)
+    advice = advise("restore", case.name, "--from-member", name)
+    return build_option("from-member", what, f"every write that {name} does not hold", advice, name)
 
 
 def offer_hanging_member(
@@ -244,8 +240,8 @@ def offer_hanging_member(
     what = (
         f"freeze the cluster, then restore from {best.member}, which has its data but cannot answer without a quorum"
     )
-    return RecoveryOption(
-        "freeze", what, f"every write that {best.member} does not hold", f"quorate freeze {case.name}", best.member
+    return build_option(
+        "freeze", what, f"every write that {best.member} does not hold", advise("freeze", case.name), best.member
     )
 
 
@@ -259,8 +255,8 @@ def offer_member_restore(case: DiagnosisContext, source: MemberSource, holdings:
     name, at = source.member, f"answers at revision {holdings.revision}"
     stopped = "has lost its write-ahead log" if holdings.unread else "is stopped and has its data"
     what = f"restore from {name}, which {at if holdings.revision else stopped}"
-    loses = "; ".join(left_behind(source, holdings, case.seen))
-    return RecoveryOption("from-member", what, loses, f"quorate restore {case.name} --from-member {name}", name)
+    loses = "; ".join(describe_member_losses(source, holdings, case.seen))
+    return build_option("from-member", what, loses, advise("restore", case.name, "--from-member", name), name)
 
 
 def choose_restore_member(case: DiagnosisContext) -> tuple[MemberSource, MemberHoldings] | None:
@@ -321,9 +317,9 @@ def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:
     if newest.outcome != "verified":
         which = f"{which.replace('verified', 'usable')} ({newest.outcome})"
     what = f"restore {newest.id}, {which}, {age} old"
-    return RecoveryOption(
+    return build_option(
         "backup",
         what,
         "; ".join(describe_backup_losses(newest, case.seen, case.now.timestamp())),
-        f"quorate restore {case.name}",
+        advise("restore", case.name),
     )

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from quorate.advice import advise
 from quorate.cluster.outage_causes import list_etcd_certificates
 from quorate.diagnosis.certificate_expiry import needs_new_authority
 from quorate.diagnosis.cluster_size import is_fragmented
@@ -67,14 +68,14 @@ def classify_lost_member(case: DiagnosisContext, way: str, name: str) -> FaultKi
 
 def build_remedy(case: DiagnosisContext, fault: FaultKind, member: str) -> Remedy:
     runbook = get_runbook(REMEDIES[fault][0])
-    command, steps = f"quorate {runbook.name} {case.name} {member}".rstrip(), runbook.steps
+    advice, steps = advise(runbook.name, case.name, *filter(None, (member,))), runbook.steps
     if fault is FaultKind.LEARNER:
-        command = f"quorate scale {case.name} --remove {member}"
+        advice = advise("scale", case.name, "--remove", member)
         steps = tuple(step for step in steps if step.key not in JOINING_STEPS)
     if fault is FaultKind.MACHINE_GONE:
-        command += "  # if it is gone for good and has a new host in the inventory"
+        advice = advice.with_comment("if it is gone for good and has a new host in the inventory")
     mode = case.settings.remedy_policy.get_mode(fault)
-    return Remedy(fault, member, runbook.name, mode, command, tuple(step.key for step in steps))
+    return Remedy(fault, member, runbook.name, mode, advice, tuple(step.key for step in steps))
 
 
 def attach_remedies(case: DiagnosisContext, findings: list[Finding]) -> list[Finding]:
@@ -83,7 +84,7 @@ def attach_remedies(case: DiagnosisContext, findings: list[Finding]) -> list[Fin
     def attach(finding: Finding) -> Finding:
         fitting = (each for each in remedies if finding.id in REMEDIES[each.fault][1])
         about = (
-            each for each in fitting if each.command == finding.next or finding.message.startswith(f"{each.member} ")
+            each for each in fitting if each.advice == finding.advice or finding.message.startswith(f"{each.member} ")
         )
         return replace(finding, remedy=next(about, None))
 

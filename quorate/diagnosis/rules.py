@@ -4,8 +4,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Literal
 
+from quorate.advice import advise
 from quorate.cluster.late_answers import list_undecided
-from quorate.cluster.outage_causes import format_space_command, list_etcd_certificates
+from quorate.cluster.outage_causes import advise_freeing_space, list_etcd_certificates
 from quorate.diagnosis import (
     certificate_expiry,
     cluster_size,
@@ -24,7 +25,7 @@ from quorate.diagnosis.merge import merge_findings
 from quorate.diagnosis.remedies import attach_remedies
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.probe import NodeState
-from quorate.node.static_pod import FROZEN_STATE
+from quorate.node.process_kind import FROZEN_STATE
 from quorate.restore.environment_gates import (
     QUOTA_PART_MAX,
     check_clock_skew,
@@ -54,15 +55,15 @@ def diagnose_alarms(case: DiagnosisContext) -> Iterator[Finding]:
             evidence = (
                 f"raised by {', '.join(who)}: etcd refuses writes until space is freed and the alarm is disarmed"
             )
-            aid = format_space_command(case.settings, case.name)
-            yield Finding("nospace", "FAIL", "etcd is out of space (alarm NOSPACE); do NOT restore", evidence, aid)
+            advice = advise_freeing_space(case.settings, case.name)
+            yield Finding("nospace", "FAIL", "etcd is out of space (alarm NOSPACE); do NOT restore", evidence, advice)
         else:
             evidence = f"raised by {', '.join(who)}"
-            aid = f"quorate snapshots ls {case.name}  # find one from before the alarm"
+            advice = advise("snapshots ls", case.name, comment="find one from before the alarm")
             if len(who) == 1 and quorum.has_agreed_leader(case):
                 member = next((m.name for m in case.settings.members if m.name in who), "--odd-one-out")
-                aid = f"quorate plan replace-member {case.name} {member}"
-            yield Finding(kind.lower(), "FAIL", f"etcd has raised the alarm {kind}", evidence, aid)
+                advice = advise("plan replace-member", case.name, member)
+            yield Finding(kind.lower(), "FAIL", f"etcd has raised the alarm {kind}", evidence, advice)
 
 
 def get_member_name(case: DiagnosisContext, member_id: str) -> str:
@@ -77,7 +78,7 @@ def diagnose_silent_nodes(case: DiagnosisContext) -> Iterator[Finding]:
     for name, silence in sorted(case.seen.unreachable.items()):
         if name not in case.gone and name not in undecided:
             message = f"{name} cannot be inspected, although its etcd answers"
-            yield Finding("node-unreachable", "WARN", message, silence.reason, f"quorate doctor {case.name}")
+            yield Finding("node-unreachable", "WARN", message, silence.reason, advise("doctor", case.name))
 
 
 def diagnose_quota(case: DiagnosisContext) -> Iterator[Finding]:
@@ -90,15 +91,15 @@ def diagnose_quota(case: DiagnosisContext) -> Iterator[Finding]:
                 f"{size:.1f} of {limit:.1f} MiB; {used:.1f} MiB hold data and its old revisions. A compaction "
                 "removes the old revisions, and a defragmentation then frees the space"
             )
-            aid = format_space_command(case.settings, case.name)
+            advice = advise_freeing_space(case.settings, case.name)
             level: Literal["FAIL", "WARN"] = "FAIL" if etcd.db_bytes > QUOTA_PART_CRITICAL * quota_bytes else "WARN"
-            yield Finding("quota", level, f"the database of {name} fills {part} % of its quota", evidence, aid)
+            yield Finding("quota", level, f"the database of {name} fills {part} % of its quota", evidence, advice)
 
 
 def diagnose_clock_skew(case: DiagnosisContext) -> Iterator[Finding]:
     if evidence := check_clock_skew(case.settings, case.seen):
         message, _, each = evidence.partition(": ")
-        yield Finding("clock-skew", "WARN", message, each, f"quorate doctor {case.name}")
+        yield Finding("clock-skew", "WARN", message, each, advise("doctor", case.name))
 
 
 def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
@@ -109,20 +110,20 @@ def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
             for said in find_certificate_problems(case.settings, member, node, case.seen):
                 evidence = "without a valid one the member cannot talk to other members or to clients"
                 path = said.split()[0]
-                aid = certificate_expiry.format_etcd_renewal(case, member.name, path, files[path])
-                yield Finding("certificate", "WARN", f"{member.name}: {said}", evidence, aid)
+                advice = certificate_expiry.advise_etcd_renewal(case, member.name, path, files[path])
+                yield Finding("certificate", "WARN", f"{member.name}: {said}", evidence, advice)
 
 
 def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     if case.seen.store:
         message = "the backup store cannot be read"
         copies = case.settings.backup.copies
-        instead = f"quorate snapshots ls {case.name} --store {copies[0]}" if copies else f"quorate doctor {case.name}"
+        instead = advise("snapshots ls", case.name, "--store", copies[0]) if copies else advise("doctor", case.name)
         yield Finding("store-unreachable", "FAIL", message, case.seen.store, instead)
         return
     objectives = case.settings.objectives
     allowed_s = objectives.rpo if objectives else LATE_FACTOR * case.settings.backup.expected_s
-    take = f"quorate backup {case.name}" if case.seen.has_quorum else f"quorate snapshots ls {case.name}"
+    take = advise("backup", case.name) if case.seen.has_quorum else advise("snapshots ls", case.name)
     if case.claim:
         return  # until the operation ends, its new cluster id is not on record
     if (newest := case.newest) is None:
@@ -134,15 +135,15 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     for untrusted in case.seen.list_passed_over(newest):
         message = f"{untrusted.manifest.id} does not count: no signer listed in `trust` has signed it"
         evidence = ". ".join(filter(None, (untrusted.reason, untrusted.format_trust_advice(case.settings.trust))))
-        yield Finding("manifest-unsigned", "FAIL", message, evidence, f"quorate doctor {case.name}")
+        yield Finding("manifest-unsigned", "FAIL", message, evidence, advise("doctor", case.name))
     if case.seen.manifests and (why := case.seen.quarantined.get(case.seen.manifests[-1].id)):
         good = f"; the newest that counts is {newest.id}" if newest else "; none counts"
         message = f"{case.seen.manifests[-1].id} does not count: it is quarantined"
         yield Finding("backup-quarantined", "FAIL", message, why + good, take)
     if case.seen.manifests and not (last := case.seen.manifests[-1]).counts:
         message = f"{last.id} does not count: it does not look like a backup of this cluster"
-        meant = f"if the cluster shrank on purpose: quorate backup {case.name} --accept 'why'"
-        look = f"quorate snapshots ls {case.name}  # {meant}"
+        accept = advise(f"backup {case.name} --accept 'why'")
+        look = advise("snapshots ls", case.name, comment="if the cluster shrank on purpose", then=accept)
         yield Finding("backup-suspect", "FAIL", message, "; ".join(last.findings), look)
 
 
@@ -157,11 +158,11 @@ def diagnose_restore_proofs(case: DiagnosisContext) -> Iterator[Finding]:
         last = f"the last proof was {age_s / 3600:.0f} hours ago" if proved else "no backup was ever proved"
         message = "no backup was proved by a restore within the allowed time"
         evidence = f"{last}; objectives.restore_proof is {format_setting_duration(allowed_s)}"
-        aid = f"quorate snapshots verify {case.name} --restore"
+        advice = advise("snapshots verify", case.name, "--restore")
         if case.settings.sandbox is None:
             evidence = f"{evidence}; the inventory has no sandbox to restore one in"
-            aid = "quorate config schema  # clusters.*.sandbox: a machine that belongs to no cluster"
-        yield Finding("restore-unproved", "WARN", message, evidence, aid)
+            advice = advise("config schema", comment="clusters.*.sandbox: a machine that belongs to no cluster")
+        yield Finding("restore-unproved", "WARN", message, evidence, advice)
 
 
 FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
@@ -225,9 +226,9 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         *attach_remedies(members, [finding for rule in FINDING_RULES for finding in rule(members)]),
     ]
     if case.claim:
-        found = [replace(finding, next=f"quorate watch {case.claim}") for finding in found]
+        found = [replace(finding, advice=advise("watch", case.claim)) for finding in found]
     if frozen := next((finding for finding in found if finding.id == FROZEN_STATE), None):
-        found = [replace(each, next=frozen.next) if each.id in STOPPED_FINDINGS else each for each in found]
+        found = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in found]
     ranked = sorted(found, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
     return merge_findings(ranked)
 

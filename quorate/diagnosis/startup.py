@@ -1,5 +1,6 @@
 """Recognize processes that are just starting. Nothing has to be mended then, and a freeze would do harm."""
 
+from quorate.advice import Advice, advise
 from quorate.cluster.control_plane import find_stopped_kubelets
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
@@ -10,6 +11,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.log_errors import reports_failure
 from quorate.node.probe import NodeState, UnitState
+from quorate.node.supervised_processes import get_process
 
 START_WAIT_S = 120.0  # a kubelet pauses 10, 20, 40, then 80 s before it starts a container again
 
@@ -59,7 +61,7 @@ def list_restarting_pods(case: DiagnosisContext, name: str) -> tuple[str, ...]:
     return tuple(
         each.role
         for each in case.settings.control_plane
-        if each.manifest and states.get(each.process) == "activating"
+        if get_process(each.process).is_run_by_kubelet and states.get(each.process) == "activating"
     )
 
 
@@ -72,5 +74,5 @@ def describe_awaited(case: DiagnosisContext) -> str:
     return ", ".join(awaited) or "a leader" * (electing and not any(each.alarms for each in seen.answering.values()))
 
 
-def format_wait_command(case: DiagnosisContext) -> str:
-    return f"quorate inspect {case.name} --wait"
+def advise_waiting(case: DiagnosisContext) -> Advice:
+    return advise("inspect", case.name, "--wait")

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from quorate.advice import Advice
 from quorate.cluster import late_answers
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
@@ -32,8 +33,8 @@ def list_slow_members(case: DiagnosisContext) -> tuple[str, ...]:
     return tuple(name for name in names if name in late)
 
 
-def format_longer_inspection(case: DiagnosisContext) -> str:
-    return late_answers.format_longer_look(f"inspect {case.name}")
+def advise_longer_inspection(case: DiagnosisContext) -> Advice:
+    return late_answers.advise_longer_look("inspect", case.name)
 
 
 def offer_longer_look(case: DiagnosisContext, member: str = "") -> RecoveryOption:
@@ -45,12 +46,12 @@ def diagnose_timeouts(case: DiagnosisContext) -> Iterator[Finding]:
     seen, names = case.seen, late_answers.list_undecided(case.settings, case.seen)
     if not names:
         return
-    answers, command = late_answers.describe_answers(seen), format_longer_inspection(case)
+    answers, advice = late_answers.describe_answers(seen), advise_longer_inspection(case)
     if is_state_undecided(case):
         if not is_majority_silent(case):
             message = f"the state of the cluster is unknown: {join_names(names)} did not answer in time"
             evidence = f"{answers}. They may only be slow: do NOT restore before a longer look"
-            yield Finding("timed-out", "FAIL", message, evidence, command)
+            yield Finding("timed-out", "FAIL", message, evidence, advice)
     elif slow := {*list_slow_members(case), *(name for name in names if name in seen.answering)}:
         message = f"{join_names(slow)} did not answer in time" + ", the quorum holds" * seen.has_quorum
-        yield Finding("timed-out", "WARN", message, answers, command)
+        yield Finding("timed-out", "WARN", message, answers, advice)

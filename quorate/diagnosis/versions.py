@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from itertools import chain
 
+from quorate.advice import Advice, advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.etcd.members import CORRUPTING_VERSIONS, get_minor_version, parse_vendor_version
@@ -63,16 +64,14 @@ def describe_versions(found: dict[str, str]) -> str:
     return "; ".join(f"{version} on {', '.join(names)}" for version, names in group_by_version(found).items())
 
 
-def format_upgrade_command(case: DiagnosisContext, version: str) -> str:
-    """Format the plan of an upgrade. Under systemd a person has to fetch the release first."""
+def advise_upgrade(case: DiagnosisContext, version: str) -> Advice:
+    """Advise the plan of an upgrade. Under systemd a person has to fetch the release first."""
     if case.settings.distribution:
-        return f"quorate backup {case.name}  # then upgrade the distribution"
-    command = f"quorate upgrade {case.name} {version}"
-    return (
-        f"{command} --dry-run"
-        if case.settings.etcd.manifest
-        else f"quorate page upgrade  # then: {command} --release FILE"
-    )
+        return advise("backup", case.name, comment="then upgrade the distribution")
+    upgrade = advise("upgrade", case.name, version)
+    if case.process.runs_from_image:
+        return upgrade.with_arguments("--dry-run")
+    return advise("page", "upgrade", comment="then", then=upgrade.with_arguments("--release", "FILE"))
 
 
 def diagnose_mixed_versions(case: DiagnosisContext) -> Iterator[Finding]:
@@ -85,8 +84,8 @@ def diagnose_mixed_versions(case: DiagnosisContext) -> Iterator[Finding]:
             "the cluster uses the older version's features until every member has the newer one; once all run "
             f"{newest}, the way back is a downgrade or a backup"
         )
-        aid = format_upgrade_command(case, newest)
-        yield Finding("version-skew", "WARN", message, evidence, aid)
+        advice = advise_upgrade(case, newest)
+        yield Finding("version-skew", "WARN", message, evidence, advice)
 
 
 def diagnose_corrupting_versions(case: DiagnosisContext) -> Iterator[Finding]:
@@ -95,8 +94,8 @@ def diagnose_corrupting_versions(case: DiagnosisContext) -> Iterator[Finding]:
     }:
         message = f"this version of etcd can damage its data: {describe_versions(found)}"
         evidence = "3.5.0 to 3.5.2 can leave members with different data after a crash; fixed in 3.5.3"
-        aid = format_upgrade_command(case, FIXED_VERSIONS["3.5"])
-        yield Finding("version-corrupts", "WARN", message, evidence, aid)
+        advice = advise_upgrade(case, FIXED_VERSIONS["3.5"])
+        yield Finding("version-corrupts", "WARN", message, evidence, advice)
 
 
 def diagnose_old_versions(case: DiagnosisContext) -> Iterator[Finding]:
@@ -112,9 +111,7 @@ def diagnose_old_versions(case: DiagnosisContext) -> Iterator[Finding]:
             "NOTE",
             message,
             evidence,
-            format_upgrade_command(
-                case, FIXED_VERSIONS[get_minor_version(max(below.values(), key=parse_vendor_version))]
-            ),
+            advise_upgrade(case, FIXED_VERSIONS[get_minor_version(max(below.values(), key=parse_vendor_version))]),
         )
     served = max(get_kubernetes_versions(case).values(), key=parse_vendor_version, default="")
     wanted = ETCD_MIN_BY_KUBERNETES.get(get_minor_version(served), "")
@@ -126,8 +123,8 @@ def diagnose_old_versions(case: DiagnosisContext) -> Iterator[Finding]:
     if late:
         message = f"etcd is too old for Kubernetes {served}: {describe_versions(late)}"
         evidence = f"Kubernetes {get_minor_version(served)} needs etcd {wanted} or later"
-        aid = format_upgrade_command(case, wanted)
-        yield Finding("version-kubernetes", "NOTE", message, evidence, aid)
+        advice = advise_upgrade(case, wanted)
+        yield Finding("version-kubernetes", "NOTE", message, evidence, advice)
 
 
 def diagnose_mixed_kubernetes(case: DiagnosisContext) -> Iterator[Finding]:
@@ -139,5 +136,5 @@ def diagnose_mixed_kubernetes(case: DiagnosisContext) -> Iterator[Finding]:
             f"API servers may differ by one minor version, and only during an upgrade; here they are {lowest} and "
             f"{highest}"
         )
-        aid = f"quorate backup {case.name}  # then continue the upgrade"
-        yield Finding("kubernetes-skew", "NOTE", message, evidence, aid)
+        advice = advise("backup", case.name, comment="then continue the upgrade")
+        yield Finding("kubernetes-skew", "NOTE", message, evidence, advice)

@@ -13,6 +13,7 @@ from quorate.inventory.distributions import Distribution
 from quorate.inventory.writer import InventoryEntry
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.node.restore_tool import get_image_tool_version
+from quorate.node.supervised_processes import get_process
 
 TlsValues = tuple[DraftValue, DraftValue, DraftValue]  # ca, cert, key
 DEFAULT_TOOL = "/usr/local/bin/etcdutl"
@@ -125,4 +126,4 @@ def is_tool_compatible(path: str, tool: str, etcd: str) -> bool:
 
 
 def build_process_entry(keeper: str, source: str = "") -> InventoryEntry:
-    return InventoryEntry("manifest" if keeper.startswith("/") else "unit", keeper, source)
+    return InventoryEntry(get_process(keeper).inventory_key, keeper, source)

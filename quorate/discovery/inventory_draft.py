@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from urllib.parse import urlsplit
 
+from quorate.advice import advise
 from quorate.discovery.backup_settings import (
     SANDBOX_ENTRY,
     Protection,
@@ -152,7 +153,7 @@ def check_has_etcd(met: VisitedNode, own: Distribution) -> None:
         raise Refusal(
             f"{met.host} runs {own.title} without etcd: its objects are in SQLite or another database, which Quorate "
             "does not back up",
-            next="quorate page distributions",
+            next=advise("page", "distributions"),
         )
     if not met.members and not met.recorded:
         why = met.etcd.reason if isinstance(met.etcd, NoAnswer) else ""
@@ -172,7 +173,7 @@ def select_current_members(met: tuple[VisitedNode, ...], who: MemberRoster) -> t
         if each.there and find_supervisor(each, ETCD_PROGRAM) and each.name != each.expected:
             raise Refusal(
                 f"{each.host} was given as member {each.expected}, but the name of its etcd is {each.name}",
-                next=f"quorate init … --host {each.expected}=ADDRESS",
+                next=advise("init …", "--host", f"{each.expected}=ADDRESS"),
             )
     return first, *(
         each if find_supervisor(each, ETCD_PROGRAM) else replace(each, seen=explain_missing_etcd(each))
@@ -184,7 +185,7 @@ def check_member(first: VisitedNode, names: set[str]) -> None:
     if not find_supervisor(first, ETCD_PROGRAM):
         raise Refusal(
             f"{first.host}: {explain_missing_etcd(first).reason}",
-            next="quorate init … USER@HOST  # a member of the cluster",
+            next=advise("init …", "USER@HOST", comment="a member of the cluster"),
         )
     if first.name not in names:
         raise Refusal(

@@ -1,19 +1,20 @@
 """Survey a cluster without an inventory: read from one node its own settings and the other members."""
 
-import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.cluster.outage_causes import WILDCARD_ADDRESSES
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.etcd.members_in_database import StoredMembers
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
-from quorate.node.containers import PAGE_COMMAND
+from quorate.node.containers import NEEDS_PAGE
 from quorate.node.effective_flags import parse_arguments
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM, PodManifest
+from quorate.node.supervised_processes import build_process_probe
 from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.node.unit_command import is_program as is_named
 
@@ -119,11 +120,7 @@ def build_second_probe(met: VisitedNode) -> Probe:
     if find_distribution(met):
         return FIRST_PROBE
     keepers = [name for program in CLUSTER_PROGRAMS if (name := find_supervisor(met, program))]
-    return FIRST_PROBE | Probe(
-        units=tuple(name for name in keepers if not name.startswith("/")),
-        pods=tuple(name for name in keepers if name.startswith("/")),
-        spaces=("/",),
-    )
+    return FIRST_PROBE | build_process_probe(*keepers) | Probe(spaces=("/",))
 
 
 def find_supervisor(met: VisitedNode, program: str) -> str:
@@ -138,7 +135,7 @@ def find_supervisor(met: VisitedNode, program: str) -> str:
         raise Refusal(
             f"{met.host}: {program} (process {stray[0].pid}) is run by {describe_cgroup(stray[0].cgroup)}, "
             "but Quorate can stop and start only system units and static pods",
-            next=PAGE_COMMAND,
+            next=NEEDS_PAGE,
         )
     manifests = {each.path for each in met.there.programs.manifests if each.program == program}
     units = {each.unit for each in running} or {
@@ -150,7 +147,9 @@ def find_supervisor(met: VisitedNode, program: str) -> str:
     if len(found) > 1:
         raise Refusal(
             f"{met.host}: {program} is run by {' and by '.join(found)}; Quorate supports one on each node",
-            next=f"quorate init … --etcd {found[0]}  # or another one" if program == ETCD_PROGRAM else "",
+            next=advise("init …", "--etcd", found[0], comment="or another one")
+            if program == ETCD_PROGRAM
+            else NO_ADVICE,
         )
     return found[0] if found else ""
 
@@ -260,7 +259,7 @@ def build_roster(met: tuple[VisitedNode, ...]) -> MemberRoster:
     if len(lists) > 1:
         raise Refusal(
             f"{' and '.join(sorted(asked))} have different member lists",
-            next=format_etcdctl_command(met, "member", "list"),
+            next=advise_etcdctl(met, "member", "list"),
         )
     if asked:
         name, members = next(iter(asked.items()))
@@ -278,14 +277,13 @@ def build_roster(met: tuple[VisitedNode, ...]) -> MemberRoster:
     return MemberRoster(rows, "--initial-cluster", proven=False)
 
 
-def format_etcdctl_command(met: tuple[VisitedNode, ...], *words: str) -> str:
-    """Format an etcdctl command for the first member that answered, with the files that gave access there."""
+def advise_etcdctl(met: tuple[VisitedNode, ...], *words: str) -> Advice:
+    """Advise an etcdctl command for the first member that answered, with the files that gave access there."""
     first = next(each for each in met if each.members)
     url = next((url for row in first.members if row.name == first.name for url in row.client_urls), "")
     keys = first.credential.files if first.credential else ()
     files = (f"--{flag}={path}" for flag, path in zip(("cacert", "cert", "key"), keys, strict=False) if path)
-    command = ("etcdctl", *((f"--endpoints={url}",) if url else ()), *files, *words)
-    return f"{first.shell} {shlex.join(command)}"
+    return Advice(f"{first.shell} etcdctl", (*((f"--endpoints={url}",) if url else ()), *files, *words))
 
 
 def parse_initial_cluster(met: VisitedNode) -> Iterator[tuple[str, str]]:
@@ -308,7 +306,7 @@ def name_member(member: ListedMember, met: tuple[VisitedNode, ...]) -> ListedMem
     if not name:
         raise Refusal(
             f"member {member.id} ({', '.join(member.peer_urls)}) was added but never started, so it has no name",
-            next=f"{format_etcdctl_command(met, 'member', 'remove', member.id)}  # or start it",
+            next=advise_etcdctl(met, "member", "remove", member.id).with_comment("or start it"),
         )
     return ListedMember(member.id, name, member.peer_urls, member.client_urls, member.learner)
 

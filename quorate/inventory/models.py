@@ -4,6 +4,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_validator
 
+from quorate.advice import advise
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.daemon_settings import Metrics, Notify, Records, Temporal
@@ -73,7 +74,7 @@ class Cluster(StrictModel):
             found = DISTRIBUTION_BY_ID[self.distribution]
             raise Refusal(
                 f"{cluster}: {describe_distribution_support(found)}; nothing was done",
-                next="quorate page distributions",
+                next=advise("page", "distributions"),
             )
 
     def member(self, name: str, cluster: str) -> Member:
@@ -81,7 +82,7 @@ class Cluster(StrictModel):
         known = {member.name: member for member in self.members}
         if name not in known:
             raise BadInput(
-                f"{cluster} has no member {name!r}; members: {', '.join(known)}", next=f"quorate inspect {cluster}"
+                f"{cluster} has no member {name!r}; members: {', '.join(known)}", next=advise("inspect", cluster)
             )
         return known[name]
 

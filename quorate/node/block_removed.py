@@ -16,7 +16,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.client_firewall import NFT_PATH
 from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.static_pod_state import get_parked_path
+from quorate.node.supervised_processes import NodeServices, get_process
 from quorate.node.systemd import FENCE_DIRECTORY
 from quorate.node.text_search import TextSearch
 from quorate.remote.command import Command
@@ -206,10 +206,7 @@ def list_return_risks(settings: Cluster, gone: tuple[Member, ...]) -> Iterator[s
 def format_disable_command(settings: Cluster) -> str:
     """Format the commands to type on a console; a later restore or replacement starts these processes again."""
     processes = (settings.etcd.process, *(each.process for each in settings.control_plane))
-    units = " ".join(each for each in processes if not each.startswith("/"))
-    moves = [f"mv {each} {get_parked_path(each)}" for each in processes if each.startswith("/")]
-    disabled = (f"systemctl disable --now {units}",) if units else ()
-    return f"`{'; '.join((*disabled, *moves))}`"
+    return f"`{NodeServices(tuple(map(get_process, processes))).format_disable_command()}`"
 
 
 def list_removed_node_followups(

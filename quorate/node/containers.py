@@ -2,8 +2,11 @@
 
 import shlex
 
+from quorate.advice import advise
+
 RUNTIMES = ("docker", "docker-compose", "podman", "nerdctl", "ctr", "rkt")
-PAGE_COMMAND = "quorate page needs  # says how etcd has to be run"
+NEEDS_PAGE = advise("page", "needs", comment="says how etcd has to be run")
+PAGE_COMMAND = str(NEEDS_PAGE)
 
 # The command of each unit, and the scripts in it without comments, are searched for a line that starts a container.
 _SEARCH = r"""

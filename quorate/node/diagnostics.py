@@ -7,11 +7,8 @@ import re
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import PurePosixPath
 
 from quorate.node.certificates import normalize_address
-from quorate.node.processes import FENCED_SUFFIX
-from quorate.node.static_pod_state import get_parked_path, list_containers
 
 # Find deletion by age, and snapshots taken by hand, in cron jobs for etcd and in the scripts that they call.
 CRON_SCRIPT = r"""
@@ -130,59 +127,27 @@ done
 printf 'us\t%s\n' "${SSH_CONNECTION%% *}"
 """
 
-# The last messages that help to find a cause. The journal of a running member is not read.
-_UNIT_LOG = r"""
-[ "$(systemctl is-active UNIT)" = active ] || timeout 3 journalctl -u UNIT -n 100 -o cat --no-pager 2>/dev/null |
-  grep -iE 'TELLING|oom|result' | tail -n 8 | cut -c1-700 | sed 's/^/word\t/'
-"""
-_POD_LOG = r"""
-[ -n "$(ours etcd)" ] ||
-  timeout 3 sh -c LOGS 2>&1 |
-  grep -iE 'TELLING' | tail -n 8 | cut -c1-700 | sed 's/^/word\t/'
-"""
 
+def build_diagnostics_script(
+    request: DiagnosticsRequest, *, etcd_query: str, api_query: str, control_plane_query: str
+) -> str:
+    """Build a POSIX shell script for a survey. No command in it may fail or wait for long.
 
-def build_diagnostics_script(ask: DiagnosticsRequest) -> str:
-    """Build a POSIX shell script for a survey. No command in it may fail or wait for long."""
+    Each query is shell text that prints settings.
+    """
     lines = [
         "ip -o addr 2>/dev/null",
         _OWN_ADDRESS,
         _PATHS,
-        _CERTIFICATES.replace("FILES", _build_settings_query(ask.etcd)),
+        _CERTIFICATES.replace("FILES", etcd_query),
     ]
-    if ask.ports:
-        ports = " or ".join(f"sport = :{port}" for port in ask.ports)
+    if request.ports:
+        ports = " or ".join(f"sport = :{port}" for port in request.ports)
         lines.append(rf"""ss -Htn state established '( {ports} )' 2>/dev/null | sed 's/^/client\t/'""")
-    if ask.api:
-        lines.append(_CONTROL_PLANE.replace("FILES", _build_control_plane_query(ask.api)))
-        lines.append(_KEYS.replace("FILES", _build_settings_query(ask.api)).replace("FLAGS", "|".join(SECRET_FLAGS)))
-    logs = shlex.quote(f"{list_containers('etcd', all_states=True)} | head -n 1 | xargs -r crictl logs --tail 100")
-    words = (
-        _POD_LOG.replace("LOGS", logs)
-        if ask.etcd.startswith("/")
-        else _UNIT_LOG.replace("UNIT", shlex.quote(ask.etcd))
-    )
-    return "\n".join([*lines, words.replace("TELLING", ERROR_WORDS)])
-
-
-def _build_control_plane_query(process: str) -> str:
-    """Print the control plane's settings: all manifests beside that of a static pod, or the settings of one unit."""
-    if not process.startswith("/"):
-        return _build_settings_query(process)
-    folder, beside = (shlex.quote(str(PurePosixPath(each).parent)) for each in (process, get_parked_path(process)))
-    return f"cat {folder}/*.yaml {beside}/*{FENCED_SUFFIX} 2>/dev/null"
-
-
-def _build_settings_query(process: str) -> str:
-    """Print the settings of a stopped process: its manifest, or its unit and the files that the unit names."""
-    quoted = shlex.quote(process)
-    if process.startswith("/"):
-        return f"cat {quoted} {shlex.quote(get_parked_path(process))} 2>/dev/null"
-    return (
-        f"systemctl show -p ExecStart -p Environment --value {quoted} | tr ' ' '\\n'; "
-        f"systemctl show -p EnvironmentFiles --value {quoted} | sed 's/ (ignore_errors=.*//' | "
-        'while read -r f; do cat "$f"; done 2>/dev/null'
-    )
+    if request.api:
+        lines.append(_CONTROL_PLANE.replace("FILES", control_plane_query))
+        lines.append(_KEYS.replace("FILES", api_query).replace("FLAGS", "|".join(SECRET_FLAGS)))
+    return "\n".join(lines)
 
 
 def build_dial_script(targets: tuple[str, ...]) -> str:

@@ -14,7 +14,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.effective_flags import parse_arguments
 from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.static_pod_state import get_parked_path
+from quorate.node.supervised_processes import get_process
 from quorate.node.text_search import TextSearch
 from quorate.remote.command import Command
 
@@ -38,14 +38,13 @@ def find_listed_urls(settings: Cluster, node: NodeState, gone: tuple[Member, ...
     left = set(get_etcd_servers(node.units.get(keeper, UnitState(keeper)))) - set(list_removed_urls(gone))
     if not left:
         return ()
-    away = {keeper: get_parked_path(keeper)} if keeper.startswith("/") else {}
-    found = (TextSearch(away.get(each.where, each.where), each.text) for each in node.mentions)
+    process = get_process(keeper)
+    found = (TextSearch(process.locate_while_fenced(each.where), each.text) for each in node.mentions)
     return tuple(sorted(each for each in found if each.text in list_removed_urls(gone)))
 
 
 def get_etcd_servers(unit: UnitState) -> tuple[str, ...]:
-    argv = unit.manifest.argv if unit.manifest else unit.argv
-    return tuple(filter(None, parse_arguments(argv).get(ETCD_SERVERS_FLAG, "").split(",")))
+    return tuple(filter(None, parse_arguments(unit.written_argv).get(ETCD_SERVERS_FLAG, "").split(",")))
 
 
 @dataclass(frozen=True, slots=True)

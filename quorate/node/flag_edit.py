@@ -1,30 +1,22 @@
 """Change the flags of a process in the files where its operator has written them. Every other byte stays."""
 
-import base64
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from quorate.node.effective_flags import CONFIG_FILE_FLAG, ENVIRONMENT_PREFIX
+from quorate.node.file_listing import (
+    build_file_listing,
+    parse_file_listing,  # noqa: F401
+)
 from quorate.node.probe import UnitState
+from quorate.node.supervised_processes import get_process
 from quorate.remote.command import Command
 
 ANCHOR_FLAGS = ("data-dir", "name")  # a flag that is set nowhere is written beside one of these
 _PACKAGED_UNIT = re.compile(r"/(usr/)?lib/systemd/")
 _PACKAGE_VARIABLES = re.compile(r"/(default|sysconfig)/etcd[^/]*$")
 _VALUE = r"""(?P<value>[^\s"'\\]+)"""
-_PRINT = r"""for f; do
-  [ ! -f "$f" ] || printf '%s\t%s\n' "$(readlink -f -- "$f")" "$(base64 -w0 "$f")"
-done"""
-# The unit, its drop-ins, its files of variables, and the script that it starts.
-_UNIT_FILES = r"""
-w=$(systemctl show -p ExecStart --value -- "$1" | sed -n 's/.*argv\[\]=\(.*\) ; ignore_errors=.*/\1/p')
-set -- $(systemctl show -p FragmentPath -p DropInPaths -p EnvironmentFiles --value -- "$1" |
-  sed 's/ (ignore_errors=.*//')
-for f in $w; do
-  case "$f" in /*) [ -f "$f" ] && [ "$(head -c 2 "$f" | tr -d '\0')" = '#!' ] && set -- "$@" "$f" ;; esac
-done
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,16 +120,4 @@ def build_settings_listing(unit: UnitState) -> Command:
     """Print every file from which a process may take flags. With a configuration file etcd reads no others."""
     if config := unit.flags.get(CONFIG_FILE_FLAG):
         return build_file_listing(unit.directory(config) or config)
-    if unit.unit.startswith("/"):
-        return build_file_listing(unit.unit)
-    return Command(("sh", "-c", _UNIT_FILES + _PRINT, "settings", unit.unit))
-
-
-def build_file_listing(*paths: str) -> Command:
-    return Command(("sh", "-c", _PRINT, "files", *paths))
-
-
-def parse_file_listing(printed: str) -> dict[str, str]:
-    """Return the files by their real paths. Each byte is one character, so that any encoding is written back."""
-    rows = (line.partition("\t") for line in printed.splitlines())
-    return {path: base64.b64decode(text).decode("latin-1") for path, _, text in rows}
+    return get_process(unit.unit).build_settings_listing()

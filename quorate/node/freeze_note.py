@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 from quorate.converge import RemainingActs
 from quorate.node.probe import NodeState, Probe
-from quorate.node.static_pod import FROZEN_STATE
-from quorate.node.systemd import SupervisedProcess
+from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command, build_write_commands
 
 
@@ -42,7 +42,7 @@ class FreezeNote:
 def format_freeze_note(operation: str, processes: Iterable[SupervisedProcess], earlier: Mapping[str, str]) -> str:
     """Format the note. For a process that was frozen already, its state is taken from the earlier note."""
     states = {
-        each.unit: earlier.get(each.unit, "active") if each.before == FROZEN_STATE else each.before
+        each.name: earlier.get(each.name, "active") if each.before == FROZEN_STATE else each.before
         for each in processes
     }
     return " ".join([operation, *(f"{unit}={state}" for unit, state in states.items())])

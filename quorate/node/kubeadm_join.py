@@ -16,6 +16,7 @@ from quorate.node.kubeadm_settings import JoinSettings
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.processes import KUBELET_KUBECONFIG
 from quorate.node.static_pod_state import get_parked_path
+from quorate.node.supervised_processes import get_process
 from quorate.remote.command import Command, build_write_commands
 
 POLL_S = 2.0
@@ -162,7 +163,9 @@ def forget_pods_after_reset(node: NodeState) -> NodeState:
     """Return a former member as a blank node if `kubeadm reset` has run there. That leaves the parked manifests."""
     if KUBELET_KUBECONFIG in node.paths or KUBELET_PORT in node.listening:
         return node
-    parked = (unit for name, unit in node.units.items() if name.startswith("/") and unit.assert_failed)
+    parked = (
+        unit for name, unit in node.units.items() if get_process(name).may_be_from_kubeadm and unit.assert_failed
+    )
     blank = {each.unit: UnitState(each.unit, load="not-found", state=each.state, sub=each.sub) for each in parked}
     return replace(node, units={**node.units, **blank})
 

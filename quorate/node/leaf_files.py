@@ -13,6 +13,7 @@ from quorate.node.file_users import FileUser
 from quorate.node.leaf_renewal import AuthorityKey
 from quorate.node.other_etcd import OtherEtcd
 from quorate.node.probe import NodeState, UnitState
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.remote.command import Command
 
@@ -48,7 +49,7 @@ def list_leaf_places(settings: Cluster, node: NodeState) -> tuple[LeafPlace, ...
     found = [*list_etcd_pairs(get_unit(settings.etcd.process, node))]
     for unit in (get_unit(process, node) for process in settings.api_processes):
         found += _build_place(unit, CLIENT, unit.flags.get("etcd-certfile", ""), unit.flags.get("etcd-keyfile", ""))
-    if settings.etcd.manifest:
+    if get_etcd_process(settings).may_be_from_kubeadm:
         stems = {
             f"{PurePosixPath(path).parent}/{HEALTH_CHECK_CLIENT}" for path in list_authority_files(settings, node)
         }

@@ -1,12 +1,9 @@
 """Find the reason of a failure in the last log lines of a process."""
 
 import re
-import shlex
 from collections.abc import Sequence
 
-from quorate.node.static_pod import StaticPod
-from quorate.node.static_pod_state import get_container_name, list_containers
-from quorate.node.systemd import SupervisedProcess
+from quorate.node.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command
 
 MESSAGE_LENGTH_MAX = 200
@@ -26,16 +23,9 @@ CAUSE_WORDS = re.compile(
 )
 
 
-def build_error_query(unit: SupervisedProcess) -> Command:
-    """Print the last errors, the newest at the end.
-
-    The previous container is read too: a new one may have no log yet.
-    """
-    if isinstance(unit, StaticPod):
-        newest = f"{list_containers(get_container_name(unit.unit), all_states=True)} | head -n 2 | tac"
-        log = f"{newest} | while read -r id; do crictl logs --tail 200 $id 2>&1; done"
-    else:
-        log = f"journalctl --no-pager -o cat -n 200 -u {shlex.quote(unit.unit)}"
+def build_error_query(process: SupervisedProcess) -> Command:
+    """Print the last errors, the newest at the end."""
+    log = process.build_log_query()
     return Command(("sh", "-c", f"{{ {log}; }} | grep -E '{_ERROR_LINES}' | tail -n 40 | cut -c1-600; true"))
 
 

@@ -17,6 +17,7 @@ from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.free_space import build_space_check, compute_staging_bytes
 from quorate.node.member_join_trial import MemberJoinTrial
 from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.supervised_processes import build_process_probe
 from quorate.node.temporary_etcd import CLIENT_PORT, find_etcd_program, list_client_tls_flags
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
@@ -79,9 +80,7 @@ class MemberJoin:
         return MemberJoinTrial(joiner.binary, joiner.user, joiner.flags, self.operation, directory, self.db)
 
     def look(self) -> Probe:
-        process = self.joiner.process
-        pods, units = ((process,), ()) if process.startswith("/") else ((), (process,))
-        return self.data.look() | Probe(units=(self.unit, *units), pods=pods)
+        return self.data.look() | Probe(units=(self.unit,)) | build_process_probe(self.joiner.process)
 
     def join(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Run etcd until it has published itself in the cluster, stop it, and give its data the staged name."""

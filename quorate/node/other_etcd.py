@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
 from quorate.etcd.members import EtcdTarget
@@ -10,6 +9,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.file_users import FileUser
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.processes import ETCD_PROGRAM, ETCD_TOOLS
+from quorate.node.supervised_processes import get_process
 from quorate.node.systemd import SystemdUnit
 from quorate.remote.command import Node
 
@@ -49,18 +49,15 @@ def build_other_etcd(node: str, unit: UnitState, peer_cert: str) -> OtherEtcd:
 
 def list_other_users(settings: Cluster, node: NodeState, users: Iterable[FileUser]) -> tuple[FileUser, ...]:
     """Leave out the member, its API server, and etcdctl, which reads its files anew at each run."""
-    own = [node.units.get(each, UnitState(each)) for each in (settings.etcd.process, *settings.api_processes)]
+    own = [get_process(each) for each in (settings.etcd.process, *settings.api_processes)]
     return tuple(
         user
         for user in users
-        if not any(is_process_of(user, unit) for unit in own)
+        if not any(is_process_of(user, process.seen(node)) for process in own)
         if user.program not in ETCD_TOOLS and not all(use.setting.startswith(ETCDCTL_PREFIX) for use in user.uses)
     )
 
 
-def is_process_of(user: FileUser, unit: UnitState) -> bool:
-    """Return whether a process belongs to a unit or static pod. For an unnamed pod its program decides."""
-    if not unit.unit.startswith("/"):
-        return user.unit == unit.unit
-    pod = user.pod.partition("/")[2]
-    return pod == unit.pod if pod and unit.pod else user.program == PurePosixPath(unit.unit).stem and not user.unit
+def is_process_of(user: FileUser, state: UnitState) -> bool:
+    """Return whether a process of the operating system belongs to the supervised process with this state."""
+    return get_process(state.unit).includes(user, state)

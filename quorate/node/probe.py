@@ -1,15 +1,15 @@
-"""Read the state of a node with one script, in one round trip, into one value."""
+"""What to read from a node, and the state that was read, as one value. `probe_script.py` builds the script."""
 
 import posixpath
 import re
-import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import Any
 
 from quorate.node import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
 from quorate.node.diagnostics import DiagnosticsRequest, NodeDiagnostics
 from quorate.node.flag_values import normalize_path
-from quorate.node.processes import KUBELET_UNIT, NodePrograms, PodManifest
+from quorate.node.processes import NodePrograms, PodManifest
 from quorate.node.stored_tool import StoredTool
 from quorate.node.text_search import TextSearch
 from quorate.node.unit_command import is_program, resolve_unit_command
@@ -58,11 +58,6 @@ class Probe:
             crons=self.crons or other.crons,
             running=self.running or other.running,
         )
-
-
-def build_process_probe(process: str) -> Probe:
-    """Build a probe for a process as named in the inventory: a path is a static pod's manifest, else it is a unit."""
-    return Probe(pods=(process,)) if process.startswith("/") else Probe(units=(process,))
 
 
 def drop_repeats(names: tuple[str, ...]) -> tuple[str, ...]:
@@ -117,6 +112,11 @@ class UnitState:
     def flags(self) -> dict[str, str]:
         """Flags that the process really uses, from any source."""
         return effective_flags.parse_arguments(self.argv) if self.told is None else self.told
+
+    @property
+    def written_argv(self) -> tuple[str, ...]:
+        """The command line in the manifest, if one was read; else that of the process or its unit."""
+        return self.manifest.argv if self.manifest else self.argv
 
     def on_host(self, value: str) -> str:
         """Translate a path in a pod's container to the path on the node; return any other value unchanged."""
@@ -198,103 +198,6 @@ class NodeState:
 
     def has(self, *paths: str) -> tuple[bool, ...]:
         return tuple(path in self.paths for path in paths)
-
-
-_STAT = r"stat --printf 'path\t%n\t%F\t%U:%G\t%a\t%d\t%s\t%u:%g\t%i\n'"
-
-
-def build_probe_script(look: Probe) -> str:
-    """Build a POSIX shell script that prints the state: lines of `key TAB value`, or the output of a tool.
-
-    It has few forks and no pipes, because it runs while etcd starts and each fork costs the node 2 ms.
-    """
-    return "\n".join(
-        [_BEGIN, *_build_file_lines(look), *_build_process_lines(look), *_build_system_lines(look), "true"]
-    )
-
-
-_BEGIN = r"""export LC_ALL=C
-read -r x </etc/machine-id; printf 'machine\t%s\n' "$x"
-read -r x </proc/sys/kernel/random/boot_id; printf 'boot\t%s\n' "$x" """
-
-
-def _build_file_lines(look: Probe) -> Iterator[str]:
-    if paths := dict.fromkeys((*look.paths, *look.texts)):
-        yield f"{_STAT} -- {shlex.join(paths)} 2>/dev/null"
-    yield from (_build_directory_line(path) for path in look.directories)
-    for path in map(shlex.quote, look.texts):
-        yield rf"[ -f {path} ] && {{ printf 'text\t%s\t' {path}; head -c 2048 {path} | tr '\n\t' '  '; echo; }}"
-
-
-def _build_process_lines(look: Probe) -> Iterator[str]:
-    if look.units or look.pods:
-        yield _LISTENING
-    if look.pods:
-        yield static_pod_state.build_pod_script(look.pods)
-        yield (
-            f"pidof -s kubelet >/dev/null || {{ systemctl show "
-            f"--property={UNIT_PROPERTIES} -- {KUBELET_UNIT}; echo; }}"
-        )
-    if look.units:
-        yield f"systemctl show --property={UNIT_PROPERTIES} -- {shlex.join(look.units)}"
-
-
-def _build_system_lines(look: Probe) -> Iterator[str]:
-    """Build the more expensive queries; mostly a survey needs them."""
-    if look.spaces:
-        yield r"printf 'now\t'; date +%s.%N; printf 'architecture\t'; uname -m"
-        yield diagnostics.MACHINE_SCRIPT
-    if look.crons:
-        yield diagnostics.CRON_SCRIPT
-    yield from (_build_space_line(path) for path in look.spaces)
-    yield from (_build_tool_line(path) for path in look.tools)
-    yield from map(text_search.build_search_script, look.mentions)
-    if look.tables:
-        yield "nft list tables 2>/dev/null"
-    if look.programs:
-        yield from (processes.build_program_script(UNIT_PROPERTIES), static_pod_state.IMAGES_SCRIPT)
-    elif look.running:
-        yield processes.build_process_script()
-    if look.signs:
-        yield diagnostics.build_diagnostics_script(look.signs)
-    if look.dials:
-        yield diagnostics.build_dial_script(look.dials)
-    if look.spaces:
-        yield from (
-            effective_flags.build_flags_script(look.units) if look.units or look.pods else "",
-            static_pod_state.build_manifest_script(look.pods),
-            containers.build_runtime_script(look.units),
-        )
-        yield static_pod_state.IMAGES_SCRIPT if look.pods and not look.programs else ""
-
-
-# If `ss` is missing or fails, read the kernel's tables. That takes four times as long (10 ms, measured).
-_LISTENING = r"""ss -Hltn 2>/dev/null ||
-awk '$4=="0A"{split($2,a,":");print "listen\t" a[length(a)]}' /proc/net/tcp /proc/net/tcp6"""
-
-
-def _build_directory_line(path: str) -> str:
-    """Print a directory's state, with owner and mode of what would be renamed: it, or `member` in a mount point."""
-    quoted = shlex.quote(path)
-    return rf"""d=$(readlink -m -- {quoted})
-m=; mountpoint -q -- "$d" && m=.; mountpoint -q -- "$d/member" && m="$m member"
-printf 'directory\t%s\t%s\t%s\n' {quoted} "$d" "$m"
-{_STAT} -- "$d" "$d/member" 2>/dev/null
-for k in "$d".before-* "$d".quorate-* "$d/member".before-* "$d/member".quorate-*; do
-  [ -d "$k" ] && printf 'kept\t%s\t%s\n' "$k" "$(du -sB1 -- "$k" | cut -f1)"
-done"""
-
-
-def _build_space_line(path: str) -> str:
-    """Print the free space at the nearest existing directory: a wiped data directory still has a filesystem."""
-    quoted = shlex.quote(path)
-    return rf"""p=$(readlink -m -- {quoted}); while [ ! -d "$p" ]; do p=$(dirname "$p"); done
-printf 'space\t%s\t%s\t' {quoted} "$(stat -c %d -- "$p")"; df -PB1 -- "$p" | awk 'END{{print $4}}'"""
-
-
-def _build_tool_line(path: str) -> str:
-    quoted = shlex.quote(path)
-    return rf"[ -x {quoted} ] && {{ printf 'tool\t%s\t' {quoted}; {quoted} version 2>/dev/null | head -n 1; }}"
 
 
 def parse_probe_output(output: str) -> NodeState:
@@ -502,3 +405,11 @@ def _parse_exec_start(value: str) -> tuple[str, ...]:
     _, _, rest = value.partition("argv[]=")
     whole, known, _ = rest.partition(" ; ignore_errors=")
     return tuple((whole if known else re.split(r" ; (?=\w+=)", rest)[0]).split())
+
+
+def __getattr__(name: str) -> Any:
+    """Forward the names that have moved, until every importer has followed."""
+    module = {"build_process_probe": "supervised_processes", "build_probe_script": "probe_script"}.get(name)
+    if module is None:
+        raise AttributeError(name)
+    return getattr(__import__(f"quorate.node.{module}", fromlist=[name]), name)

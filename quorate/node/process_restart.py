@@ -4,15 +4,12 @@ import base64
 import hashlib
 from dataclasses import dataclass, replace
 
-from quorate.converge import RemainingActs, Wait
-from quorate.errors import DidNotConverge
+from quorate.converge import RemainingActs
 from quorate.node.probe import NodeState, Probe
 from quorate.node.processes import ETCD_PROGRAM
-from quorate.node.static_pod import StaticPod
-from quorate.node.systemd import SupervisedProcess, SystemdUnit
+from quorate.node.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command
 
-POLL_S = 0.5
 ETCD_GRACE_S = 30.0  # etcd waits up to 7 s for open streams
 
 # The temporary name begins with a dot, because a kubelet runs every other file beside a manifest.
@@ -30,8 +27,6 @@ find "$1/added" -type f -printf '/%P\n' | while read -r f; do rm -f "$f"; done
 find "$1/kept" ! -type d -printf '/%P\n' | while read -r f; do
   p="${f%/*}/.${f##*/}.quorate"; rm -f "$p"; cp -a "$1/kept$f" "$p"; sync "$p"; mv -T "$p" "$f"; sync "${f%/*}/"
 done"""
-_RESTART = 'systemctl daemon-reload && { systemctl reset-failed "$1"; systemctl restart --no-block "$1"; }'
-_KILL = '[ "$(systemctl is-active "$1")" != deactivating ] || systemctl kill --signal=SIGKILL "$1"; true'
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,15 +54,12 @@ class ProcessRestart:
 
     def locate(self, path: str) -> str:
         """Return where a file is while it may be changed."""
-        pod = self.process
-        return pod.parked if isinstance(pod, StaticPod) and path == pod.manifest else path
+        return self.process.locate_while_fenced(path)
 
     def prepare(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         if self.folder not in seen.paths:
             return (Command(("install", "-d", "-m", "0700", self.folder)),)
-        if isinstance(self.process, StaticPod):
-            return replace(self.process, grace_s=self.grace_s).fence(seen, waited_s)
-        return ()
+        return self._graceful_process.prepare_restart(seen, waited_s)
 
     def write(self, path: str, text: str) -> tuple[Command, ...]:
         """Replace the text of a file; owner, mode and label stay."""
@@ -82,19 +74,15 @@ class ProcessRestart:
 
     def finish(self) -> tuple[Command, ...]:
         """Return the commands that follow those which change the files."""
-        restart = Command(("sh", "-c", _RESTART, "restart", self.process.unit))
-        return (*((restart,) if isinstance(self.process, SystemdUnit) else ()), Command(("touch", self.mark)))
+        return *self.process.build_restart_commands(), Command(("touch", self.mark))
 
     def start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Wait until the process listens again. DidNotConverge as soon as systemd says that it has failed."""
-        process, unit = self.process, self.process.seen(seen)
-        if isinstance(process, StaticPod):
-            return process.start(seen, waited_s)
-        if unit.state == "deactivating" and waited_s >= self.grace_s:
-            return (Command(("sh", "-c", _KILL, "kill", process.unit)),)
-        if (unit.gone and not unit.queued) or (unit.sub == "auto-restart" and process.role == ETCD_PROGRAM):
-            raise DidNotConverge(f"{process.unit} has ended right after its start")
-        return () if process.up(seen) and not unit.queued else Wait(f"{process.unit} is {unit.state}", POLL_S)
+        return self._graceful_process.finish_restart(seen, waited_s)
+
+    @property
+    def _graceful_process(self) -> SupervisedProcess:
+        return replace(self.process, grace_s=self.grace_s)
 
     def _keep(self, path: str) -> Command:
         return Command(("sh", "-c", _KEEP, "keep", self.folder, path))

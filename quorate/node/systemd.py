@@ -1,22 +1,47 @@
-"""Bar, stop and start the processes of a node."""
+"""A process that is a unit of systemd. A drop-in with an assertion bars it from starting."""
 
+import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Any, Self
 
+from quorate.advice import Advice
 from quorate.converge import RemainingActs, Wait
+from quorate.errors import DidNotConverge
+from quorate.node.file_listing import PRINT_FILES_SCRIPT
+from quorate.node.file_users import FileUser
 from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.static_pod import FROZEN_STATE, StaticPod
-from quorate.node.static_pod_state import get_container_name, list_containers
+from quorate.node.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
+from quorate.node.processes import ETCD_PROGRAM
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import SYNC_PROGRAM, build_file_sync, build_synced_removal
 
 FENCE_DIRECTORY = "/var/lib/quorate/fence"
 START_POLL_S = 0.2  # a probe takes CPU time that etcd needs for its start
 START_WAIT_S = 10  # a longer start is polled: the node stays locked as long as a command runs
+RESTART_POLL_S = 0.5
+INTERRUPT_POLL_S = 0.2
+
+_RESTART = 'systemctl daemon-reload && { systemctl reset-failed "$1"; systemctl restart --no-block "$1"; }'
+_KILL = '[ "$(systemctl is-active "$1")" != deactivating ] || systemctl kill --signal=SIGKILL "$1"; true'
+# The unit, its drop-ins, its files of variables, and the script that it starts.
+_UNIT_FILES = r"""
+w=$(systemctl show -p ExecStart --value -- "$1" | sed -n 's/.*argv\[\]=\(.*\) ; ignore_errors=.*/\1/p')
+set -- $(systemctl show -p FragmentPath -p DropInPaths -p EnvironmentFiles --value -- "$1" |
+  sed 's/ (ignore_errors=.*//')
+for f in $w; do
+  case "$f" in /*) [ -f "$f" ] && [ "$(head -c 2 "$f" | tr -d '\0')" = '#!' ] && set -- "$@" "$f" ;; esac
+done
+"""
+# The journal of a running member is not read.
+_LAST_WORDS = r"""
+[ "$(systemctl is-active UNIT)" = active ] || timeout 3 journalctl -u UNIT -n 100 -o cat --no-pager 2>/dev/null |
+  grep -iE 'TELLING|oom|result' | tail -n 8 | cut -c1-700 | sed 's/^/word\t/'
+"""
 
 
 @dataclass(frozen=True, slots=True)
-class SystemdUnit:
+class SystemdUnit(ProcessKind):
     """A unit, the ports on which it answers, and the grace period for a stop.
 
     `before` is the state that the survey saw: an undo restores that state and no more; a frozen unit stays frozen.
@@ -27,6 +52,41 @@ class SystemdUnit:
     ports: tuple[int, ...] = ()
     grace_s: float = 2.0
     before: str = "active"
+
+    inventory_key = "unit"
+    restart_gap_s = 15
+    is_run_by_kubelet = False
+    runs_from_image = False
+    may_be_from_kubeadm = False
+
+    @classmethod
+    def recognizes(cls, name: str) -> bool:
+        return not name.startswith("/")
+
+    @property
+    def name(self) -> str:
+        return self.unit
+
+    @property
+    def starting_unit(self) -> str:
+        return self.unit
+
+    def build_state_probe(self) -> Probe:
+        return Probe(units=(self.unit,))
+
+    def is_running(self, state: UnitState) -> bool:
+        return state.pid != 0
+
+    def includes(self, user: FileUser, _state: UnitState, /) -> bool:
+        return user.unit == self.unit
+
+    @classmethod
+    def group(cls, processes: Sequence[Self]) -> tuple[ProcessGroup, ...]:
+        return (SystemdUnits(tuple(processes)),)
+
+    @property
+    def bar_files(self) -> tuple[str, ...]:
+        return (self.flag,)
 
     @property
     def drop_in(self) -> str:
@@ -89,9 +149,6 @@ class SystemdUnit:
         )  # not started since, so the bar belongs to the freeze
         return () if lifted or stays else self._unbar(seen)
 
-    def seen(self, seen: NodeState) -> UnitState:
-        return seen.units.get(self.unit, UnitState(self.unit))
-
     def barred(self, seen: NodeState) -> bool:
         """Whether systemd has loaded the bar. Files that were written before a reload do not count yet."""
         unit = self.seen(seen)
@@ -118,11 +175,96 @@ class SystemdUnit:
             )
         return ()
 
-    def up(self, seen: NodeState) -> bool:
-        return self.seen(seen).state == "active" and self.answers(seen)
+    @classmethod
+    def stop_all(
+        cls, processes: Sequence[Self], _seen: NodeState, _waited_s: float, /
+    ) -> list[RemainingActs[Command]]:
+        return [(build_stop_command(processes),)]
 
-    def answers(self, seen: NodeState) -> bool:
-        return any(port in seen.listening for port in self.ports)
+    def prepare_restart(self, _seen: NodeState, _waited_s: float, /) -> RemainingActs[Command]:
+        """Do nothing: the files of a unit change while it runs."""
+        return ()
+
+    def build_restart_commands(self) -> tuple[Command, ...]:
+        return (Command(("sh", "-c", _RESTART, "restart", self.unit)),)
+
+    def finish_restart(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        state = self.seen(seen)
+        if state.state == "deactivating" and waited_s >= self.grace_s:
+            return (Command(("sh", "-c", _KILL, "kill", self.unit)),)
+        if (state.gone and not state.queued) or (state.sub == "auto-restart" and self.role == ETCD_PROGRAM):
+            raise DidNotConverge(f"{self.unit} has ended right after its start")
+        return () if self.up(seen) and not state.queued else Wait(f"{self.unit} is {state.state}", RESTART_POLL_S)
+
+    def interrupt(self, seen: NodeState, _waited_s: float, /, *, kill: bool) -> RemainingActs[Command]:
+        """Stop the unit. After a kill it is stopped too, since `Restart=` would revive it."""
+        if self.seen(seen).gone:
+            return Wait(f"{self.unit} still answers", INTERRUPT_POLL_S) if self.answers(seen) else ()
+        stop = Command(("systemctl", "stop", self.unit))
+        return (Command(("systemctl", "kill", "--signal=SIGKILL", self.unit)), stop) if kill else (stop,)
+
+    def build_revival_script(self) -> str:
+        return self.format_start_command()
+
+    def may_revive(self, seen: NodeState) -> bool:
+        return not self.frozen(seen)
+
+    def build_settings_query(self) -> str:
+        quoted = shlex.quote(self.unit)
+        return (
+            f"systemctl show -p ExecStart -p Environment --value {quoted} | tr ' ' '\\n'; "
+            f"systemctl show -p EnvironmentFiles --value {quoted} | sed 's/ (ignore_errors=.*//' | "
+            'while read -r f; do cat "$f"; done 2>/dev/null'
+        )
+
+    def build_settings_words(self) -> str:
+        quoted = shlex.quote(self.unit)
+        return (
+            f"$(systemctl show -p FragmentPath -p DropInPaths -p EnvironmentFiles --value -- {quoted} "
+            "| sed 's/ (ignore_errors=.*//')"
+        )
+
+    def build_settings_listing(self) -> Command:
+        return Command(("sh", "-c", _UNIT_FILES + PRINT_FILES_SCRIPT, "settings", self.unit))
+
+    def build_last_words_script(self, pattern: str) -> str:
+        return _LAST_WORDS.replace("UNIT", shlex.quote(self.unit)).replace("TELLING", pattern)
+
+    def build_log_query(self) -> str:
+        return f"journalctl --no-pager -o cat -n 200 -u {shlex.quote(self.unit)}"
+
+    @classmethod
+    def build_log_tail(cls, processes: Sequence[Self]) -> Command:
+        options = (word for each in processes for word in ("-u", each.unit))
+        return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", *options))
+
+    def describe_bar(self) -> str:
+        return "kept from starting"
+
+    def format_start_command(self, *, wait: bool = True) -> str:
+        return f"systemctl start {self.unit}" if wait else f"systemctl start --no-block {self.unit}"
+
+    def format_restart_command(self, _state: UnitState, /) -> str:
+        return f"systemctl restart --no-block {self.unit}"
+
+    def format_log_command(self) -> str:
+        return f"journalctl -u {self.unit} -n 50"
+
+    @classmethod
+    def format_disable_commands(cls, processes: Sequence[Self]) -> tuple[str, ...]:
+        return (f"systemctl disable --now {' '.join(each.unit for each in processes)}",)
+
+    def advise_flag_removal(self, flag: str) -> Advice:
+        edit = f"remove {flag} from the unit, or from the file that it refers to"
+        restart = f"systemctl daemon-reload && systemctl restart {self.unit}"
+        return Advice(f"systemctl cat {self.unit}", comment=f"{edit}; then: {restart}")
+
+    def advise_renewal(self, path: str) -> Advice:
+        """Show subject and issuer, so that the certificate can be signed again."""
+        return Advice(
+            f"openssl x509 -noout -subject -issuer -enddate -ext subjectAltName -in {path}",
+            comment=f"issue a new one, replace the file, then restart {self.unit}",
+        )
 
     def _bar(self) -> tuple[Command, ...]:
         """Write both files, which survive a reboot. systemd then refuses every start with "Assertion failed"."""
@@ -195,75 +337,7 @@ class SystemdUnits:
         return merge_acts([served.start(seen, waited_s), *freed])
 
 
-RUNNING_STATES = ("active", "activating", "reloading")
-SupervisedProcess: TypeAlias = SystemdUnit | StaticPod
-
-
-@dataclass(frozen=True, slots=True)
-class NodeServices:
-    """All supervised processes of one node. Its units are handled together, its static pods one by one."""
-
-    units: tuple[SupervisedProcess, ...]
-
-    @property
-    def parts(self) -> "tuple[SystemdUnits | StaticPod, ...]":
-        systemd = tuple(unit for unit in self.units if isinstance(unit, SystemdUnit))
-        pods = tuple(unit for unit in self.units if isinstance(unit, StaticPod))
-        return (*((SystemdUnits(systemd),) if systemd else ()), *pods)
-
-    @property
-    def folders(self) -> tuple[str, ...]:
-        """Directories between which manifests are moved.
-
-        For units no sync is needed here: it comes before systemd's reload.
-        """
-        return tuple(folder for unit in self.units if isinstance(unit, StaticPod) for folder in unit.folders)
-
-    def look(self) -> Probe:
-        look = Probe()
-        for part in self.parts:
-            look |= part.look()
-        return look
-
-    def bar(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-        return merge_acts([part.bar(seen, waited_s) for part in self.parts])
-
-    def unbar(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-        return merge_acts([part.unbar(seen, waited_s) for part in self.parts])
-
-    def fence(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-        return merge_acts([part.fence(seen, waited_s) for part in self.parts])
-
-    def start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-        return merge_acts([part.start(seen, waited_s) for part in self.parts])
-
-    def resume(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-        return merge_acts([part.resume(seen, waited_s) for part in self.parts])
-
-    def down(self, seen: NodeState) -> tuple[str, ...]:
-        """List processes that ran at the survey and do not run now.
-
-        One that waits for a restart counts as not running.
-        """
-        states = {unit.unit: unit.seen(seen) for unit in self.units if unit.before in RUNNING_STATES}
-        return tuple(
-            f"{name} is {now.state}"
-            for name, now in states.items()
-            if now.state not in RUNNING_STATES or now.sub == "auto-restart"
-        )
-
-    def journal(self) -> Command:
-        """Print the last log lines of each process, to quote them in a failure."""
-        names = [word for unit in self.units if isinstance(unit, SystemdUnit) for word in ("-u", unit.unit)]
-        if names:
-            return Command(("journalctl", "--no-pager", "-o", "cat", "-n", "6", *names))
-        newest = (
-            f"{list_containers(*(get_container_name(unit.unit) for unit in self.units), all_states=True)} | head -n 1"
-        )
-        return Command(("sh", "-c", f"{newest} | xargs -r crictl logs --tail 6"))
-
-
-def build_stop_command(units: list[SystemdUnit]) -> Command:
+def build_stop_command(units: Sequence[SystemdUnit]) -> Command:
     """Build a blocking stop: it returns when the last process is gone.
 
     After the grace period the processes are killed.
@@ -275,11 +349,6 @@ def build_stop_command(units: list[SystemdUnit]) -> Command:
     if not grace_s:
         return Command(("sh", "-c", kill))  # `timeout 0` would never end
     return Command(("sh", "-c", f"timeout {grace_s:g} systemctl stop {names} || {{ {kill}; }}"))
-
-
-def is_stop_command(act: str) -> bool:
-    """Whether a command in a receipt stops processes."""
-    return "systemctl stop " in act or "crictl stop " in act
 
 
 def build_start_command(units: list[SystemdUnit]) -> Command:
@@ -306,3 +375,10 @@ def merge_acts(lefts: list[RemainingActs[Command]]) -> RemainingActs[Command]:
 def _build_reload(acts: tuple[Command, ...]) -> tuple[Command, ...]:
     """One reload for all units, after their files are written."""
     return (Command(("systemctl", "daemon-reload")),) if any(a.argv[-1] == "daemon-reload" for a in acts) else ()
+
+
+def __getattr__(name: str) -> Any:
+    """Forward the names that have moved, until every importer has followed."""
+    if name not in {"NodeServices", "SupervisedProcess", "RUNNING_STATES", "is_stop_command"}:
+        raise AttributeError(name)
+    return getattr(__import__("quorate.node.supervised_processes", fromlist=[name]), name)

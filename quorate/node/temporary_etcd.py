@@ -17,6 +17,7 @@ from quorate.node.effective_flags import CONFIG_FILE_FLAG, UNREADABLE_FLAG_KEY
 from quorate.node.free_space import build_copy_space_check
 from quorate.node.probe import DirectoryState, NodeState, Probe, UnitState
 from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
+from quorate.node.supervised_processes import build_process_probe, get_etcd_process
 from quorate.node.tls_files import get_tls_setting
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
@@ -100,10 +101,8 @@ class DataReplay:
         return self.scratch.unit(self.operation)
 
     def look(self) -> Probe:
-        process = self.scratch.process
-        pods, units = ((process,), ()) if process.startswith("/") else ((), (process,))
         paths = (self.scratch.data_dir, self.scratch.source, self.copy, self.part)
-        return Probe(paths=paths, units=(self.unit, *units), pods=pods)
+        return Probe(paths=paths, units=(self.unit,)) | build_process_probe(self.scratch.process)
 
     def start(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Copy the data, then run etcd. An unfinished copy has another name and is made again."""
@@ -211,7 +210,7 @@ def find_etcd_program(settings: Cluster, node: NodeState) -> str:
     unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
     if find_local_image(settings.etcd, node):
         return IMAGE_ETCD
-    program = PurePosixPath(unit.argv[0] if unit.argv and not settings.etcd.manifest else "")
+    program = PurePosixPath(unit.argv[0] if unit.argv and not get_etcd_process(settings).runs_from_image else "")
     wrapped = UNREADABLE_FLAG_KEY in unit.flags and CONFIG_FILE_FLAG not in unit.flags
     return str(program) if program.is_absolute() and program.name.startswith(IMAGE_ETCD) and not wrapped else ""
 

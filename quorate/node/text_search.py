@@ -5,21 +5,15 @@ from typing import NamedTuple
 
 
 class TextSearch(NamedTuple):
-    """A text to find in a file; if `where` is a unit, in every file that systemd reads for it."""
+    """A text to find in the files in which the settings of the process `where` are written."""
 
     where: str
     text: str
 
 
-def build_search_script(mention: TextSearch) -> str:
-    """Build a POSIX shell script that prints one line for each file that contains the text."""
-    where, text = shlex.quote(mention.where), shlex.quote(mention.text)
-    files = where
-    if not mention.where.startswith("/"):
-        files = (
-            f"$(systemctl show -p FragmentPath -p DropInPaths -p EnvironmentFiles --value -- {where} "
-            "| sed 's/ (ignore_errors=.*//')"
-        )
+def build_search_script(mention: TextSearch, files: str) -> str:
+    """Build a POSIX shell script that prints a line for each of `files`, which is shell text, that has the text."""
+    text = shlex.quote(mention.text)
     return rf"""for f in {files}; do
   grep -qF -- {text} "$f" 2>/dev/null && printf 'mention\t%s\t%s\n' "$f" {text}; done"""
 

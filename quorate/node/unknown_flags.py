@@ -118,10 +118,3 @@ def drop_removed_arguments(record: str, *, recorded_for: str, running: str) -> s
 def is_renamed_flag(flag: str) -> bool:
     """Whether 3.6 also has this flag under a name without `experimental-`."""
     return flag.startswith("experimental-")
-
-
-def format_flag_edit(process: str, flag: str) -> str:
-    if process.startswith("/"):
-        return f"vi {process}  # remove {flag}; the kubelet then restarts the pod"
-    out = f"remove {flag} from the unit, or from the file that it refers to"
-    return f"systemctl cat {process}  # {out}; then: systemctl daemon-reload && systemctl restart {process}"
