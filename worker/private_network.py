@@ -32,18 +32,18 @@ CHUNK_BYTES = 65536
 libc = ctypes.CDLL(None, use_errno=True)
 
 
-def main(tell: int, path: Path, port: int, argv: list[str]) -> None:
+def main(reply_descriptor: int, path: Path, port: int, argv: list[str]) -> None:
     """Become the program, with a relay as its child."""
     os.umask(0o077)
     # Opened now, because its owner may be unable to find it later.
     program = os.open(argv[0], os.O_RDONLY | os.O_CLOEXEC)
     path.unlink(missing_ok=True)
     owner = path.parent.stat()
-    private = try_entering_network()
-    listener = listen_on_socket(path, owner) if private else None
-    if private:
-        os.write(tell, PRIVATE_REPLY)
-    os.close(tell)
+    is_private = try_entering_network()
+    listener = listen_on_socket(path, owner) if is_private else None
+    if is_private:
+        os.write(reply_descriptor, PRIVATE_REPLY)
+    os.close(reply_descriptor)
     switch_account(owner)
     parent = os.getpid()
     if listener and os.fork() == 0:
@@ -79,17 +79,17 @@ def enter_network() -> None:
 
 def listen_on_socket(path: Path, owner: os.stat_result) -> socket.socket:
     """Listen on the socket by a short name in its directory: the path of a Unix socket has at most 107 bytes."""
-    here = os.open(".", os.O_RDONLY | os.O_DIRECTORY)
+    working_directory = os.open(".", os.O_RDONLY | os.O_DIRECTORY)
     os.chdir(path.parent)
     listener = socket.socket(socket.AF_UNIX)
-    before = os.umask(0o177)
+    umask = os.umask(0o177)
     listener.bind(path.name)
-    os.umask(before)
+    os.umask(umask)
     listener.listen(128)
     if os.geteuid() != owner.st_uid:
         os.chown(path.name, owner.st_uid, owner.st_gid)
-    os.fchdir(here)
-    os.close(here)
+    os.fchdir(working_directory)
+    os.close(working_directory)
     return listener
 
 
@@ -115,20 +115,20 @@ def connect_client_socket(client: socket.socket, port: int) -> None:
         try:
             request = b""
             while b"\r\n\r\n" not in request:
-                part = client.recv(REQUEST_BYTES)
-                if not part or len(request) > REQUEST_BYTES:
+                chunk = client.recv(REQUEST_BYTES)
+                if not chunk or len(request) > REQUEST_BYTES:
                     return
-                request += part
+                request += chunk
             if server.connect_ex(("127.0.0.1", port)) != 0 or not request.startswith(b"CONNECT "):
                 client.sendall(b"HTTP/1.1 502 Bad Gateway\r\n\r\n")
                 return
             server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
             server.sendall(request.partition(b"\r\n\r\n")[2])
-            answers = Thread(target=copy_bytes, args=(server, client), daemon=True)
-            answers.start()
+            reply_thread = Thread(target=copy_bytes, args=(server, client), daemon=True)
+            reply_thread.start()
             copy_bytes(client, server)
-            answers.join()
+            reply_thread.join()
         except OSError:
             return  # one side has closed the connection
 

@@ -112,10 +112,10 @@ class MonitoredCluster:
         wiring = Wiring(self.settings, "cli")
         vars(wiring)["etcds"] = self.cluster
         monitor = DaemonMonitor(wiring, OperationsClient(self.settings, None), asyncio.new_event_loop())  # type: ignore[arg-type]
-        monitor.begin()
-        monitor.records()
-        monitor.board.tell("active", sample_active_operations(["demo"], [], []))
-        monitor.board.tell("schedules", measure_schedules(self.schedules))
+        monitor.build_watches()
+        monitor.check_records()
+        monitor.board.publish("active", sample_active_operations(["demo"], [], []))
+        monitor.board.publish("schedules", measure_schedules(self.schedules))
         return MetricsExporter(monitor)
 
 
@@ -137,16 +137,15 @@ class MetricsExporter:
     def look(self) -> None:
         """Everything once, as the threads do; what fails is the figures' to tell."""
         for each in self.monitor.clusters:
-            each.tick()
-            for stock in each.stocks:
-                stock.read()
-                stock.hidden()
-            each.tell_clock()
-            each.expiries()
-        for watch in self.monitor.left_out:
-            watch.look()
-        self.monitor.records()
-        self.monitor.look_for_obstacles()
+            each.sample_clock()
+            for store in each.stores:
+                store.read_catalogue()
+                store.count_hidden_objects()
+            each.publish_clock()
+            each.check_credentials()
+        self.monitor.check_left_out_nodes()
+        self.monitor.check_records()
+        self.monitor.check_obstacles()
 
     def use(self, stores: ObjectStores) -> None:
         vars(self.monitor.wiring)["stores"] = stores

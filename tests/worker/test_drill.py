@@ -444,7 +444,7 @@ class TestDue:
 
 
 def test_drill_records_are_read_and_others_skipped(tmp_path: Path) -> None:
-    from worker.service.operation_history import list_held_drills
+    from worker.service.operation_history import list_recorded_drills
 
     good = tmp_path / "drill-01M8MSVM5FQJEXAK1SFXAHZPVG"
     good.mkdir()
@@ -454,7 +454,7 @@ def test_drill_records_are_read_and_others_skipped(tmp_path: Path) -> None:
     )
     (tmp_path / "drill-broken").mkdir()
     (tmp_path / "drill-broken" / "outcome.json").write_text("{")
-    (found,) = list_held_drills(tmp_path)
+    (found,) = list_recorded_drills(tmp_path)
     assert (found.cluster, found.scenario, found.verdict, found.rto_s) == ("demo", "restore-sandbox", "passed", 2.5)
 
 

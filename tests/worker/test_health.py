@@ -40,7 +40,7 @@ def test_health_and_readiness_are_ok_while_daemon_works(port: int) -> None:
 
 
 def test_standby_daemon_is_healthy_but_not_ready(port: int, readiness: DaemonReadiness) -> None:
-    readiness.active = False
+    readiness.is_active = False
     assert ask(port, "/healthz") == (200, "ok\n")
     assert ask(port, "/readyz") == (503, "another daemon is active, this one is on standby\n")
     assert ask(port, "/readyz", "HEAD") == (503, "")
@@ -52,13 +52,13 @@ def test_standby_daemon_is_healthy_but_not_ready(port: int, readiness: DaemonRea
 def test_daemon_is_not_ready_after_30_s_without_temporal(
     port: int, readiness: DaemonReadiness, silent_s: int, answer: tuple[int, str]
 ) -> None:
-    readiness.answered = time.monotonic() - silent_s
+    readiness.temporal_answered_at = time.monotonic() - silent_s
     assert ask(port, "/readyz") == answer
     assert ask(port, "/healthz") == (200, "ok\n")
 
 
 def test_daemon_with_stuck_event_loop_is_not_healthy(port: int, readiness: DaemonReadiness) -> None:
-    readiness.worked = time.monotonic() - 61
+    readiness.loop_ran_at = time.monotonic() - 61
     assert ask(port, "/healthz") == (503, "the daemon has been stuck for 61 s\n")
 
 
@@ -77,11 +77,11 @@ def test_readiness_counts_only_successful_temporal_answers(answers: bool) -> Non
             raise Unreachable("no answer")
 
     async def main() -> DaemonReadiness:
-        readiness = DaemonReadiness(worked=0.0, answered=0.0)
+        readiness = DaemonReadiness(loop_ran_at=0.0, temporal_answered_at=0.0)
         with suppress(TimeoutError):
             await asyncio.wait_for(poll_temporal(asked, readiness), 0.1)
         return readiness
 
     readiness = asyncio.run(main())
-    assert readiness.worked > 0
-    assert (readiness.answered > 0) is answers
+    assert readiness.loop_ran_at > 0
+    assert (readiness.temporal_answered_at > 0) is answers

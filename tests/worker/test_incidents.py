@@ -38,15 +38,15 @@ class PagedDaemon:
     def send(self) -> list[tuple[str, str]]:
         """Return action and cause of the new events."""
         monitor, before = self.exporter.monitor, len(self.hook.bodies)
-        monitor.records()
-        monitor.look_for_obstacles()
-        monitor.tell(monitor.receivers[0])
+        monitor.check_records()
+        monitor.check_obstacles()
+        monitor.send_notifications(monitor.receivers[0])
         return [(each["event_action"], each["dedup_key"].rpartition("/")[2]) for each in self.hook.bodies[before:]]
 
     @property
     def state(self) -> tuple[float | None, str]:
         possible = self.exporter.figure("quorate_backup_possible", cluster="demo")
-        return possible, self.exporter.monitor.readiness.why_not_ready()
+        return possible, self.exporter.monitor.readiness.explain_not_ready()
 
 
 @pytest.fixture
@@ -108,24 +108,24 @@ def test_restart_neither_repeats_nor_resolves_open_incident(daemon: PagedDaemon)
 
 
 def test_store_that_stays_away_and_backups_that_fail_for_it_are_one_incident(daemon: PagedDaemon) -> None:
-    stock, stores = daemon.exporter.monitor.clusters[0].stock, daemon.exporter.monitor.wiring.stores
+    stock, stores = daemon.exporter.monitor.clusters[0].primary_store, daemon.exporter.monitor.wiring.stores
     daemon.exporter.use(UnreachableStores())
     with pytest.raises(Unreachable):
-        stock.read()
+        stock.read_catalogue()
     assert daemon.send() == []
     stock.failing_since -= 31
     assert daemon.send() == [("trigger", "unreachable")]
     assert daemon.state == (0, "the store of demo cannot be read: the store does not answer")
     daemon.record("backup", "unreachable")
     daemon.exporter.use(stores)
-    stock.read()
+    stock.read_catalogue()
     assert daemon.send() == []
     daemon.record("backup")
     assert daemon.send() == [("resolve", "unreachable")]
 
 
 def test_store_that_never_answers_counts_as_unreachable(daemon: PagedDaemon) -> None:
-    daemon.exporter.monitor.clusters[0].stock.read_began = time.monotonic() - 31
+    daemon.exporter.monitor.clusters[0].primary_store.read_started_at = time.monotonic() - 31
     assert daemon.send() == [("trigger", "unreachable")]
     assert daemon.exporter.figure("quorate_store_reachable", cluster="demo", store="here") == 0
 
@@ -133,19 +133,19 @@ def test_store_that_never_answers_counts_as_unreachable(daemon: PagedDaemon) -> 
 def test_full_disk_is_notified_once_although_nothing_can_be_written(daemon: PagedDaemon) -> None:
     (daemon.site.settings.state / "notices.part").mkdir()
     readiness = daemon.exporter.monitor.readiness
-    readiness.machine = FULL_DISK
+    readiness.machine_obstacle = FULL_DISK
     assert daemon.send() + daemon.send() == [("trigger", "state-disk")]
     assert daemon.state == (0, "the disk is full")
-    readiness.machine = None
+    readiness.machine_obstacle = None
     assert daemon.send() + daemon.send() == [("resolve", "state-disk")]
 
 
 def test_lasting_incident_is_sent_again_after_a_day(daemon: PagedDaemon) -> None:
     monitor = daemon.exporter.monitor
-    monitor.readiness.machine = FULL_DISK
+    monitor.readiness.machine_obstacle = FULL_DISK
     daemon.send()
-    monitor.obstacles.look(monitor.clusters, time.time() + 86401)
-    monitor.tell(monitor.receivers[0])
+    monitor.obstacles.check_clusters(monitor.clusters, time.time() + 86401)
+    monitor.send_notifications(monitor.receivers[0])
     assert [each["event_action"] for each in daemon.hook.bodies] == ["trigger", "trigger"]
 
 
@@ -154,8 +154,8 @@ def test_schedule_whose_backups_never_end_is_an_incident_unless_it_is_paused(
     daemon: PagedDaemon, paused: bool
 ) -> None:
     obstacles = daemon.exporter.monitor.obstacles
-    obstacles.paused = {"demo"} if paused else set()
-    obstacles.able_since["demo"] -= 3 * 3600
+    obstacles.paused_clusters = {"demo"} if paused else set()
+    obstacles.possible_since["demo"] -= 3 * 3600
     assert daemon.send() == ([] if paused else [("trigger", "overdue")])
     daemon.record("backup")
     assert daemon.send() == ([] if paused else [("resolve", "overdue")])
@@ -167,8 +167,8 @@ def test_broken_inventory_file_is_an_incident_after_a_minute(daemon: PagedDaemon
     assert daemon.send() == []
     assert daemon.exporter.figure("quorate_inventory_in_force") == 0
     monitor = daemon.exporter.monitor
-    monitor.inventory_notice.look(daemon.site.settings, time.time() + 60)
-    monitor.tell(monitor.receivers[0])
+    monitor.inventory_notice.check_inventory(daemon.site.settings, time.time() + 60)
+    monitor.send_notifications(monitor.receivers[0])
     assert [each["payload"]["severity"] for each in daemon.hook.bodies] == ["warning"]
     write_inventory_status(state, InventoryStatus("quorate.yaml", APPLIED))
     assert daemon.send() == [("resolve", "inventory")]
@@ -181,7 +181,7 @@ def test_reload_keeps_unchanged_cluster_and_drops_figures_of_removed_one(daemon:
     def reload_with(*names: str) -> set[str]:
         inventory = settings.inventory.model_copy(update={"clusters": dict.fromkeys(names, before.cluster)})
         object.__setattr__(monitor.wiring, "settings", replace(settings, inventory=inventory))
-        monitor.begin()
+        monitor.build_watches()
         daemon.send()
         return {dict(labels).get("cluster", "") for _, labels in daemon.exporter.scrape()} - {""}
 

@@ -30,7 +30,7 @@ async def client(temporal: WorkflowEnvironment) -> Client:
 
 async def lease_of(leadership: DaemonLeadership, within_s: float) -> DaemonLease | None:
     try:
-        return await asyncio.wait_for(leadership.next_lease(), within_s)
+        return await asyncio.wait_for(leadership.wait_for_lease(), within_s)
     except TimeoutError:
         return None
 
@@ -44,22 +44,22 @@ async def test_standby_daemon_takes_over_when_active_one_ends(
         assert held
         async with run_candidate(await client(temporal), names, "2@b") as second:
             assert await lease_of(second, 1) is None
-            assert (await second.holder()).name == "1@a"
+            assert (await second.read_holder()).name == "1@a"
             with pytest.raises(Busy, match="1@a"):
-                await asyncio.wait_for(second.next_lease(standby=False), 20)
-            held.require()
+                await asyncio.wait_for(second.wait_for_lease(standby=False), 20)
+            held.require_valid()
             await first_ends.aclose()
             taken = await lease_of(second, 5)
             assert taken
-            taken.require()
+            taken.require_valid()
             with pytest.raises(Unreachable, match="may no longer be the active one"):
-                held.require()
+                held.require_valid()
 
 
 async def test_leadership_lease_ends_before_task_is_reassigned() -> None:
     lease = DaemonLease(until_s=read_boot_clock_s() + 0.05)
-    lease.require()
+    lease.require_valid()
     assert HEARTBEAT_TIMEOUT.total_seconds() > LEASE_S
     await asyncio.sleep(0.06)
     with pytest.raises(Unreachable):
-        lease.require()
+        lease.require_valid()

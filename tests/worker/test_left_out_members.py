@@ -83,10 +83,9 @@ def test_daemon_fences_returning_left_out_nodes_and_notifies(tmp_path: Path) -> 
     exporter, machines = site.exporter(), {name: machine_without_scheduler(name) for name in "abc"}
     vars(exporter.monitor.wiring).update(hosts=FakeHosts(machines), prompt_etcds=Alone())
     machines["c"].away = True
-    (watch,) = exporter.monitor.left_out
 
     def fenced(count: int) -> bool:
-        watch.look()
+        exporter.monitor.check_left_out_nodes()
         return exporter.figure("quorate_left_out_nodes", cluster="demo", state="fenced") == count
 
     wait_until(lambda: fenced(1), deadline_s=30)
@@ -94,8 +93,8 @@ def test_daemon_fences_returning_left_out_nodes_and_notifies(tmp_path: Path) -> 
     assert states == {"a": "active", "b": "inactive", "c": "active"}
     machines["c"].away = False
     wait_until(lambda: fenced(2), deadline_s=30)
-    exporter.monitor.records()
-    told = sorted(notice.why for notice in exporter.monitor.notices() if notice.outcome == "fenced")
+    exporter.monitor.check_records()
+    told = sorted(notice.why for notice in exporter.monitor.list_notifications() if notice.outcome == "fenced")
     assert [each[0] for each in told] == ["b", "c"]
     assert exporter.figure("quorate_runs_total", cluster="demo", kind="fence", result="fenced") == 2
     assert exporter.figure("quorate_audit_chain_ok") == 1

@@ -4,7 +4,7 @@ import logging
 from pathlib import Path
 
 from worker.daemon.log_rotation import rotate_logs
-from worker.daemon.logging_setup import REPEAT_S, RepeatedDefects
+from worker.daemon.logging_setup import REPEAT_S, RepeatedTraceFilter
 
 
 def test_log_that_a_process_appends_to_rotates_and_keeps_three_old_files(tmp_path: Path) -> None:
@@ -32,7 +32,7 @@ def build_defect_record(message: str) -> logging.LogRecord:
 
 def test_repeated_defect_is_logged_once_an_hour_and_other_lines_always() -> None:
     clock = [0.0]
-    passes = RepeatedDefects(lambda: clock[0])
+    passes = RepeatedTraceFilter(lambda: clock[0])
     other_defect = logging.makeLogRecord({"msg": {"exception": 'Traceback:\n  File "x.py", line 1\nOSError'}})
     plain = logging.makeLogRecord({"msg": "ready"})
     records = (build_defect_record("a"), build_defect_record("b"), other_defect, other_defect, plain, plain)

@@ -56,7 +56,7 @@ from tests.support.manifests import BACKUP_TIME
 from tests.support.signing import SIGNING_KEY
 from tests.support.webhook_server import WebhookServer, run_webhook_server
 from worker.daemon.health import DaemonReadiness
-from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard, serve_metrics
+from worker.daemon.metrics_server import MetricBoard, SavedCatalogueSamples, serve_metrics
 from worker.daemon.monitor import measure_schedules
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.daemon_status import read_status_file
@@ -204,7 +204,7 @@ class TestCatalogue:
         store.put(kept.key, (b"x",), lambda _: None)
         store.hide(kept.key)
         exporter.use(MemoryStores(store))
-        exporter.monitor.clusters[0].stock.hidden()
+        exporter.monitor.clusters[0].primary_store.count_hidden_objects()
         assert exporter.figure("quorate_hidden_objects", cluster="demo", store="here") == 1
 
     def test_copy_metrics_are_exported_per_store(self, site: MonitoredCluster) -> None:
@@ -405,28 +405,28 @@ class TestRestart:
                 ),
             }
         )
-        found = CredentialExpiry(LocalSecrets({}), X509Reader()).expiries(demo)
+        found = CredentialExpiry(LocalSecrets({}), X509Reader()).read_expiries(demo)
         assert found["ssh"] == pytest.approx(time.time() + 86400, abs=120)
         assert found["kubeconfig"] > time.time()
         (tmp_path / "id-cert.pub").write_text("nothing")
         (tmp_path / "kubeconfig").unlink()
-        assert CredentialExpiry(LocalSecrets({}), X509Reader()).expiries(demo) == {}
+        assert CredentialExpiry(LocalSecrets({}), X509Reader()).read_expiries(demo) == {}
 
 
 def test_catalogue_figures_of_100_clusters_are_saved_concurrently(tmp_path: Path) -> None:
-    daemon, together = LastCatalogueFigures(tmp_path / "figures.json"), Barrier(100)
+    daemon, together = SavedCatalogueSamples(tmp_path / "figures.json"), Barrier(100)
 
     def read_store(number: int) -> None:
         together.wait()
         for at in range(3):
             found = backup_manifest(at, number)
-            daemon.keep(f"c{number} in here", found, [MetricSample("quorate_snapshot_revision", (f"c{number}",), at)])
+            daemon.save(f"c{number} in here", found, [MetricSample("quorate_snapshot_revision", (f"c{number}",), at)])
 
     with ThreadPoolExecutor(100) as pool:
         list(pool.map(read_store, range(100)))
-    after = LastCatalogueFigures(tmp_path / "figures.json")
+    after = SavedCatalogueSamples(tmp_path / "figures.json")
     for number in range(100):
-        latest, figures = after.of(f"c{number} in here")
+        latest, figures = after.load(f"c{number} in here")
         assert latest == backup_manifest(2, number)
         assert [figure.value for figure in figures] == [2]
 

@@ -18,7 +18,7 @@ from quorate.schedule.temporal_names import (
 )
 from tests.support.daemon_workers import wait_for_answer
 from tests.support.demo_cluster import INVENTORY
-from worker.daemon.namespace import build_worker_identity, take_names
+from worker.daemon.namespace import build_worker_identity, claim_names
 from worker.daemon.schedules import reconcile_schedules
 from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE, prepare_ownership, read_ownership
@@ -68,7 +68,7 @@ def settings(
 
 async def begin(found: Settings, client: Client) -> dict[str, str]:
     """As a daemon does."""
-    await take_names(found, OperationsClient(found, client), prepare_ownership(found))
+    await claim_names(found, OperationsClient(found, client), prepare_ownership(found))
     return await reconcile_schedules(found, client)
 
 
@@ -178,5 +178,5 @@ class TestPollers:
         async with Worker(client, task_queue="quorate-steps", workflows=[Held], identity=identity):
             await wait_for_answer(polls)
             with pytest.raises(Refusal, match=r"its daemon is \d+@"):
-                await take_names(second, operations, prepare_ownership(second))
-            await take_names(same, OperationsClient(same, client), prepare_ownership(same))
+                await claim_names(second, operations, prepare_ownership(second))
+            await claim_names(same, OperationsClient(same, client), prepare_ownership(same))

@@ -30,7 +30,7 @@ from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster
 from tests.support.demo_cluster import INVENTORY
 from tests.support.sample_reports import drill_result
 from tests.support.webhook_server import WebhookServer, run_webhook_server
-from worker.daemon.webhook_notifications import GIVEN_UP_S, DeadMansSwitch, NotificationOutbox
+from worker.daemon.webhook_notifications import GIVE_UP_AFTER_S, DeadMansSwitch, NotificationOutbox
 from worker.runtime.proxies import find_proxy
 from worker.service.inputs import make_operation_id
 
@@ -53,13 +53,13 @@ def told(root: Path, hook: WebhookServer, form: str = "json", more: str = "") ->
 
 
 def send(exporter: MetricsExporter, number: int = 0) -> None:
-    exporter.monitor.records()
-    exporter.monitor.tell(exporter.monitor.receivers[number])
+    exporter.monitor.check_records()
+    exporter.monitor.send_notifications(exporter.monitor.receivers[number])
 
 
 def again(exporter: MetricsExporter) -> None:
     """Without having waited as long as it would."""
-    exporter.monitor.receivers[0].quiet_until = 0.0
+    exporter.monitor.receivers[0].retry_at = 0.0
     send(exporter)
 
 
@@ -122,7 +122,7 @@ class TestNotificationContent:
     def test_held_operation_is_notified_once(self, tmp_path: Path, hook: WebhookServer) -> None:
         exporter = told(tmp_path, hook).exporter()
         hold = Hold(2, "start", "b: etcd.service is failed", (HoldChoice.RETRY,), since=time.time())
-        exporter.monitor.holds = (build_hold_notification("demo", "restore", "restore-1", hold),)
+        exporter.monitor.waiting_notifications = (build_hold_notification("demo", "restore", "restore-1", hold),)
         send(exporter)
         send(exporter)
         (notification,) = hook.bodies
@@ -137,7 +137,9 @@ class TestNotificationContent:
         awaiting = AwaitedApproval(
             "5" * 64, 2, ("ann",), 1795879800, ("ann", "bob", "cam"), reason="two disks are gone"
         )
-        exporter.monitor.holds = (build_approval_notification("demo", "restore", "restore-1", time.time(), awaiting),)
+        exporter.monitor.waiting_notifications = (
+            build_approval_notification("demo", "restore", "restore-1", time.time(), awaiting),
+        )
         send(exporter)
         send(exporter)
         (notification,) = hook.bodies
@@ -193,15 +195,15 @@ class TestNotificationOutbox:
 
     def test_notifications_expire_after_a_day(self, tmp_path: Path) -> None:
         outbox, now = NotificationOutbox(tmp_path / "notices.json"), 10**9
-        outbox.waiting("x", (), now)
+        outbox.list_pending("x", (), now)
         notice = Notification("o/1", now + 1, "demo", "o", "backup", "failed")
-        assert outbox.waiting("x", (notice,), now + GIVEN_UP_S) == (notice,)
-        assert outbox.waiting("x", (notice,), now + GIVEN_UP_S + 2) == ()
+        assert outbox.list_pending("x", (notice,), now + GIVE_UP_AFTER_S) == (notice,)
+        assert outbox.list_pending("x", (notice,), now + GIVE_UP_AFTER_S + 2) == ()
 
     def test_notification_outbox_is_bounded(self, tmp_path: Path) -> None:
         outbox = NotificationOutbox(tmp_path / "notices.json")
         for day in range(100):
-            outbox.note_done(
+            outbox.mark_done(
                 "x", Notification(f"o/{day}", day * 86400.0, "demo", "o", "backup", "failed"), day * 86400.0
             )
         assert outbox.path.read_text().count("o/") <= 8
@@ -233,7 +235,7 @@ class TestFailedDelivery:
         for _ in range(8):
             with pytest.raises(Unreachable):
                 again(exporter)
-            waits.append(round(exporter.monitor.receivers[0].quiet_until - time.monotonic()))
+            waits.append(round(exporter.monitor.receivers[0].retry_at - time.monotonic()))
         assert waits == [10, 20, 40, 80, 160, 300, 300, 300]
 
     def test_refused_notification_does_not_block_others(self, tmp_path: Path, hook: WebhookServer) -> None:
@@ -279,10 +281,10 @@ class TestDeadMansSwitch:
         self, tmp_path: Path, hook: WebhookServer
     ) -> None:
         monitor = told(tmp_path, hook).exporter().monitor
-        (ping,) = [look for what, look, _ in monitor.looks if what == "dead man's switch"]
+        (ping,) = [check.run for check in monitor.list_own_thread_checks() if check.name == "dead man's switch"]
         ping()
         assert hook.calls == [("GET", f"/{SECRET}", None)]
-        monitor.answered -= 100.0
+        monitor.temporal_answered_at -= 100.0
         with pytest.raises(Failed, match="has not answered for 100 s"):
             ping()
         assert len(hook.calls) == 1

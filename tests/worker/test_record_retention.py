@@ -43,7 +43,7 @@ def record(site: MonitoredCluster, kind: str, age_days: float, **outcome: Any) -
 
 
 def remove_records(exporter: MetricsExporter) -> None:
-    RecordRemoval(exporter.monitor.clusters[0], exporter.monitor.past).remove_when_due()
+    RecordRemoval(exporter.monitor.clusters[0], exporter.monitor.history).remove_when_due()
 
 
 def start_daemon(site: MonitoredCluster) -> MetricsExporter:
@@ -138,8 +138,8 @@ def test_retention_of_less_than_an_hour_is_refused(tmp_path: Path, period: str) 
 def test_changed_trail_among_many_records_is_found_within_one_round(site: MonitoredCluster) -> None:
     homes = [site.record(format_operation_id("backup", at, 0), {}) for at in range(2 * CHECKED_IN_TURN)]
     history = OperationHistory(site.settings.operations)
-    assert history.look() is history.look()
+    assert history.read_operations() is history.read_operations()
     for trail in (home / "audit" / "one.jsonl" for home in homes):
         trail.write_text(trail.read_text().replace('"ls"', '"rm"'))
-    found = [sum(bool(each.broken) for each in history.look().values()) for _ in range(2)]
+    found = [sum(bool(each.broken) for each in history.read_operations().values()) for _ in range(2)]
     assert found == [CHECKED_IN_TURN, 2 * CHECKED_IN_TURN]

@@ -26,7 +26,7 @@ from worker.cli.views.open_operation import format_approval, format_waiting
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import render_restore_result
 from worker.cli.views.tables import format_terminal_table
-from worker.daemon.logging_setup import show_controls
+from worker.daemon.logging_setup import escape_control_characters
 from worker.runtime.operations_client import OperationRun, OperationStatus
 
 HOSTILE = "kim\x1b[2J\x1b[32m\x9b2J\r\x08\u202e\nrestored  nothing was lost"
@@ -124,7 +124,7 @@ def test_line_that_an_error_quotes_is_indented(capsys: Capture) -> None:
 
 
 def test_log_on_a_terminal_shows_control_characters() -> None:
-    shown = show_controls(None, "info", {"event": HOSTILE, "exception": "a\nb\x1b", "count": 1})
+    shown = escape_control_characters(None, "info", {"event": HOSTILE, "exception": "a\nb\x1b", "count": 1})
     assert shown == {"event": SHOWN, "exception": "a\nb\\u001b", "count": 1}
 
 

@@ -11,12 +11,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from worker.cli.views.daemon_obstacles import add_daemon_obstacles
 
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.obstacles import BackupObstacle
 from tests.support.demo_cluster import INVENTORY
-from worker.cli.views.daemon_obstacles import add_daemon_obstacles
 from worker.daemon.health import DaemonReadiness, watch_health
 from worker.daemon.log_rotation import LOG_MAX_BYTES
 from worker.inventory_file import Settings, load_settings
@@ -89,9 +89,11 @@ async def test_daemon_that_cannot_write_says_so_and_is_not_restarted(
 def test_silent_temporal_restarts_daemon_only_where_that_helps(
     embedded: bool, machine: BackupObstacle | None, restarts: bool
 ) -> None:
-    readiness = DaemonReadiness(answered=time.monotonic() - 301, embedded=embedded, machine=machine)
-    assert bool(readiness.why_not_working()) is restarts
-    assert readiness.why_not_ready()
+    readiness = DaemonReadiness(
+        temporal_answered_at=time.monotonic() - 301, has_embedded_server=embedded, machine_obstacle=machine
+    )
+    assert bool(readiness.explain_not_working()) is restarts
+    assert readiness.explain_not_ready()
 
 
 async def test_daemon_rotates_its_large_log(settings: Settings, systemd: socket.socket) -> None:

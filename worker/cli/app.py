@@ -15,6 +15,7 @@ from worker.cli import (
     config,
     defrag,
     doctor,
+    down,
     drill,
     freeze,
     hold,
@@ -42,7 +43,7 @@ from worker.cli import (
     start_member,
     status,
     tidy,
-    up_down,
+    up,
     update_member,
     upgrade,
     version,
@@ -119,8 +120,8 @@ def parse_timeout_option(text: str) -> float:
 
 def build_defaults(command: Any, output: OutputForm) -> dict[str, Any]:
     """Make the output format that was given before the command the default of every command."""
-    if below := getattr(command, "commands", None):
-        return {name: build_defaults(each, output) for name, each in below.items()}
+    if subcommands := getattr(command, "commands", None):
+        return {name: build_defaults(each, output) for name, each in subcommands.items()}
     return {each.name: str(output) for each in command.params if each.name in OUTPUT_PARAMETERS}
 
 
@@ -167,9 +168,9 @@ app.add_typer(hosts.app, name="hosts")
 app.add_typer(config.app, name="config")
 app.command()(page.page)
 app.command()(doctor.doctor)
-app.command()(up_down.up)
+app.command()(up.up)
 app.command()(reload.reload)
-app.command()(up_down.down)
+app.command()(down.down)
 app.command("help")(show_help)
 app.command()(version.version)
 install_help_screens(app)

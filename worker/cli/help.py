@@ -4,6 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.advice import advise
 from quorate.errors import BadInput
 from worker.cli.common import completion
 from worker.cli.common.output import print_text
@@ -30,12 +31,12 @@ def show_help(ctx: typer.Context, words: CommandWords = None) -> int:
     return 0
 
 
-def build_unknown_command_error(group: str, word: str, known: list[str]) -> BadInput:
+def build_unknown_command_error(group: str, word: str, commands: list[str]) -> BadInput:
     from difflib import get_close_matches
 
-    similar = get_close_matches(word, known, 1)
+    similar = get_close_matches(word, commands, 1)
     suggestion = f"; did you mean `{similar[0]}`?" if similar else ""
     return BadInput(
         f"`{group}` has no command {word!r}{suggestion}",
-        next=" ".join(("quorate help", *group.split()[1:], *similar)),
+        next=advise("help", *group.split()[1:], *similar),
     )

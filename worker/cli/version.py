@@ -6,8 +6,7 @@ import typer
 
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
-
-FIELDS = ("version", "commit")
+from worker.service.json.daemon import version_json
 
 
 def version(output: OutputOption = OutputForm.TABLE) -> int:
@@ -17,16 +16,16 @@ def version(output: OutputOption = OutputForm.TABLE) -> int:
     """
     from importlib import metadata
 
-    installed = metadata.distribution("quorate")
-    origin = json.loads(installed.read_text("direct_url.json") or "{}")
+    distribution = metadata.distribution("quorate")
+    origin = json.loads(distribution.read_text("direct_url.json") or "{}")
     commit = origin.get("vcs_info", {}).get("commit_id")
     if output is OutputForm.JSON:
-        print_json({"version": installed.version, "commit": commit})
+        print_json(version_json(distribution.version, commit))
     else:
-        print_text(f"quorate {installed.version}" + (f" ({commit[:12]})" if commit else ""))
+        print_text(f"quorate {distribution.version}" + (f" ({commit[:12]})" if commit else ""))
     return 0
 
 
-def print_version_and_exit(asked: bool) -> None:
-    if asked:
+def print_version_and_exit(is_requested: bool) -> None:
+    if is_requested:
         raise typer.Exit(version())

@@ -26,12 +26,12 @@ from quorate.monitoring.metrics import (
     sample_settings,
 )
 from quorate.ports import ObjectStore
-from worker.daemon.metrics_server import LastCatalogueFigures, MetricBoard
+from worker.daemon.metrics_server import MetricBoard, SavedCatalogueSamples
 from worker.key_checks import check_encryption
 from worker.runtime.wiring import Wiring
 
-THIN_S = 3600.0
-READ_S = 20.0  # for a store to answer, or three times as long as its last answer took
+THIN_EVERY_S = 3600.0  # interval at which old ticks of the revision clock are thinned out
+READ_TIMEOUT_S = 20.0  # for a store to answer, or three times as long as its last answer took
 
 
 @dataclass(slots=True)
@@ -40,140 +40,140 @@ class StoreMonitor:
 
     wiring: Wiring
     board: MetricBoard
-    kept: LastCatalogueFigures
-    name: str
+    saved_samples: SavedCatalogueSamples
+    name: str  # of the cluster
     cluster: Cluster
-    store: str
-    catalogued: CachedBackupIndex
-    latest: Manifest | None = None
-    attempted: float = 0.0
+    store_name: str
+    cached_index: CachedBackupIndex
+    newest_backup: Manifest | None = None  # the newest backup that can be restored
+    last_attempt_at: float = 0.0  # creation time of the newest manifest, whether it can be restored or not
     index: BackupIndex | None = None  # of the last read that succeeded
     error: QuorateError | None = None  # of the last read, or of the present one if it is overdue
-    failing_since: float = 0.0  # this and the next one are times of `time.monotonic()`
-    read_began: float | None = None  # of the read that is under way
-    read_s: float = READ_S  # duration of the last read; the first one fetches every manifest
+    failing_since: float = 0.0  # by `time.monotonic()`
+    read_started_at: float | None = None  # of the read that is under way, by `time.monotonic()`
+    last_read_s: float = READ_TIMEOUT_S  # duration of the last read; the first one fetches every manifest
 
     @property
     def is_readable(self) -> bool:
         return self.index is not None and self.error is None
 
     @property
-    def place(self) -> str:
-        return f"{self.name} in {self.store}"
+    def label(self) -> str:
+        return f"{self.name} in {self.store_name}"
 
     @property
-    def there(self) -> ObjectStore:
-        return self.wiring.stores.at(self.wiring.settings.store(self.name, self.store))
+    def object_store(self) -> ObjectStore:
+        return self.wiring.stores.at(self.wiring.settings.store(self.name, self.store_name))
 
-    def begin(self) -> None:
-        """Load the figures that the last daemon saved."""
-        self.latest, figures = self.kept.of(self.place)
-        self.attempted = self.latest.created_at.timestamp() if self.latest else 0.0
-        self.board.tell(f"catalogue of {self.place}", figures)
+    def publish_initial_samples(self) -> None:
+        """Publish the samples that the last daemon saved."""
+        self.newest_backup, samples = self.saved_samples.load(self.label)
+        self.last_attempt_at = self.newest_backup.created_at.timestamp() if self.newest_backup else 0.0
+        self.board.publish(f"catalogue of {self.label}", samples)
 
-    def read(self) -> None:
-        """Read the store. If it does not answer, keep the known figures and report the failure."""
-        self.read_began = began = time.monotonic()
+    def read_catalogue(self) -> None:
+        """Read the store. If it does not answer, keep the last samples and report the failure."""
+        self.read_started_at = started_at = time.monotonic()
         error: QuorateError | None = Unreachable("the daemon's log has the reason")
         try:
-            self.tell_catalogue()
-            error, self.read_s = None, time.monotonic() - began
-        except QuorateError as raised:
-            error = raised
+            self._publish_catalogue()
+            error, self.last_read_s = None, time.monotonic() - started_at
+        except QuorateError as read_error:
+            error = read_error
             raise
         finally:
-            self.read_began = None
-            self._note_result(error, began)
+            self.read_started_at = None
+            self._record_result(error, started_at)
 
-    def notice_silence(self) -> None:
-        """Count a read that is overdue as failed. It goes on: a dead file server never ends it."""
-        limit_s = max(READ_S, 3 * self.read_s)
-        if (began := self.read_began) is not None and time.monotonic() - began > limit_s:
-            self._note_result(Unreachable(f"{self.store} has not answered within {limit_s:.0f} s"), began)
+    def fail_overdue_read(self) -> None:
+        """Count an overdue read as failed. The read itself goes on, because a dead file server never ends it."""
+        limit_s = max(READ_TIMEOUT_S, 3 * self.last_read_s)
+        if (started_at := self.read_started_at) is not None and time.monotonic() - started_at > limit_s:
+            self._record_result(Unreachable(f"{self.store_name} has not answered within {limit_s:.0f} s"), started_at)
 
-    def _note_result(self, error: QuorateError | None, began: float) -> None:
+    def _record_result(self, error: QuorateError | None, started_at: float) -> None:
         if self.error is None:
-            self.failing_since = began
+            self.failing_since = started_at
         self.error = error
-        reachable = MetricSample("quorate_store_reachable", (self.name, self.store), float(error is None))
-        self.board.tell(f"store of {self.place}", (reachable,))
+        reachable = MetricSample("quorate_store_reachable", (self.name, self.store_name), float(error is None))
+        self.board.publish(f"store of {self.label}", (reachable,))
 
-    def tell_catalogue(self) -> None:
-        self.index = shelf = self.catalogued.look(self.there)
-        doubted = self.catalogued.doubted(shelf, self.cluster.trust, self.doubt)
-        self.latest = find_newest_backup(shelf.sound(doubted), ())
-        self.attempted = max((each.created_at.timestamp() for each in shelf.manifests), default=0.0)
-        figures = tuple(self.figures(shelf, doubted))
-        self.board.tell(f"catalogue of {self.place}", figures)
+    def _publish_catalogue(self) -> None:
+        self.index = index = self.cached_index.look(self.object_store)
+        doubts = self.cached_index.doubted(index, self.cluster.trust, self._find_signature_problem)
+        self.newest_backup = find_newest_backup(index.sound(doubts), ())
+        self.last_attempt_at = max((each.created_at.timestamp() for each in index.manifests), default=0.0)
+        samples = tuple(self._build_samples(index, doubts))
+        self.board.publish(f"catalogue of {self.label}", samples)
         with suppress(OSError):  # a full disk of this machine says nothing about the store
-            self.kept.keep(self.place, self.latest, figures)
+            self.saved_samples.save(self.label, self.newest_backup, samples)
 
-    def figures(self, shelf: BackupIndex, doubted: Mapping[str, str]) -> Iterator[MetricSample]:
-        yield MetricSample("quorate_catalogue_read_timestamp_seconds", (self.name, self.store), time.time())
-        if self.store == self.cluster.backup.store:
-            yield from sample_catalogue(self.name, shelf, doubted)
+    def _build_samples(self, index: BackupIndex, doubts: Mapping[str, str]) -> Iterator[MetricSample]:
+        yield MetricSample("quorate_catalogue_read_timestamp_seconds", (self.name, self.store_name), time.time())
+        if self.store_name == self.cluster.backup.store:
+            yield from sample_catalogue(self.name, index, doubts)
         else:
-            yield from sample_copy(self.name, self.store, self.latest)
+            yield from sample_copy(self.name, self.store_name, self.newest_backup)
 
-    def hidden(self) -> None:
-        found = len(list_hidden_objects(self.there, self.name))
-        told = MetricSample("quorate_hidden_objects", (self.name, self.store), found)
-        self.board.tell(f"hidden of {self.place}", (told,))
+    def count_hidden_objects(self) -> None:
+        count = len(list_hidden_objects(self.object_store, self.name))
+        sample = MetricSample("quorate_hidden_objects", (self.name, self.store_name), count)
+        self.board.publish(f"hidden of {self.label}", (sample,))
 
-    def doubt(self, manifest: Manifest) -> str:
+    def _find_signature_problem(self, manifest: Manifest) -> str:
         return find_signature_problem(manifest, self.cluster.trust, self.wiring.signatures)
 
 
 @dataclass(slots=True)
 class ClusterMonitor:
-    """Metrics of one cluster. `stocks` are its stores; the primary one comes first."""
+    """Metrics of one cluster. The primary store is the first of `stores`."""
 
     wiring: Wiring
     board: MetricBoard
     name: str
     cluster: Cluster
-    stocks: tuple[StoreMonitor, ...]
-    thinned: float = -math.inf
-    heard: Mapping[str, EtcdStatus | NoAnswer] = field(default_factory=dict)  # at the last sample
+    stores: tuple[StoreMonitor, ...]
+    thinned_at: float = -math.inf
+    statuses: Mapping[str, EtcdStatus | NoAnswer] = field(default_factory=dict)  # at the last sample
 
     def get_statuses(self) -> Mapping[str, EtcdStatus | NoAnswer]:
-        return self.heard
+        return self.statuses
 
     @property
-    def stock(self) -> StoreMonitor:
-        return self.stocks[0]
+    def primary_store(self) -> StoreMonitor:
+        return self.stores[0]
 
-    def begin(self) -> None:
-        """Load the figures that are available locally."""
-        self.board.tell(f"settings of {self.name}", sample_settings(self.name, self.cluster))
-        for each in self.stocks:
-            each.begin()
-        self.tell_clock()
+    def publish_initial_samples(self) -> None:
+        """Publish the samples that need no answer from the cluster or a store."""
+        self.board.publish(f"settings of {self.name}", sample_settings(self.name, self.cluster))
+        for store in self.stores:
+            store.publish_initial_samples()
+        self.publish_clock()
 
-    def tick(self) -> None:
-        """Sample the revision clock. A silent member is not a failure here: its own figure shows that."""
-        self.heard = heard = self.wiring.clock.tick(self.name, self.cluster)
-        self.board.tell(f"members of {self.name}", sample_members(self.name, heard))
-        self.tell_clock()
-        if (now := time.monotonic()) - self.thinned > THIN_S:
+    def sample_clock(self) -> None:
+        """Sample the revision clock. A silent member is not a failure here: its own metric shows that."""
+        self.statuses = statuses = self.wiring.clock.tick(self.name, self.cluster)
+        self.board.publish(f"members of {self.name}", sample_members(self.name, statuses))
+        self.publish_clock()
+        if (now := time.monotonic()) - self.thinned_at > THIN_EVERY_S:
             self.wiring.ticks.thin(self.name, time.time())
-            self.thinned = now
+            self.thinned_at = now
 
-    def tell_clock(self) -> None:
-        figures = [*sample_revision_clock(self.name, self.wiring.ticks.last(self.name))]
-        if latest := self.stock.latest:
+    def publish_clock(self) -> None:
+        samples = [*sample_revision_clock(self.name, self.wiring.ticks.last(self.name))]
+        if latest := self.primary_store.newest_backup:
             ticks = self.wiring.ticks.since(self.name, latest.created_at.timestamp())
-            figures += sample_loss(self.name, estimate_snapshot_loss(latest, ticks, time.time()))
-        self.board.tell(f"clock of {self.name}", figures)
+            samples += sample_loss(self.name, estimate_snapshot_loss(latest, ticks, time.time()))
+        self.board.publish(f"clock of {self.name}", samples)
 
-    def expiries(self) -> None:
-        """Measure when credentials expire. An unreadable one has no figure; `quorate doctor` gives the reason."""
-        found = self.wiring.credentials.expiries(self.cluster)
-        figures = (*sample_credentials(self.name, found), *sample_backup_keys(self.name, self.opens()))
-        self.board.tell(f"credentials of {self.name}", figures)
+    def check_credentials(self) -> None:
+        """Measure when credentials expire. An unreadable one has no sample; `quorate doctor` gives the reason."""
+        expiries = self.wiring.credentials.read_expiries(self.cluster)
+        samples = (*sample_credentials(self.name, expiries), *sample_backup_keys(self.name, self._can_decrypt()))
+        self.board.publish(f"credentials of {self.name}", samples)
 
-    def opens(self) -> bool | None:
-        """Whether our identities can decrypt new backups; None if backups are not encrypted."""
+    def _can_decrypt(self) -> bool | None:
+        """Whether the identities of the inventory can decrypt new backups; None if backups are not encrypted."""
         if not self.cluster.backup.recipients:
             return None
         try:
@@ -184,12 +184,19 @@ class ClusterMonitor:
 
 
 def build_cluster_monitor(
-    wiring: Wiring, board: MetricBoard, kept: LastCatalogueFigures, name: str, cluster: Cluster
+    wiring: Wiring, board: MetricBoard, saved_samples: SavedCatalogueSamples, name: str, cluster: Cluster
 ) -> ClusterMonitor:
-    """Build the monitor of one cluster. `kept` is shared by all clusters, because they share its file."""
-    stores = {each: wiring.settings.store(name, each) for each in cluster.backup.stores}
-    stocks = tuple(
-        StoreMonitor(wiring, board, kept, name, cluster, each, wiring.catalogued(settings, name))
-        for each, settings in stores.items()
+    """Build the monitor of one cluster. All clusters share `saved_samples`, because it is one file."""
+    stores = tuple(
+        StoreMonitor(
+            wiring,
+            board,
+            saved_samples,
+            name,
+            cluster,
+            store,
+            wiring.catalogued(wiring.settings.store(name, store), name),
+        )
+        for store in cluster.backup.stores
     )
-    return ClusterMonitor(wiring, board, name, cluster, stocks)
+    return ClusterMonitor(wiring, board, name, cluster, stores)

@@ -35,7 +35,7 @@ class FirstBackups(ExitStack):
         super().__init__()
         self.wiring, self.client = wiring, operations.client
         self.backups: dict[str, FirstBackup] = {}
-        self.turn = asyncio.Semaphore(AT_ONCE)
+        self.query_slots = asyncio.Semaphore(AT_ONCE)
 
     def follow_inventory(self) -> None:
         self.close()
@@ -45,54 +45,54 @@ class FirstBackups(ExitStack):
                 self.callback(asyncio.create_task(self._take_when_possible(name)).cancel)
         if self.backups:
             self._write_status()
-            self.callback(self._forget, *self.backups)
+            self.callback(self._forget_backups, *self.backups)
 
     async def _take_when_possible(self, cluster: str) -> None:
         schedule_id = read_ownership(self.wiring.settings).names.schedule(cluster)
         while True:
             try:
-                async with self.turn:
+                async with self.query_slots:
                     backup = await self._start_if_due(cluster, schedule_id)
                 break
             except (QuorateError, RPCError) as error:
-                self._publish(FirstBackup(cluster, NOT_STARTED, reason=str(error)))
+                self._publish_backup(FirstBackup(cluster, NOT_STARTED, reason=str(error)))
                 await asyncio.sleep(RETRY_S)
         if backup is None:
-            self._forget(cluster)
+            self._forget_backups(cluster)
             return
-        self._publish(backup)
+        self._publish_backup(backup)
         while backup.is_pending:
             await asyncio.sleep(POLL_S)
             try:
-                async with self.turn:
-                    run = (await self._read_schedule(schedule_id)).last
+                async with self.query_slots:
+                    last_run = (await self._read_schedule(schedule_id)).last
             except (QuorateError, RPCError):
                 continue
-            if run:
-                self._publish(backup := describe_run(cluster, run))
+            if last_run:
+                self._publish_backup(backup := describe_run(cluster, last_run))
         if not backup.snapshot:
             await self._wait_for_any_backup(cluster)
-            self._forget(cluster)
+            self._forget_backups(cluster)
 
     async def _wait_for_any_backup(self, cluster: str) -> None:
         """Wait until a later run or a person has taken a backup. From then on the failure is no longer reported."""
         while True:
             await asyncio.sleep(RETRY_S)
             with suppress(QuorateError):
-                async with self.turn:
+                async with self.query_slots:
                     if await asyncio.to_thread(self._has_backup, cluster):
                         return
 
     async def _start_if_due(self, cluster: str, schedule_id: str) -> FirstBackup | None:
-        """Start the run unless the schedule has had one. None if the cluster needs no first backup."""
+        """Start a run unless the schedule has had one. None if the cluster needs no first backup."""
         schedule = await self._read_schedule(schedule_id)
-        run = schedule.last
-        if schedule.paused or (run and run.result and run.result.snapshot):
+        last_run = schedule.last
+        if schedule.paused or (last_run and last_run.result and last_run.result.snapshot):
             return None
         if await asyncio.to_thread(self._has_backup, cluster):
             return None
-        if run:
-            return replace(describe_run(cluster, run), earlier=run.state != RUNNING)
+        if last_run:
+            return replace(describe_run(cluster, last_run), earlier=last_run.state != RUNNING)
         await self.client.get_schedule_handle(schedule_id).trigger(rpc_timeout=ANSWER_TIMEOUT)
         return FirstBackup(cluster, RUNNING)
 
@@ -109,7 +109,7 @@ class FirstBackups(ExitStack):
         except QuorateError as error:
             raise Unreachable(f"the store cannot be read: {error}") from error
 
-    def _publish(self, backup: FirstBackup) -> None:
+    def _publish_backup(self, backup: FirstBackup) -> None:
         if backup == self.backups.get(backup.cluster):
             return
         self.backups[backup.cluster] = backup
@@ -122,7 +122,7 @@ class FirstBackups(ExitStack):
         )
         self._write_status()
 
-    def _forget(self, *clusters: str) -> None:
+    def _forget_backups(self, *clusters: str) -> None:
         self.backups = {name: backup for name, backup in self.backups.items() if name not in clusters}
         self._write_status()
 

@@ -1,4 +1,4 @@
-"""Tell metrics and webhooks when the inventory in force differs from its file."""
+"""Report to metrics and webhooks when the inventory in force differs from its file."""
 
 import socket
 from dataclasses import dataclass
@@ -14,25 +14,29 @@ EDITING_S = 60.0  # the person who edits the file may correct it, or run `quorat
 
 @dataclass(slots=True)
 class InventoryNotice:
-    since: float | None = None  # when the difference was first seen
-    notices: tuple[Notification, ...] = ()
+    """Notifies when the inventory in force has differed from its file for EDITING_S."""
 
-    def look(self, settings: Settings, now: float) -> tuple[MetricSample, ...]:
+    differs_since: float | None = None  # when the difference was first seen
+    notifications: tuple[Notification, ...] = ()
+
+    def check_inventory(self, settings: Settings, now: float) -> tuple[MetricSample, ...]:
+        """Update the notifications, and return whether the file is in force."""
         status = read_inventory_status(settings.state)
         problem = status.problem if status else ""
-        self.since, self.notices = (self.since or now) if problem else None, ()
-        if self.since and now - self.since >= EDITING_S:
+        self.differs_since = (self.differs_since or now) if problem else None
+        self.notifications = ()
+        if self.differs_since and now - self.differs_since >= EDITING_S:
             incident = format_incident(socket.gethostname(), "inventory")
-            notice = Notification(
-                f"{incident}/{self.since:.0f}",
-                self.since,
+            notification = Notification(
+                f"{incident}/{self.differs_since:.0f}",
+                self.differs_since,
                 "",
                 "",
                 "reload",
                 NOT_IN_FORCE_OUTCOME,
                 problem[:WHY_MAX],
-                command=f"quorate --config {settings.path} reload",
+                command=str(settings.advise("reload")),
                 incident=incident,
             )
-            self.notices = (notice,)
+            self.notifications = (notification,)
         return (MetricSample("quorate_inventory_in_force", (), float(not problem)),)

@@ -54,7 +54,7 @@ class InventoryInForce:
         self.settings = settings
         self.source = settings.source or settings.path
         self.status = InventoryStatus(str(self.source), UNCHANGED)
-        self.version_read: FileVersion | None = None
+        self.loaded_version: FileVersion | None = None
         self._protections = settings.inventory  # what an edit must not weaken without a person
         self._holders: dict[int, SettingsHolder] = {}
         self._lock = threading.Lock()
@@ -74,43 +74,44 @@ class InventoryInForce:
     def reload(self, cause: str, *, confirmed: bool = False, actor: str = "") -> None:
         """Read the file and put it in force, unless it is broken, or weakens a protection and is not `confirmed`."""
         with self._lock:
-            before, self.version_read = self.status, read_file_version(self.source)
+            previous_status = self.status
+            self.loaded_version = read_file_version(self.source)
             sha256 = hash_file(self.source)
-            if sha256 and sha256 == before.sha256 and not confirmed:
+            if sha256 and sha256 == previous_status.sha256 and not confirmed:
                 return
             self.status = replace(self._apply_file(confirmed=confirmed), sha256=sha256)
-            is_news = self.status.outcome != UNCHANGED or self.status.problem != before.problem
-            if confirmed or (is_news and self.status != before):
-                self._record(self.status, cause, actor)
+            has_changed = self.status.outcome != UNCHANGED or self.status.problem != previous_status.problem
+            if confirmed or (has_changed and self.status != previous_status):
+                self._record_reload(self.status, cause, actor)
 
     def record_start(self) -> None:
-        self._record(InventoryStatus(str(self.source), APPLIED, hash_file(self.source)), "start")
+        self._record_reload(InventoryStatus(str(self.source), APPLIED, hash_file(self.source)), "start")
 
-    def _record(self, status: InventoryStatus, cause: str, actor: str = "") -> None:
+    def _record_reload(self, status: InventoryStatus, cause: str, actor: str = "") -> None:
         """Add a reading of the file to the log and to the history of reloads."""
         fields = {name: value for name, value in asdict(status).items() if value} | {"cause": cause, "actor": actor}
         (log.warning if status.problem else log.info)("inventory", **fields)
         for warning in self.settings.warnings if status.outcome == APPLIED else ():
             log.warning("doubtful setting", warning=warning)
         try:
-            at = datetime.now(UTC).isoformat(timespec="seconds")
-            append_reload_record(self.settings.state, {"at": at, **fields})
+            timestamp = datetime.now(UTC).isoformat(timespec="seconds")
+            append_reload_record(self.settings.state, {"at": timestamp, **fields})
         except OSError as error:
             log.warning("a reload is recorded only in this log", error=str(error))
 
     def _apply_file(self, *, confirmed: bool) -> InventoryStatus:
-        running = self.settings.inventory
+        current_inventory = self.settings.inventory
         try:
             if self.source.is_fifo():  # reading it again could block for ever
                 return InventoryStatus(str(self.source), BROKEN, error="a pipe can be read only once")
-            edited = load_settings(self.source)
+            edited_settings = load_settings(self.source)
         except Exception as error:  # noqa: BLE001 - no defect of a file may stop the daemon or refuse a restore
             return InventoryStatus(str(self.source), BROKEN, error=str(error))
-        inventory, needs_restart = keep_start_fields(running, edited.inventory)
+        inventory, needs_restart = keep_start_fields(current_inventory, edited_settings.inventory)
         status = InventoryStatus(
             config=str(self.source),
             outcome=APPLIED,
-            changed=list_changed_fields(running, inventory),
+            changed=list_changed_fields(current_inventory, inventory),
             weakening=list_weakening_edits(self._protections, inventory),
             needs_restart=needs_restart,
         )
@@ -119,7 +120,7 @@ class InventoryInForce:
         self._protections = inventory if confirmed else merge_protections(self._protections, inventory)
         if not status.changed:
             return replace(status, outcome=UNCHANGED)
-        self.settings = replace(edited, inventory=inventory)
+        self.settings = replace(edited_settings, inventory=inventory)
         for holder in self._holders.values():
             holder.settings = self.settings
         return status
@@ -134,22 +135,24 @@ class InventoryWatch:
 
     def __init__(self, inventory: InventoryInForce) -> None:
         self.inventory = inventory
-        self._state = inventory.settings.state
-        self._apply: Callable[[], Awaitable[None]] = apply_nothing
-        self._applying = asyncio.Lock()
-        self._applied: Settings | None = inventory.settings  # None while applying has not succeeded
-        self._forget_at = 0.0  # when notes of removed members are compared with the inventory; a start confirms it
-        self._published: InventoryStatus | None = None
-        self._answered = read_reload_request(self._state).id  # an old request confirms nothing
-        self._signalled = False
-        self._version_seen: FileVersion | None = None
+        self._state_dir = inventory.settings.state
+        self._apply_settings: Callable[[], Awaitable[None]] = apply_nothing
+        self._apply_lock = asyncio.Lock()
+        self._applied_settings: Settings | None = inventory.settings  # None while applying has not succeeded
+        self._forget_at = (
+            0.0  # when to drop the notes of removed members that the inventory lacks; at once after a start
+        )
+        self._published_status: InventoryStatus | None = None
+        self._answered_request_id = read_reload_request(self._state_dir).id  # an old request confirms nothing
+        self._has_signal = False
+        self._polled_version: FileVersion | None = None
         self._quiet_polls = 0
 
     def note_signal(self) -> None:
-        self._signalled = True
+        self._has_signal = True
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def run_in_background(self) -> AsyncIterator[None]:
         """Record the inventory of the start, and poll until the block ends."""
         self.inventory.record_start()
         task = asyncio.create_task(self._poll_forever())
@@ -157,22 +160,22 @@ class InventoryWatch:
             yield
         finally:
             task.cancel()
-            (self._state / STATUS_FILE).unlink(missing_ok=True)
+            (self._state_dir / STATUS_FILE).unlink(missing_ok=True)
 
     @asynccontextmanager
     async def keep_applied(self, apply: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
         """Call `apply` now, and after every reload until the block ends."""
-        async with self._applying:
+        async with self._apply_lock:
             await apply()
-            self._apply = apply
+            self._apply_settings = apply
         try:
             yield
         finally:
-            async with self._applying:
-                self._apply = apply_nothing
+            async with self._apply_lock:
+                self._apply_settings = apply_nothing
 
     async def _poll_forever(self) -> None:
-        """Poll. A failure is tried again, and logged once."""
+        """Poll until cancelled. A failure is tried again, and is logged only once."""
         failure = ""
         while True:
             try:
@@ -185,44 +188,44 @@ class InventoryWatch:
 
     async def poll(self) -> None:
         """Reload if there is a reason. Publish success only when the daemon works by the new settings."""
-        confirmed = await asyncio.to_thread(self._reload_if_due)
-        status, settings = replace(self.inventory.status, request=self._answered), self.inventory.settings
-        if confirmed or settings is not self._applied:
-            self._applied = None
+        is_requested = await asyncio.to_thread(self._reload_if_due)
+        status, settings = replace(self.inventory.status, request=self._answered_request_id), self.inventory.settings
+        if is_requested or settings is not self._applied_settings:
+            self._applied_settings = None
             try:
-                async with self._applying:
-                    await self._apply()
+                async with self._apply_lock:
+                    await self._apply_settings()
             except Exception as error:
-                self._publish(status if status.error else replace(status, outcome=FAILED, error=repr(error)))
+                self._publish_status(status if status.error else replace(status, outcome=FAILED, error=repr(error)))
                 raise
-            self._applied = settings
-            is_confirmed = confirmed and status.outcome != BROKEN
+            self._applied_settings = settings
+            is_confirmed = is_requested and status.outcome != BROKEN
             self._forget_at = time.monotonic() + (0.0 if is_confirmed else WHOLE_FILE_S)
         if status.outcome in {APPLIED, UNCHANGED} and time.monotonic() >= self._forget_at:
             self._forget_at = math.inf
             with suppress(OSError):  # a full disk; the note of a member that is not listed has no effect
-                RemovedMemberNotes(self._state).forget_unlisted(settings.inventory)
-        self._publish(status)
+                RemovedMemberNotes(self._state_dir).forget_unlisted(settings.inventory)
+        self._publish_status(status)
 
-    def _publish(self, status: InventoryStatus) -> None:
-        if status != self._published:
-            write_inventory_status(self._state, status)
-            self._published = status
+    def _publish_status(self, status: InventoryStatus) -> None:
+        if status != self._published_status:
+            write_inventory_status(self._state_dir, status)
+            self._published_status = status
 
     def _reload_if_due(self) -> bool:
-        """Return whether a person has asked for the reload."""
-        request, version = read_reload_request(self._state), read_file_version(self.inventory.source)
-        self._quiet_polls = self._quiet_polls + 1 if version == self._version_seen else 0
-        self._version_seen = version
-        if request.id not in {"", self._answered}:
+        """Reload after a request, a signal or an edit. Return whether a person has asked for it."""
+        request, version = read_reload_request(self._state_dir), read_file_version(self.inventory.source)
+        self._quiet_polls = self._quiet_polls + 1 if version == self._polled_version else 0
+        self._polled_version = version
+        if request.id not in {"", self._answered_request_id}:
             self.inventory.reload("quorate reload", confirmed=True, actor=request.actor)
-            self._answered = request.id
+            self._answered_request_id = request.id
             return True
-        if self._signalled:
-            self._signalled = False
+        if self._has_signal:
+            self._has_signal = False
             self.inventory.reload("SIGHUP", confirmed=True)
             return True
-        if version != self.inventory.version_read and self._quiet_polls >= QUIET_POLLS:
+        if version != self.inventory.loaded_version and self._quiet_polls >= QUIET_POLLS:
             self.inventory.reload("edit")
         return False
 
@@ -230,10 +233,10 @@ class InventoryWatch:
 def read_file_version(path: Path) -> FileVersion:
     """Return what changes with every write, rename or change of permissions; empty if the file is missing."""
     try:
-        found = path.stat()
+        stat = path.stat()
     except OSError:
         return ()
-    return found.st_dev, found.st_ino, found.st_size, found.st_ctime_ns
+    return stat.st_dev, stat.st_ino, stat.st_size, stat.st_ctime_ns
 
 
 def hash_file(path: Path) -> str:

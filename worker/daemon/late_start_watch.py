@@ -23,43 +23,50 @@ WATCHED_S = 3600.0  # after an operation; what fails later need not be its fault
 
 @dataclass(slots=True)
 class LateStartWatch:
-    """Looks at a cluster only while a recent operation has something open. Each operation is notified once."""
+    """Checks whether what was still starting at the end of a recent operation has started.
+
+    It surveys a cluster only while something is open. Each operation gets at most one notification.
+    """
 
     wiring: "Wiring"
     list_runs: Callable[[], Iterable[RunOutcome]]
-    notices: dict[str, Notification] = field(default_factory=dict)  # by operation
+    notifications: dict[str, Notification] = field(default_factory=dict)  # by operation
 
-    def look(self) -> None:
+    def check_recent_operations(self) -> None:
         settings, now = self.wiring.settings, time.time()
         records = RegressionRecords(settings.operations, settings.state)
-        recent = [run for run in self.list_runs() if START_S < now - run.ended < WATCHED_S]
-        notices = {run.operation: self.notices[run.operation] for run in recent if run.operation in self.notices}
-        for run in recent:
-            if run.operation in notices or get_lock(run.kind) is not Lock.NODES:
+        recent_runs = [run for run in self.list_runs() if START_S < now - run.ended < WATCHED_S]
+        notifications = {
+            run.operation: self.notifications[run.operation]
+            for run in recent_runs
+            if run.operation in self.notifications
+        }
+        for run in recent_runs:
+            if run.operation in notifications or get_lock(run.kind) is not Lock.NODES:
                 continue
             starting = tuple(each for each in records.list_open_of(run.operation) if each.starting)
             if starting and run.cluster in settings.inventory.clusters:
-                notices |= {each.operation: each for each in self._review(records, run, starting)}
-        self.notices = notices
+                notifications |= {each.operation: each for each in self._review_operation(records, run, starting)}
+        self.notifications = notifications
 
-    def _review(
+    def _review_operation(
         self, records: RegressionRecords, run: RunOutcome, starting: tuple[OpenRegression, ...]
     ) -> Iterator[Notification]:
         cluster, store = self.wiring.settings.cluster(run.cluster), self.wiring.settings.store(run.cluster)
-        seen = self.wiring.surveyor.survey(run.cluster, cluster, store)
-        case = DiagnosisContext(run.cluster, cluster, seen, datetime.now(UTC))
-        if seen.has_quorum and not (case.claim or case.frozen):
-            left = close_mended(build_observer(self.wiring), records, case, select_due(starting, case))
-            yield from build_late_start_notification(case, run, left.values())
+        state = self.wiring.surveyor.survey(run.cluster, cluster, store)
+        context = DiagnosisContext(run.cluster, cluster, state, datetime.now(UTC))
+        if state.has_quorum and not (context.claim or context.frozen):
+            unmended = close_mended(build_observer(self.wiring), records, context, select_due(starting, context))
+            yield from build_late_start_notification(context, run, unmended.values())
 
 
 def build_late_start_notification(
-    case: DiagnosisContext, run: RunOutcome, differences: Iterable[Difference]
+    context: DiagnosisContext, run: RunOutcome, differences: Iterable[Difference]
 ) -> Iterator[Notification]:
-    """Build one notification for everything that is seen not to work; none if there is no such thing."""
-    known = (each for each in differences if each.verdict is not Verdict.UNKNOWN)
-    if found := [describe_difference(case.name, case.settings, each) for each in known]:
-        why = "; ".join(each.message for each in found)[:WHY_MAX]
+    """Build one notification for everything that certainly does not work; none if there is no such thing."""
+    certain = (each for each in differences if each.verdict is not Verdict.UNKNOWN)
+    if regressions := [describe_difference(context.name, context.settings, each) for each in certain]:
+        reason = "; ".join(each.message for each in regressions)[:WHY_MAX]
         yield Notification(
             f"{run.operation}/{run.file}/not-started",
             run.ended + START_S,
@@ -67,6 +74,6 @@ def build_late_start_notification(
             run.operation,
             run.kind,
             WORSE_OUTCOME,
-            why,
-            command=found[0].next,
+            reason,
+            command=regressions[0].next,
         )

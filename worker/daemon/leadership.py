@@ -26,11 +26,11 @@ from worker.runtime.temporal_connection import RPC_TIMEOUT
 from workflows.active_daemon import HEARTBEAT_TIMEOUT, HOLD, ActiveDaemon
 
 HEARTBEAT_S = 2.0
-ANSWER = timedelta(seconds=2)
+HEARTBEAT_RPC_TIMEOUT = timedelta(seconds=2)
 # Counted from before the request to the server, so that the lease ends before the server gives the task to another
 # daemon.
 LEASE_S = HEARTBEAT_TIMEOUT.total_seconds() - 1.0
-LOOK_AGAIN_S = 30.0  # interval at which the existence of the workflow is checked
+WORKFLOW_CHECK_S = 30.0  # interval at which the existence of the workflow is checked
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -44,17 +44,17 @@ class DaemonLease:
     """The time until which this daemon is certainly the active one."""
 
     until_s: float = 0.0
-    offered: bool = False
-    ended: asyncio.Event = field(default_factory=asyncio.Event)
+    is_queued: bool = False  # whether it has been put into `DaemonLeadership.leases`
+    end_event: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def require(self) -> None:
+    def require_valid(self) -> None:
         """Raise Unreachable, a retryable error, once another daemon may be the active one."""
         if read_boot_clock_s() >= self.until_s:
             raise Unreachable("this daemon may no longer be the active one, so it changes nothing")
 
     def end(self) -> None:
         self.until_s = 0.0
-        self.ended.set()
+        self.end_event.set()
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class LeaseHolder:
     """The active daemon as `pid@host`, and its last heartbeat by the server's clock."""
 
     name: str = ""
-    heard_s: float = 0.0
+    heartbeat_at: float = 0.0
 
 
 @dataclass(slots=True)
@@ -74,7 +74,7 @@ class DaemonLeadership:
     leases: asyncio.Queue[DaemonLease] = field(default_factory=asyncio.Queue)
 
     @activity.defn(name=HOLD)
-    async def hold(self) -> None:
+    async def hold_task(self) -> None:
         """Hold the task until this daemon ends or is silent for a whole lease.
 
         The server then gives the task to another daemon. The SDK's heartbeats prevent a timeout, but do not tell
@@ -85,31 +85,36 @@ class DaemonLeadership:
         try:
             while await extend_lease(lease, handle):
                 activity.heartbeat()
-                if not lease.offered:
-                    lease.offered = True
+                if not lease.is_queued:
+                    lease.is_queued = True
                     await self.leases.put(lease)
                 await asyncio.sleep(HEARTBEAT_S)
-            said = "another daemon is the active one, or the server was silent"
+            reason = "another daemon is the active one, or the server was silent"
         except asyncio.CancelledError:
-            said = "the daemon has ended"
+            reason = "the daemon has ended"
         finally:
             lease.end()
-        raise ApplicationError(said, category=ApplicationErrorCategory.BENIGN)
+        raise ApplicationError(reason, category=ApplicationErrorCategory.BENIGN)
 
-    async def next_lease(self, *, standby: bool = True) -> DaemonLease:
+    async def wait_for_lease(self, *, standby: bool = True) -> DaemonLease:
         """Wait until this daemon is the active one. Without `standby`, Busy names the active daemon."""
-        heard = LeaseHolder()
+        holder = LeaseHolder()
         while True:
-            await self.begin()
+            await self.start_election()
             with suppress(TimeoutError):
-                lease = await asyncio.wait_for(self.leases.get(), LOOK_AGAIN_S if standby else HEARTBEAT_S)
-                if not lease.ended.is_set():
+                lease = await asyncio.wait_for(self.leases.get(), WORKFLOW_CHECK_S if standby else HEARTBEAT_S)
+                if not lease.end_event.is_set():
                     return lease
-            before, heard = heard, await self.holder()
-            if not standby and before.name and heard.name == before.name and heard.heard_s > before.heard_s:
-                raise Busy(f"another daemon is active for this inventory: {heard.name}")
+            previous_holder, holder = holder, await self.read_holder()
+            if (
+                not standby
+                and previous_holder.name
+                and holder.name == previous_holder.name
+                and holder.heartbeat_at > previous_holder.heartbeat_at
+            ):
+                raise Busy(f"another daemon is active for this inventory: {holder.name}")
 
-    async def begin(self) -> None:
+    async def start_election(self) -> None:
         """Start the workflow, unless another daemon has started it."""
         try:
             await self.client.start_workflow(
@@ -123,31 +128,31 @@ class DaemonLeadership:
         except RPCError as error:
             log.warning("temporal does not say which daemon is active", error=error.message)
 
-    async def holder(self) -> LeaseHolder:
+    async def read_holder(self) -> LeaseHolder:
         """Return the daemon that was given the task last; its name is empty if the server does not answer."""
         try:
-            seen = await self.client.get_workflow_handle(self.name).describe(rpc_timeout=RPC_TIMEOUT)
+            description = await self.client.get_workflow_handle(self.name).describe(rpc_timeout=RPC_TIMEOUT)
         except RPCError:
             return LeaseHolder()
-        for each in seen.raw_description.pending_activities:
-            heard_s = each.last_heartbeat_time.seconds + each.last_heartbeat_time.nanos / 1e9
-            return LeaseHolder(each.last_worker_identity.partition(" ")[0], heard_s)
+        for task in description.raw_description.pending_activities:
+            heartbeat_at = task.last_heartbeat_time.seconds + task.last_heartbeat_time.nanos / 1e9
+            return LeaseHolder(task.last_worker_identity.partition(" ")[0], heartbeat_at)
         return LeaseHolder()
 
 
 async def extend_lease(lease: DaemonLease, handle: AsyncActivityHandle) -> bool:
-    """Whether this daemon is still the active one.
+    """Send a heartbeat that extends the lease, and return whether this daemon is still the active one.
 
     A server that does not answer has not given the task to another daemon.
     """
-    asked_s = read_boot_clock_s()
+    requested_at = read_boot_clock_s()
     try:
-        await handle.heartbeat(rpc_timeout=ANSWER)
+        await handle.heartbeat(rpc_timeout=HEARTBEAT_RPC_TIMEOUT)
     except AsyncActivityCancelledError:
         return False
     except RPCError as error:
         return error.status is not RPCStatusCode.NOT_FOUND and read_boot_clock_s() < lease.until_s
-    lease.until_s = asked_s + LEASE_S
+    lease.until_s = requested_at + LEASE_S
     return True
 
 
@@ -156,15 +161,15 @@ async def run_candidate(client: Client, names: ServerNames, identity: str) -> As
     """Compete for the task for as long as the daemon runs."""
     name = f"{names.root}-active-daemon"
     leadership = DaemonLeadership(client, name)
-    asking = Worker(
+    worker = Worker(
         client,
         task_queue=name,
         identity=identity,
         workflows=[ActiveDaemon],
-        activities=[leadership.hold],
+        activities=[leadership.hold_task],
         max_concurrent_activities=1,
         max_cached_workflows=0,  # any daemon may have to continue the workflow
         workflow_runner=WORKFLOW_SANDBOX,
     )
-    async with asking:
+    async with worker:
         yield leadership

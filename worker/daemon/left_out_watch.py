@@ -35,41 +35,42 @@ class LeftOutWatch:
     board: MetricBoard
     name: str
     cluster: Cluster
-    states: dict[str, str] = field(default_factory=dict)  # FENCED, AWAY, SPARED, or the error
-    asked: dict[str, "Future[str]"] = field(default_factory=dict)
-    operations: dict[str, str] = field(default_factory=dict)  # unfinished operations that fence a node
+    states: dict[str, str] = field(default_factory=dict)  # by member: FENCED, AWAY, SPARED, or the error
+    probes: dict[str, "Future[str]"] = field(default_factory=dict)  # by member: the last attempt to fence it
+    operations: dict[str, str] = field(default_factory=dict)  # by member: the unfinished operation that fences it
 
-    def look(self) -> None:
-        self.watch(self.wiring.left_out.of(self.name))
-
-    def watch(self, left: Mapping[str, LeftOutMember]) -> None:
+    def fence_nodes(self, left_out: Mapping[str, LeftOutMember]) -> None:
         """Probe and fence all left-out nodes. Failed if a node answers and cannot be fenced."""
-        nodes = {each.name: each for each in self.cluster.members if each.name in left}
-        for name, member in nodes.items():
-            before = self.asked.get(name)
-            if before and not before.done():
+        members = {each.name: each for each in self.cluster.members if each.name in left_out}
+        for name, member in members.items():
+            probe = self.probes.get(name)
+            if probe and not probe.done():
                 continue
-            if before:
-                self.states[name] = before.result()
-            out = LeftOutNode(self.name, self.cluster, member, left[name], dict(left))
-            self.asked[name] = run_in_background(partial(self.keep_out, out))
-        self.states = {name: state for name, state in self.states.items() if name in nodes}
-        self.tell(nodes)
-        if open_ := [f"{name}: {why}" for name, why in self.states.items() if why not in {FENCED, AWAY, SPARED}]:
-            raise Failed(f"nodes that restores have left out of {self.name} could not be fenced: {'; '.join(open_)}")
+            if probe:
+                self.states[name] = probe.result()
+            node = LeftOutNode(self.name, self.cluster, member, left_out[name], dict(left_out))
+            self.probes[name] = run_in_background(partial(self._probe_node, node))
+        self.states = {name: state for name, state in self.states.items() if name in members}
+        self._publish_counts(members)
+        if failures := [
+            f"{name}: {state}" for name, state in self.states.items() if state not in {FENCED, AWAY, SPARED}
+        ]:
+            raise Failed(
+                f"nodes that restores have left out of {self.name} could not be fenced: {'; '.join(failures)}"
+            )
 
-    def tell(self, nodes: Collection[str]) -> None:
-        left = [self.states.get(name, AWAY) for name in nodes if self.states.get(name) != SPARED]
-        counts = {"fenced": left.count(FENCED), "open": len(left) - left.count(FENCED)}
-        figures = [
+    def _publish_counts(self, members: Collection[str]) -> None:
+        states = [self.states.get(name, AWAY) for name in members if self.states.get(name) != SPARED]
+        counts = {"fenced": states.count(FENCED), "open": len(states) - states.count(FENCED)}
+        samples = [
             MetricSample("quorate_left_out_nodes", (self.name, state), count) for state, count in counts.items()
         ]
-        self.board.tell(f"left-out nodes of {self.name}", figures)
+        self.board.publish(f"left-out nodes of {self.name}", samples)
 
-    def keep_out(self, out: LeftOutNode) -> str:
+    def _probe_node(self, node: LeftOutNode) -> str:
         """Fence the node if it answers, and return its state."""
         try:
-            return self._kept_out(out)
+            return self._fence_node(node)
         except Unreachable:
             return AWAY
         except QuorateError as error:
@@ -78,49 +79,48 @@ class LeftOutWatch:
             log.exception("a defect of ours; the node is looked at again")
             return f"{type(error).__name__}: {error}"
 
-    def _kept_out(self, out: LeftOutNode) -> str:
-        fencing = self.fencing
-        seen = fencing.look(out)
-        if is_fenced(out, seen):
+    def _fence_node(self, node: LeftOutNode) -> str:
+        fencer = self._build_fence()
+        observation = fencer.look(node)
+        if is_fenced(node, observation):
             return FENCED
-        if spared := fencing.spared(out, seen):
-            return SPARED if spared.expected else spared.why
-        name = out.member.name
+        if exemption := fencer.spared(node, observation):
+            return SPARED if exemption.expected else exemption.why
+        name = node.member.name
         operation = self.operations.setdefault(
             name, format_operation_id("fence", int(1000 * time.time()), secrets.randbits(80))
         )
-        fencing.fence(out, seen, Ticket(operation, 1, 1, "fence", "quorate", "nodes.fence"))
-        self.record(operation, out.member.name, out.left)
+        fencer.fence(node, observation, Ticket(operation, 1, 1, "fence", "quorate", "nodes.fence"))
+        self._record_fence(operation, node.member.name, node.left)
         del self.operations[name]
         return FENCED
 
-    @property
-    def fencing(self) -> LeftOutFence:
+    def _build_fence(self) -> LeftOutFence:
         hosts = AuditedHosts(self.wiring.hosts, self.wiring.journals.at, time)
         root = self.wiring.settings.operations
         return LeftOutFence(hosts, self.wiring.prompt_etcds, time, lambda operation: (root / operation).is_dir())
 
-    def record(self, operation: str, member: str, left: LeftOutMember) -> None:
+    def _record_fence(self, operation: str, member: str, left_out: LeftOutMember) -> None:
         """Record the outcome, which triggers the notification, and seal the audit trail."""
-        home = self.wiring.settings.operations / operation
+        directory = self.wiring.settings.operations / operation
         note = (
-            f"{member}, which {left.operation} had left out, came back: etcd and the control plane were stopped "
+            f"{member}, which {left_out.operation} had left out, came back: etcd and the control plane were stopped "
             f"there and cannot start; `quorate replace-member {self.name} {member}` makes it a member again"
         )
         outcome = {"operation": operation, "cluster": self.name, "outcome": "fenced", "member": member, "note": note}
         for name, text in ((CLUSTER_FILE, self.name), ("outcome.json", json.dumps({**outcome, "findings": [note]}))):
-            part = home / f"{name}.part"
-            part.write_text(text)
-            part.rename(home / name)
+            temporary = directory / f"{name}.part"
+            temporary.write_text(text)
+            temporary.rename(directory / name)
         self.wiring.journals.at(operation).seal()
-        log.warning("fenced", cluster=self.name, member=member, operation=operation, left_out_by=left.operation)
+        log.warning("fenced", cluster=self.name, member=member, operation=operation, left_out_by=left_out.operation)
 
 
-def run_in_background(ask: Callable[[], str]) -> "Future[str]":
-    """Run `ask` in a daemon thread, which does not delay the end of the process.
+def run_in_background(probe: Callable[[], str]) -> "Future[str]":
+    """Run `probe` in a daemon thread, which does not delay the end of the process.
 
     A dead node takes seconds to time out.
     """
-    answer: Future[str] = Future()
-    threading.Thread(target=lambda: answer.set_result(ask()), name="left-out", daemon=True).start()
-    return answer
+    future: Future[str] = Future()
+    threading.Thread(target=lambda: future.set_result(probe()), name="left-out", daemon=True).start()
+    return future

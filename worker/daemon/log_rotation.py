@@ -17,16 +17,16 @@ def rotate_logs(state: Path, max_bytes: int = LOG_MAX_BYTES) -> None:
                 rotate_log(state / name)
 
 
-def rotate_log(log: Path) -> None:
+def rotate_log(path: Path) -> None:
     """Copy the log to `NAME.1` and empty it. It is not renamed, because other processes append to it."""
-    older = [log.with_name(f"{log.name}.{number}") for number in range(1, OLD_LOGS + 1)]
-    part = log.with_name(f"{log.name}.part")
+    old_copies = [path.with_name(f"{path.name}.{number}") for number in range(1, OLD_LOGS + 1)]
+    temporary = path.with_name(f"{path.name}.part")
     try:
-        shutil.copy(log, part)
-        os.truncate(log, 0)
+        shutil.copy(path, temporary)
+        os.truncate(path, 0)
     except OSError:
-        part.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
         raise
-    for source, target in reversed(tuple(zip((part, *older), older, strict=False))):
+    for source, target in reversed(tuple(zip((temporary, *old_copies), old_copies, strict=False))):
         if source.exists():
             source.replace(target)

@@ -26,18 +26,18 @@ SHARED_PROCESSORS: list[Any] = [
 
 
 @dataclass(slots=True)
-class RepeatedDefects:
+class RepeatedTraceFilter:
     """A filter that lets the same stack trace pass once an hour."""
 
-    now: Callable[[], float] = time.monotonic
-    logged: dict[str, float] = field(default_factory=dict)  # time by stack
+    clock: Callable[[], float] = time.monotonic
+    logged_at: dict[str, float] = field(default_factory=dict)  # by stack trace
 
     def __call__(self, record: logging.LogRecord) -> bool:
         if not (stack := get_stack(record)):
             return True
-        now = self.now()
-        recent = {known: at for known, at in self.logged.items() if now - at < REPEAT_S}
-        self.logged = {stack: now, **recent}
+        now = self.clock()
+        recent = {logged_stack: at for logged_stack, at in self.logged_at.items() if now - at < REPEAT_S}
+        self.logged_at = {stack: now, **recent}
         return stack not in recent
 
 
@@ -52,20 +52,22 @@ def get_stack(record: logging.LogRecord) -> str:
 
 def configure_logging() -> None:
     """Send all logs, also those of libraries, to standard error through structlog."""
-    terminal = sys.stderr.isatty()
-    last: list[Any] = (
-        [show_controls, structlog.dev.ConsoleRenderer()] if terminal else [structlog.processors.JSONRenderer()]
+    is_terminal = sys.stderr.isatty()
+    renderers: list[Any] = (
+        [escape_control_characters, structlog.dev.ConsoleRenderer()]
+        if is_terminal
+        else [structlog.processors.JSONRenderer()]
     )
     formatter = structlog.stdlib.ProcessorFormatter(
         foreign_pre_chain=SHARED_PROCESSORS,
-        processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *last],
+        processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *renderers],
     )
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(formatter)
-    handler.addFilter(RepeatedDefects())
+    handler.addFilter(RepeatedTraceFilter())
     root = logging.getLogger()
     root.handlers, root.level = [handler], logging.INFO
-    logging.getLogger("temporalio.activity").addFilter(is_unforeseen)
+    logging.getLogger("temporalio.activity").addFilter(is_unexpected_error)
     logging.getLogger("botocore").setLevel(logging.WARNING)
     structlog.configure(
         processors=[*SHARED_PROCESSORS, structlog.stdlib.ProcessorFormatter.wrap_for_formatter],
@@ -75,7 +77,7 @@ def configure_logging() -> None:
     )
 
 
-def show_controls(_logger: object, _level: str, event: dict[str, Any]) -> dict[str, Any]:
+def escape_control_characters(_logger: object, _level: str, event: dict[str, Any]) -> dict[str, Any]:
     """Keep control characters in messages and values from the terminal. Only stack traces keep their lines."""
     return {
         name: (show_invisible if name in {"exception", "stack"} else show_on_one_line)(value)
@@ -86,14 +88,14 @@ def show_controls(_logger: object, _level: str, event: dict[str, Any]) -> dict[s
 
 
 def configure_temporal_logging() -> None:
-    """Log Temporal's messages, except for the one that prints the address of our server on every start."""
-    usual = LoggingConfig.default.filter
-    known = usual if isinstance(usual, str) else usual.formatted()
-    logging_config = LoggingConfig(filter=f"{known},temporal_sdk_bridge::client=ERROR")
+    """Log Temporal's messages, except for the one that prints the server's address at every start."""
+    default_filter = LoggingConfig.default.filter
+    filter_text = default_filter if isinstance(default_filter, str) else default_filter.formatted()
+    logging_config = LoggingConfig(filter=f"{filter_text},temporal_sdk_bridge::client=ERROR")
     Runtime.set_default(Runtime(telemetry=TelemetryConfig(logging=logging_config)), error_if_already_set=False)
 
 
-def is_unforeseen(record: logging.LogRecord) -> bool:
+def is_unexpected_error(record: logging.LogRecord) -> bool:
     """Whether the record is an unexpected error.
 
     Quorate's own errors are already logged in one line, and their stack traces add nothing.

@@ -5,6 +5,7 @@ import os
 import resource
 from pathlib import Path
 
+from quorate.advice import advise
 from quorate.monitoring.obstacles import BackupObstacle
 from worker.state import state_disk
 
@@ -19,15 +20,18 @@ def find_machine_obstacle(state: Path) -> BackupObstacle | None:
 def find_descriptor_obstacle() -> BackupObstacle | None:
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
-        used = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - only the number is needed
+        open_count = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - only the number is needed
     except OSError as error:
-        used = limit if error.errno in {errno.EMFILE, errno.ENFILE} else 0
-    if limit - used >= NEEDED_DESCRIPTORS:
+        open_count = limit if error.errno in {errno.EMFILE, errno.ENFILE} else 0
+    if limit - open_count >= NEEDED_DESCRIPTORS:
         return None
+    advice = advise(
+        "down", comment="raise the limit (ulimit -n, or LimitNOFILE of the unit), then", then=advise("up", "--detach")
+    )
     return BackupObstacle(
         "open-files",
-        f"the daemon has {used} open files, and its limit is {limit}",
-        "quorate down  # raise the limit (ulimit -n, or LimitNOFILE of the unit), then: quorate up --detach",
+        f"the daemon has {open_count} open files, and its limit is {limit}",
+        advice,
         restart_helps=True,
     )
 
@@ -41,4 +45,4 @@ def find_disk_obstacle(state: Path) -> BackupObstacle | None:
             return None
     except OSError as error:
         message = f"the state directory {state} cannot be written: {error.strerror}"
-    return BackupObstacle("state-disk", message, state_disk.format_disk_remedy(state))
+    return BackupObstacle("state-disk", message, state_disk.advise_freeing_disk(state))

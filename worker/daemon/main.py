@@ -22,7 +22,7 @@ from worker.daemon.inventory_reload import InventoryInForce, InventoryWatch
 from worker.daemon.leadership import DaemonLeadership, DaemonLease, run_candidate
 from worker.daemon.logging_setup import configure_logging, configure_temporal_logging
 from worker.daemon.metrics_server import MetricBoard, serve_metrics
-from worker.daemon.namespace import build_worker_identity, is_shared, take_names
+from worker.daemon.namespace import build_worker_identity, claim_names, is_shared
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.replay_check import refuse_incompatible_operations
 from worker.daemon.schedules import ScheduleKeeper
@@ -52,34 +52,39 @@ def run_daemon(settings: Settings, *, standby: bool = False) -> None:
         asyncio.run(serve_inventory(InventoryWatch(InventoryInForce(settings)), standby=standby))
 
 
-async def serve_inventory(watch: InventoryWatch, *, standby: bool) -> None:
-    stop, settings = asyncio.Event(), watch.inventory.settings
-    handle_signals(stop, watch)
+async def serve_inventory(inventory_watch: InventoryWatch, *, standby: bool) -> None:
+    """Connect to Temporal, check that this daemon may work there, and work until it is stopped."""
+    stop, settings = asyncio.Event(), inventory_watch.inventory.settings
+    handle_signals(stop, inventory_watch)
     asyncio.get_running_loop().set_default_executor(ThreadPerTask("asyncio"))
     async with AsyncExitStack() as stack:
-        await stack.enter_async_context(watch.running())
-        known = prepare_ownership(settings)
+        await stack.enter_async_context(inventory_watch.run_in_background())
+        previous_ownership = prepare_ownership(settings)
         for warning in list_trust_warnings(settings):
             log.warning("untrusted signing key", warning=warning)
         client = await connect_to_server(settings, stack)
         operations = OperationsClient(settings, client)
-        stack.enter_context(watch.inventory.keep_current(operations))
+        stack.enter_context(inventory_watch.inventory.keep_current(operations))
         await refuse_incompatible_operations(operations)
-        ours = await take_names(settings, operations, known)
+        ownership = await claim_names(settings, operations, previous_ownership)
         readiness = stack.enter_context(
             watch_health(settings, lambda: temporal_connection.read_retention_s(settings, client))
         )
         if is_shared(settings):
-            identity = build_worker_identity(settings, ours)
-            leadership = await stack.enter_async_context(run_candidate(client, ours.names, identity))
-            await work_while_active(watch, operations, ours, leadership, stop, readiness=readiness, standby=standby)
+            identity = build_worker_identity(settings, ownership)
+            leadership = await stack.enter_async_context(run_candidate(client, ownership.names, identity))
+            await work_while_active(
+                inventory_watch, operations, ownership, leadership, stop, readiness=readiness, standby=standby
+            )
         else:
-            async with run_active_daemon(Wiring(settings, make_chain_name()), watch, operations, ours, readiness):
+            async with run_active_daemon(
+                Wiring(settings, make_chain_name()), inventory_watch, operations, ownership, readiness
+            ):
                 await stop.wait()
                 announce_stop(settings)
 
 
-def handle_signals(stop: asyncio.Event, watch: InventoryWatch) -> None:
+def handle_signals(stop: asyncio.Event, inventory_watch: InventoryWatch) -> None:
     """Stop at SIGTERM and SIGINT, and reload at SIGHUP.
 
     A daemon that was asked to stop dies of SIGHUP, which `quorate down` relies on. These handlers also run while the
@@ -87,20 +92,20 @@ def handle_signals(stop: asyncio.Event, watch: InventoryWatch) -> None:
     """
     loop = asyncio.get_running_loop()
 
-    def ask_to_stop(*_: object) -> None:
+    def request_stop(*_: object) -> None:
         signal.signal(signal.SIGHUP, signal.SIG_DFL)
         if not loop.is_closed():
             loop.call_soon_threadsafe(stop.set)
 
-    signal.signal(signal.SIGHUP, lambda *_: watch.note_signal())
-    for name in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(name, ask_to_stop)
+    signal.signal(signal.SIGHUP, lambda *_: inventory_watch.note_signal())
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signal_number, request_stop)
 
 
 async def work_while_active(
-    watch: InventoryWatch,
+    inventory_watch: InventoryWatch,
     operations: OperationsClient,
-    ours: NamespaceOwnership,
+    ownership: NamespaceOwnership,
     leadership: DaemonLeadership,
     stop: asyncio.Event,
     *,
@@ -108,30 +113,33 @@ async def work_while_active(
     standby: bool,
 ) -> None:
     """Work whenever this daemon is the active one. Busy if another one is active and `standby` is not set."""
-    settings = watch.inventory.settings
+    settings = inventory_watch.inventory.settings
     exchange = RecordExchange(Wiring(settings, make_chain_name()), operations)
     try:
-        lease = None if standby else await wait_unless_stopped(leadership.next_lease(standby=False), stop)
+        lease = None if standby else await wait_unless_stopped(leadership.wait_for_lease(standby=False), stop)
     except Busy as error:
-        again = f"quorate --config {settings.path} up --standby --detach  # takes over when the other one ends"
-        raise Busy(str(error), next=again) from None
+        advice = settings.advise("up --standby --detach", comment="takes over when the other one ends")
+        raise Busy(str(error), next=advice) from None
     while not stop.is_set():
         if lease is None:
-            async with exchange.running(), AsyncExitStack() as stack:
+            async with exchange.run_in_background(), AsyncExitStack() as stack:
                 http = stack.enter_context(HttpEndpoint(operations, MetricBoard(), readiness))
-                await stack.enter_async_context(watch.keep_applied(http.follow_inventory))
+                await stack.enter_async_context(inventory_watch.keep_applied(http.follow_inventory))
                 lease = await wait_as_standby(settings, leadership, stop)
             continue
         await refuse_incompatible_operations(operations)
         wiring = Wiring(
             settings,
             make_chain_name(),
-            may_act=lease.require,
+            may_act=lease.require_valid,
             active_since=time.time(),
             heads_elsewhere=make_heads_reader(operations.client),
         )
-        async with run_active_daemon(wiring, watch, operations, ours, readiness), exchange.running():
-            await wait_unless_stopped(lease.ended.wait(), stop)
+        async with (
+            run_active_daemon(wiring, inventory_watch, operations, ownership, readiness),
+            exchange.run_in_background(),
+        ):
+            await wait_unless_stopped(lease.end_event.wait(), stop)
             announce_stop(settings)
         lease = None
 
@@ -142,39 +150,39 @@ async def wait_as_standby(
     """Wait until this daemon is the active one; None if it is stopped before."""
     daemon_status.write_status(settings, ready=True, standby=True)
     notify_systemd("READY=1")
-    log.info("standing by", active=(await leadership.holder()).name)
-    lease = await wait_unless_stopped(leadership.next_lease(), stop)
+    log.info("standing by", active=(await leadership.read_holder()).name)
+    lease = await wait_unless_stopped(leadership.wait_for_lease(), stop)
     daemon_status.write_status(settings, standby=False)
     return lease
 
 
-async def wait_unless_stopped(wanted: Coroutine[Any, Any, T], stop: asyncio.Event) -> T | None:
+async def wait_unless_stopped(coroutine: Coroutine[Any, Any, T], stop: asyncio.Event) -> T | None:
     """Wait for the result; None if the daemon is stopped before."""
-    waiting, stopping = asyncio.create_task(wanted), asyncio.create_task(stop.wait())
-    await asyncio.wait({waiting, stopping}, return_when=asyncio.FIRST_COMPLETED)
-    stopping.cancel()
-    if waiting.done() and not stop.is_set():
-        return waiting.result()
-    waiting.cancel()
+    result_task, stop_task = asyncio.create_task(coroutine), asyncio.create_task(stop.wait())
+    await asyncio.wait({result_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)
+    stop_task.cancel()
+    if result_task.done() and not stop.is_set():
+        return result_task.result()
+    result_task.cancel()
     return None
 
 
 @asynccontextmanager
 async def run_active_daemon(
     wiring: Wiring,
-    watch: InventoryWatch,
+    inventory_watch: InventoryWatch,
     operations: OperationsClient,
-    ours: NamespaceOwnership,
+    ownership: NamespaceOwnership,
     readiness: DaemonReadiness,
 ) -> AsyncIterator[None]:
     """Run everything that only the active daemon does. A reload leaves the workers and their operations alone."""
     async with AsyncExitStack() as stack:
-        stack.enter_context(watch.inventory.keep_current(wiring))
+        stack.enter_context(inventory_watch.inventory.keep_current(wiring))
         stack.callback(wiring.hosts.close)
-        for worker in build_workers(operations.client, wiring, watch.inventory, ours, stack):
+        for worker in build_workers(operations.client, wiring, inventory_watch.inventory, ownership, stack):
             await stack.enter_async_context(worker)
         background = stack.enter_context(BackgroundWork(wiring, operations, readiness))
-        await stack.enter_async_context(watch.keep_applied(background.follow_inventory))
+        await stack.enter_async_context(inventory_watch.keep_applied(background.follow_inventory))
         settings = wiring.settings
         daemon_status.write_ready(settings)
         notify_systemd("READY=1")
@@ -202,7 +210,7 @@ class BackgroundWork(ExitStack):
         """Bring everything up to date with the inventory in force."""
         await self.schedules.follow_inventory()
         self.first_backups.follow_inventory()
-        self.monitor.reload()
+        self.monitor.follow_inventory()
         await self.http.follow_inventory()
 
 
@@ -212,24 +220,24 @@ class HttpEndpoint(ExitStack):
     def __init__(self, operations: OperationsClient, board: MetricBoard, readiness: DaemonReadiness) -> None:
         super().__init__()
         self.operations, self.board, self.readiness = operations, board, readiness
-        self.served: Metrics | None = None
+        self.metrics_in_force: Metrics | None = None
 
     async def follow_inventory(self) -> None:
         """Serve at the present address. If it is taken, log that and work without it until the next reload."""
         settings = self.operations.settings
-        if (wanted := settings.inventory.metrics) == self.served:
+        if (metrics := settings.inventory.metrics) == self.metrics_in_force:
             return
         self.close()
-        self.served = None
-        if wanted is None:
+        self.metrics_in_force = None
+        if metrics is None:
             return
         try:
-            port = self.enter_context(serve_metrics(self.board, wanted.host, wanted.port, self.readiness))
+            port = self.enter_context(serve_metrics(self.board, metrics.host, metrics.port, self.readiness))
         except Unreachable as error:
             log.error("no metrics", error=str(error))  # noqa: TRY400 - the reason, not our stack
             return
-        self.served = wanted
-        daemon_status.write_status(settings, metrics=f"{wanted.listen.rpartition(':')[0]}:{port}")
+        self.metrics_in_force = metrics
+        daemon_status.write_status(settings, metrics=f"{metrics.listen.rpartition(':')[0]}:{port}")
 
 
 def make_chain_name() -> str:

@@ -1,4 +1,4 @@
-"""Serve `/metrics` with the last known figures; a scrape measures nothing."""
+"""Serve `/metrics` with the last published samples. A scrape measures nothing."""
 
 import json
 import threading
@@ -28,28 +28,28 @@ FAMILIES = {"gauge": GaugeMetricFamily, "counter": CounterMetricFamily}
 
 @dataclass(eq=False, slots=True)
 class MetricBoard(Collector):
-    """The last figures of every source. Each source replaces all of its figures at once."""
+    """The last samples of every source. Each source replaces all of its samples at once."""
 
-    figures: dict[str, tuple[MetricSample, ...]] = field(default_factory=dict)  # by source
-    parts: tuple["MetricBoard", ...] = ()  # one for each cluster, so that its figures go when it leaves the inventory
+    samples: dict[str, tuple[MetricSample, ...]] = field(default_factory=dict)  # by source
+    cluster_boards: tuple["MetricBoard", ...] = ()  # a board each, so that a removed cluster takes its samples along
 
-    def tell(self, source: str, figures: Iterable[MetricSample]) -> None:
-        self.figures[source] = tuple(figures)
+    def publish(self, source: str, samples: Iterable[MetricSample]) -> None:
+        self.samples[source] = tuple(samples)
 
     def collect(self) -> Iterator[Metric]:
-        by_name: dict[str, list[MetricSample]] = {}
-        for figures in (each for board in (self, *self.parts) for each in board.figures.copy().values()):
-            for figure in figures:
-                by_name.setdefault(figure.name, []).append(figure)
+        samples_by_name: dict[str, list[MetricSample]] = {}
+        for samples in (each for board in (self, *self.cluster_boards) for each in board.samples.copy().values()):
+            for sample in samples:
+                samples_by_name.setdefault(sample.name, []).append(sample)
         for metric in METRICS:
             family = FAMILIES[metric.kind](metric.name, metric.help, labels=metric.labels)
-            for figure in by_name.get(metric.name, ()):
-                family.add_metric(figure.labels, figure.value)
+            for sample in samples_by_name.get(metric.name, ()):
+                family.add_metric(sample.labels, sample.value)
             yield family
 
 
 def build_registry(board: MetricBoard) -> CollectorRegistry:
-    """Add the board's figures to those of the process."""
+    """Build a registry with the metrics of the process and the samples of the board."""
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
     PlatformCollector(registry=registry)
@@ -77,40 +77,43 @@ def serve_metrics(board: MetricBoard, host: str, port: int, readiness: DaemonRea
 
 
 @dataclass(eq=False, slots=True)
-class LastCatalogueFigures:
-    """The last known figures of every store, for a daemon that starts while a store is unavailable.
+class SavedCatalogueSamples:
+    """The last samples of every store, saved for a daemon that starts while a store is unavailable.
 
     All clusters share one file, and therefore one object.
     """
 
     path: Path
-    known: dict[str, str] = field(init=False)  # by place, in the file's format
+    entries: dict[str, str] = field(init=False)  # JSON text by "CLUSTER in STORE"
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def __post_init__(self) -> None:
         try:
-            self.known = {place: json.dumps(said) for place, said in json.loads(self.path.read_text()).items()}
+            self.entries = {label: json.dumps(entry) for label, entry in json.loads(self.path.read_text()).items()}
         except (OSError, ValueError, AttributeError):
-            self.known = {}
+            self.entries = {}
 
-    def keep(self, place: str, latest: Manifest | None, figures: Iterable[MetricSample]) -> None:
-        said = {
+    def save(self, label: str, latest: Manifest | None, samples: Iterable[MetricSample]) -> None:
+        entry = {
             "latest": latest.encode().decode() if latest else "",
-            "figures": [[each.name, each.labels, each.value] for each in figures],
+            "figures": [[each.name, each.labels, each.value] for each in samples],
         }
-        text = json.dumps(said)
+        text = json.dumps(entry)
         with self.lock:
-            self.known[place] = text
-            whole = ", ".join(f"{json.dumps(name)}: {each}" for name, each in self.known.items())
-            temporal_server.replace_file(self.path, f"{{{whole}}}")
+            self.entries[label] = text
+            entries = ", ".join(f"{json.dumps(name)}: {each}" for name, each in self.entries.items())
+            temporal_server.replace_file(self.path, f"{{{entries}}}")
 
-    def of(self, place: str) -> tuple[Manifest | None, tuple[MetricSample, ...]]:
-        """Return the saved figures; none if there are none, or if another version wrote them."""
-        labels = {metric.name: len(metric.labels) for metric in METRICS}
+    def load(self, label: str) -> tuple[Manifest | None, tuple[MetricSample, ...]]:
+        """Return the newest backup and the samples that were saved. Samples of another version are left out."""
+        label_counts = {metric.name: len(metric.labels) for metric in METRICS}
         try:
-            said = json.loads(self.known[place])
-            figures = [MetricSample(name, tuple(of), float(value)) for name, of, value in said["figures"]]
-            latest = Manifest.model_validate_json(said["latest"]) if said["latest"] else None
+            entry = json.loads(self.entries[label])
+            samples = [
+                MetricSample(name, tuple(label_values), float(value))
+                for name, label_values, value in entry["figures"]
+            ]
+            latest = Manifest.model_validate_json(entry["latest"]) if entry["latest"] else None
         except (KeyError, ValueError, TypeError):
             return None, ()
-        return latest, tuple(each for each in figures if labels.get(each.name) == len(each.labels))
+        return latest, tuple(each for each in samples if label_counts.get(each.name) == len(each.labels))

@@ -15,47 +15,57 @@ from worker.daemon.health import DaemonReadiness
 
 @dataclass(slots=True)
 class ObstacleWatch:
-    """The obstacles of one daemon. One of its machine hides those of the clusters, because it causes them."""
+    """Tracks the obstacles to backups. One of the daemon itself causes those of the clusters, and hides them."""
 
     readiness: DaemonReadiness
     last_backups: Mapping[str, RunOutcome] = field(default_factory=dict)  # by cluster
-    paused: Collection[str] = ()  # clusters whose backup schedule is paused
-    able_since: dict[str, float] = field(default_factory=dict)  # by cluster: since when a backup could have run
-    began: dict[str, float] = field(default_factory=dict)  # by incident
-    notices: tuple[Notification, ...] = ()
+    paused_clusters: Collection[str] = ()  # those whose backup schedule is paused
+    possible_since: dict[str, float] = field(default_factory=dict)  # by cluster: since when a backup could have run
+    incident_starts: dict[str, float] = field(default_factory=dict)  # by incident: when it began
+    notifications: tuple[Notification, ...] = ()
 
-    def look(self, clusters: Sequence[ClusterMonitor], now: float) -> tuple[MetricSample, ...]:
+    def check_clusters(self, clusters: Sequence[ClusterMonitor], now: float) -> tuple[MetricSample, ...]:
         """Publish the present obstacles, and return whether a backup of each cluster is possible."""
-        own = self.readiness.find_own_obstacle()
-        if own:
-            self.able_since = {}
-        obstacles = (own,) if own else tuple(each for cluster in clusters for each in self._judge(cluster, now))
-        self.readiness.clusters = () if own else obstacles
+        own_obstacle = self.readiness.find_own_obstacle()
+        if own_obstacle:
+            self.possible_since = {}
+        obstacles = (
+            (own_obstacle,)
+            if own_obstacle
+            else tuple(each for cluster in clusters for each in self._find_cluster_obstacles(cluster, now))
+        )
+        self.readiness.cluster_obstacles = () if own_obstacle else obstacles
         by_incident = {
             format_incident(each.cluster or socket.gethostname(), each.cause): each
             for each in obstacles
             if not each.operation
         }
-        self.began = {name: self.began.get(name, now) for name in by_incident}
-        self.notices = tuple(
-            build_obstacle_notification(each, name, since=self.began[name], now=now)
+        self.incident_starts = {name: self.incident_starts.get(name, now) for name in by_incident}
+        self.notifications = tuple(
+            build_obstacle_notification(each, name, since=self.incident_starts[name], now=now)
             for name, each in by_incident.items()
         )
-        blocked = {each.cluster for each in obstacles}
+        blocked_clusters = {each.cluster for each in obstacles}
         return tuple(
-            MetricSample("quorate_backup_possible", (each.name,), float(not own and each.name not in blocked))
+            MetricSample(
+                "quorate_backup_possible", (each.name,), float(not own_obstacle and each.name not in blocked_clusters)
+            )
             for each in clusters
         )
 
-    def _judge(self, monitor: ClusterMonitor, now: float) -> Iterator[BackupObstacle]:
+    def _find_cluster_obstacles(self, monitor: ClusterMonitor, now: float) -> Iterator[BackupObstacle]:
         name, policy = monitor.name, monitor.cluster.backup
-        store = find_store_obstacle(name, monitor.stock.error, time.monotonic() - monitor.stock.failing_since)
-        if store:
-            yield store
-        if store or not policy.schedule or name in self.paused:
-            self.able_since.pop(name, None)
+        store_obstacle = find_store_obstacle(
+            name, monitor.primary_store.error, time.monotonic() - monitor.primary_store.failing_since
+        )
+        if store_obstacle:
+            yield store_obstacle
+        if store_obstacle or not policy.schedule or name in self.paused_clusters:
+            self.possible_since.pop(name, None)
             return
-        last = self.last_backups.get(name)
-        waited_s = now - max(self.able_since.setdefault(name, now), last.ended if last else 0.0)
-        if schedule := find_schedule_obstacle(name, last, waited_s=waited_s, interval_s=policy.expected_s):
-            yield schedule
+        last_backup = self.last_backups.get(name)
+        waited_s = now - max(self.possible_since.setdefault(name, now), last_backup.ended if last_backup else 0.0)
+        if schedule_obstacle := find_schedule_obstacle(
+            name, last_backup, waited_s=waited_s, interval_s=policy.expected_s
+        ):
+            yield schedule_obstacle

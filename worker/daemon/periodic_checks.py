@@ -18,7 +18,7 @@ from quorate.errors import QuorateError
 THREADS = 16
 PER_TARGET = 4  # a store that hangs blocks at most so many threads
 NUMBER = re.compile(r"0x[0-9a-f]+|\d+")
-log = structlog.get_logger("quorate.eyes")
+log = structlog.get_logger("quorate.eyes")  # released logs have this name
 
 
 @dataclass(slots=True, eq=False)
@@ -36,13 +36,13 @@ class PeriodicCheck:
     target: str = ""
     spread: bool = False
     retry_s: float = math.inf
-    failure: str = ""
-    due: float = 0.0
+    failure: str = ""  # of the last run
+    due_at: float = 0.0  # by `time.monotonic()`
 
     def __lt__(self, other: "PeriodicCheck") -> bool:
-        return self.due < other.due
+        return self.due_at < other.due_at
 
-    def note(self, failure: str) -> None:
+    def record_result(self, failure: str) -> None:
         """Log when a failure begins and when it ends. One that differs only in its numbers is the same."""
         if NUMBER.sub("", failure) != NUMBER.sub("", self.failure):
             if failure:
@@ -64,21 +64,21 @@ def run_and_describe_failure(run: Callable[[], None]) -> str:
     return ""
 
 
-def start_thread(check: PeriodicCheck, closed: threading.Event) -> threading.Thread:
+def start_thread(check: PeriodicCheck, stop_event: threading.Event) -> threading.Thread:
     """Repeat one check in a daemon thread, which does not delay the end of the process."""
-    thread = threading.Thread(target=repeat_check, args=(check, closed), name=check.name, daemon=True)
+    thread = threading.Thread(target=repeat_check, args=(check, stop_event), name=check.name, daemon=True)
     thread.start()
     return thread
 
 
-def repeat_check(check: PeriodicCheck, closed: threading.Event) -> None:
+def repeat_check(check: PeriodicCheck, stop_event: threading.Event) -> None:
     """Repeat one check. Failures during the shutdown are not logged."""
-    while not closed.is_set():
-        began = time.monotonic()
+    while not stop_event.is_set():
+        started_at = time.monotonic()
         failure = run_and_describe_failure(check.run)
-        if not closed.is_set():
-            check.note(failure)
-            closed.wait(max(0.0, check.every_s - (time.monotonic() - began)))
+        if not stop_event.is_set():
+            check.record_result(failure)
+            stop_event.wait(max(0.0, check.every_s - (time.monotonic() - started_at)))
 
 
 @dataclass(slots=True)
@@ -90,79 +90,81 @@ class CheckPool:
     """
 
     checks: Collection[PeriodicCheck]
-    asleep: list[PeriodicCheck] = field(init=False)  # a heap: the check that is due next comes first
-    held_back: dict[str, deque[PeriodicCheck]] = field(default_factory=lambda: defaultdict(deque))  # by target
-    under_way: Counter[str] = field(default_factory=Counter)  # by target
-    ready: SimpleQueue[PeriodicCheck | None] = field(default_factory=SimpleQueue)
-    changed: threading.Condition = field(default_factory=threading.Condition)
-    threads: int = 0
-    closed: bool = False
+    scheduled: list[PeriodicCheck] = field(init=False)  # a heap: the check that is due next comes first
+    waiting_by_target: dict[str, deque[PeriodicCheck]] = field(
+        default_factory=lambda: defaultdict(deque)
+    )  # due, by busy target
+    running_by_target: Counter[str] = field(default_factory=Counter)  # by target
+    run_queue: SimpleQueue[PeriodicCheck | None] = field(default_factory=SimpleQueue)
+    condition: threading.Condition = field(default_factory=threading.Condition)
+    thread_count: int = 0
+    is_closed: bool = False
 
     def __post_init__(self) -> None:
-        self.asleep, self.checks = list(self.checks), frozenset(self.checks)
+        self.scheduled, self.checks = list(self.checks), frozenset(self.checks)
 
     def start(self) -> None:
-        threading.Thread(target=self._dispatch, name="checks", daemon=True).start()
+        threading.Thread(target=self._dispatch_checks, name="checks", daemon=True).start()
         self._add_threads()
 
     def replace_checks(self, checks: Collection[PeriodicCheck]) -> None:
         """Run these checks from now on. New ones are due at once, the others keep their times."""
-        with self.changed:
+        with self.condition:
             for check in checks:
                 if check not in self.checks:
-                    heappush(self.asleep, check)
+                    heappush(self.scheduled, check)
             self.checks = frozenset(checks)
-            self.changed.notify()
+            self.condition.notify()
         self._add_threads()
 
     def _add_threads(self) -> None:
-        while self.threads < min(THREADS, len(self.checks)):
-            threading.Thread(target=self._work, name=f"checks-{self.threads}", daemon=True).start()
-            self.threads += 1
+        while self.thread_count < min(THREADS, len(self.checks)):
+            threading.Thread(target=self._run_checks, name=f"checks-{self.thread_count}", daemon=True).start()
+            self.thread_count += 1
 
     def close(self) -> None:
-        with self.changed:
-            self.closed = True
-            self.changed.notify()
+        with self.condition:
+            self.is_closed = True
+            self.condition.notify()
         for _ in range(THREADS):
-            self.ready.put(None)
+            self.run_queue.put(None)
 
-    def _dispatch(self) -> None:
-        """Hand out what is due, the longest overdue first."""
-        with self.changed:
-            while not self.closed:
-                wait_s = self.asleep[0].due - time.monotonic() if self.asleep else None
+    def _dispatch_checks(self) -> None:
+        """Give the checks that are due to the threads, the longest overdue first."""
+        with self.condition:
+            while not self.is_closed:
+                wait_s = self.scheduled[0].due_at - time.monotonic() if self.scheduled else None
                 if wait_s is None or wait_s > 0:
-                    self.changed.wait(wait_s)
+                    self.condition.wait(wait_s)
                     continue
-                check = heappop(self.asleep)
+                check = heappop(self.scheduled)
                 if check not in self.checks:
                     continue
-                if self.under_way[check.target] < PER_TARGET:
-                    self._hand_out(check)
+                if self.running_by_target[check.target] < PER_TARGET:
+                    self._queue_check(check)
                 else:
-                    self.held_back[check.target].append(check)
+                    self.waiting_by_target[check.target].append(check)
 
-    def _hand_out(self, check: PeriodicCheck) -> None:
-        self.under_way[check.target] += 1
-        self.ready.put(check)
+    def _queue_check(self, check: PeriodicCheck) -> None:
+        self.running_by_target[check.target] += 1
+        self.run_queue.put(check)
 
-    def _work(self) -> None:
-        while (check := self.ready.get()) and not self.closed:
-            began = time.monotonic()
+    def _run_checks(self) -> None:
+        while (check := self.run_queue.get()) and not self.is_closed:
+            started_at = time.monotonic()
             failure = run_and_describe_failure(check.run) if check in self.checks else check.failure
-            if self.closed:
+            if self.is_closed:
                 return
-            check.note(failure)
+            check.record_result(failure)
             interval_s = check.every_s * (random.random() if check.spread else 1.0)  # noqa: S311
-            check.due, check.spread = began + min(interval_s, check.retry_s if failure else math.inf), False
-            with self.changed:
-                self._put_back(check)
+            check.due_at, check.spread = started_at + min(interval_s, check.retry_s if failure else math.inf), False
+            with self.condition:
+                self._reschedule_check(check)
 
-    def _put_back(self, check: PeriodicCheck) -> None:
-        self.under_way[check.target] -= 1
-        if behind := self.held_back[check.target]:
-            self._hand_out(behind.popleft())
-        heappush(self.asleep, check)
-        if self.asleep[0] is check:  # otherwise the dispatcher waits for an earlier check
-            self.changed.notify()
+    def _reschedule_check(self, check: PeriodicCheck) -> None:
+        self.running_by_target[check.target] -= 1
+        if waiting := self.waiting_by_target[check.target]:
+            self._queue_check(waiting.popleft())
+        heappush(self.scheduled, check)
+        if self.scheduled[0] is check:  # otherwise the dispatcher waits for an earlier check
+            self.condition.notify()

@@ -39,15 +39,17 @@ log = structlog.get_logger("quorate.daemon")
 
 def collect_returned_heads(history: WorkflowHistory) -> dict[str, str]:
     """Return the head of every audit chain that the steps of an operation have reported."""
-    ends = [each.activity_task_completed_event_attributes for each in history.events if each.event_type == COMPLETED]
-    return collect_heads(payload for end in ends for payload in end.result.payloads)
+    completions = [
+        each.activity_task_completed_event_attributes for each in history.events if each.event_type == COMPLETED
+    ]
+    return collect_heads(payload for completion in completions for payload in completion.result.payloads)
 
 
 def make_heads_reader(client: Client) -> Callable[[], Mapping[str, str]]:
-    """Return a function for the activity that seals an operation, which runs in a thread of its own."""
+    """Return a function that reads the chain heads of the current operation. The sealing activity calls it."""
     loop = asyncio.get_running_loop()
 
-    def ask() -> Mapping[str, str]:
+    def read_heads() -> Mapping[str, str]:
         info = activity.info()
         handle = client.get_workflow_handle(str(info.workflow_id), run_id=info.workflow_run_id)
         try:
@@ -57,7 +59,7 @@ def make_heads_reader(client: Client) -> Callable[[], Mapping[str, str]]:
         except (RPCError, TimeoutError) as error:
             raise Unreachable(f"Temporal does not tell which daemons took part: {error}") from error
 
-    return ask
+    return read_heads
 
 
 @dataclass(slots=True)
@@ -66,75 +68,77 @@ class RecordExchange:
 
     wiring: Wiring
     operations: OperationsClient
-    complete: set[str] = field(default_factory=set)
+    complete_operations: set[str] = field(default_factory=set)  # ids of those that need no further exchange
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def run_in_background(self) -> AsyncIterator[None]:
         """Exchange records soon after this daemon has become or ceased to be the active one, then every minute."""
-        task = asyncio.create_task(self.keep_on())
+        task = asyncio.create_task(self._exchange_forever())
         try:
             yield
         finally:
             task.cancel()
 
-    async def keep_on(self) -> None:
+    async def _exchange_forever(self) -> None:
         await asyncio.sleep(SETTLED_S + 1)
         while True:
-            await self.exchange_all()
+            await self._exchange_recent_records()
             await asyncio.sleep(EXCHANGE_S)
 
-    async def exchange_all(self) -> None:
+    async def _exchange_recent_records(self) -> None:
         try:
             recent_runs = await self.operations.list_recent()
         except RPCError:
             return  # the next exchange is in a minute
-        self.complete &= {each.operation for each in recent_runs}
-        for each in sorted(recent_runs, key=lambda each: each.began):  # a later one may add a member again
-            if not each.open and each.operation not in self.complete:
-                await self.exchange(each)
+        self.complete_operations &= {each.operation for each in recent_runs}
+        for run in sorted(recent_runs, key=lambda each: each.began):  # a later one may add a member again
+            if not run.open and run.operation not in self.complete_operations:
+                await self._exchange_record(run)
 
-    async def exchange(self, found: OperationRun) -> None:
-        """Exchange the record.
+    async def _exchange_record(self, run: OperationRun) -> None:
+        """Exchange the record of an operation in which this daemon took part, or which has changed nodes.
 
-        Always do so for operations that have changed nodes: a restore may have left out nodes to watch.
+        Every daemon needs the latter, because a restore may have left out nodes that it has to watch.
         """
         settings = self.operations.settings
-        if found.cluster not in settings.inventory.clusters or not is_operation_id(found.operation):
+        if run.cluster not in settings.inventory.clusters or not is_operation_id(run.operation):
             return
-        here = settings.operations / found.operation
-        if not (found.changes_nodes or here.is_dir()):
+        directory = settings.operations / run.operation
+        if not (run.changes_nodes or directory.is_dir()):
             return
         try:
-            if await asyncio.to_thread(self.complete_record, found, here):
-                self.complete.add(found.operation)
+            if await asyncio.to_thread(self.complete_record, run, directory):
+                self.complete_operations.add(run.operation)
         except (QuorateError, OSError) as error:
-            log.warning("a record is not complete yet", operation=found.operation, error=str(error))
+            log.warning("a record is not complete yet", operation=run.operation, error=str(error))
 
-    def complete_record(self, found: OperationRun, here: Path) -> bool:
+    def complete_record(self, run: OperationRun, directory: Path) -> bool:
         """Fetch and add missing chains, and return whether every chain of the seal is here.
 
         No existing file is replaced.
         """
-        if is_trail_complete(here):
+        if is_trail_complete(directory):
             return True
-        settings = self.operations.settings.store(found.cluster)
-        store, prefix = self.wiring.stores.at(settings), f"{get_record_directory(found.cluster, found.operation)}/"
-        there = set(filter(RECORD_FILE.fullmatch, (each.key.removeprefix(prefix) for each in store.ls(prefix))))
-        if not any(OUTCOME_KEY.search(f"/{name}") for name in there):
+        settings = self.operations.settings.store(run.cluster)
+        store, prefix = self.wiring.stores.at(settings), f"{get_record_directory(run.cluster, run.operation)}/"
+        stored_names = set(
+            filter(RECORD_FILE.fullmatch, (each.key.removeprefix(prefix) for each in store.ls(prefix)))
+        )
+        if not any(OUTCOME_KEY.search(f"/{name}") for name in stored_names):
             return False
-        for path in here.glob("audit/*.jsonl"):
+        for path in directory.glob("audit/*.jsonl"):
             name = f"audit/{path.name}"
-            if name not in there and time.time() - path.stat().st_mtime > SETTLED_S:
+            if name not in stored_names and time.time() - path.stat().st_mtime > SETTLED_S:
                 upload_chain(store, f"{prefix}{name}", path)
-        for name in there:
-            if not (here / name).exists():
-                download_chain(store, f"{prefix}{name}", here / name)
-        self.wiring.removed_members.note_operation(here, self.operations.settings.inventory)
-        return is_trail_complete(here)
+        for name in stored_names:
+            if not (directory / name).exists():
+                download_chain(store, f"{prefix}{name}", directory / name)
+        self.wiring.removed_members.note_operation(directory, self.operations.settings.inventory)
+        return is_trail_complete(directory)
 
 
-def is_trail_complete(here: Path) -> bool:
-    chains = {path.name: path.read_text(errors="replace").splitlines() for path in here.glob("audit/*.jsonl")}
+def is_trail_complete(directory: Path) -> bool:
+    chains = {path.name: path.read_text(errors="replace").splitlines() for path in directory.glob("audit/*.jsonl")}
     return any(is_chain_sealed(lines) for lines in chains.values()) and not find_broken_records(chains)
 
 
@@ -148,6 +152,6 @@ def upload_chain(store: ObjectStore, key: str, path: Path) -> None:
 
 def download_chain(store: ObjectStore, key: str, path: Path) -> None:
     make_private_directory(path.parent)
-    part = path.with_suffix(".part")
-    part.write_bytes(b"".join(store.get(key)))
-    part.rename(path)
+    temporary = path.with_suffix(".part")
+    temporary.write_bytes(b"".join(store.get(key)))
+    temporary.rename(path)

@@ -18,45 +18,45 @@ from worker.daemon.cluster_monitor import ClusterMonitor
 from worker.service.operation_history import OperationHistory
 
 REMOVE_EVERY_S = 3600.0
-RECORDS_AT_ONCE = 2000  # then the inventory is looked at again
+RECORDS_AT_ONCE = 2000  # after this many, the setting is read again
 log = structlog.get_logger("quorate.daemon")
 
 
 @dataclass(slots=True)
 class RecordRemoval:
-    """The removal for one cluster."""
+    """Removes the expired records of one cluster."""
 
     monitor: ClusterMonitor
     history: OperationHistory
-    now: Callable[[], float] = time.time
-    finished: float = -math.inf  # monotonic time of the last pass that left nothing for later
+    clock: Callable[[], float] = time.time
+    finished_at: float = -math.inf  # monotonic time of the last pass that left nothing for later
     error: QuorateError | None = None  # of that pass; the check fails with it until the next one
 
     def remove_when_due(self) -> None:
         """Remove once an hour, and only while it is known which backups exist."""
-        records = self.monitor.wiring.settings.inventory.records
-        is_known = self.monitor.stock.is_readable and all(stock.index for stock in self.monitor.stocks)
-        if records and is_known and time.monotonic() - self.finished >= REMOVE_EVERY_S:
-            self.finished, self.error = time.monotonic(), None
-            if self.remove_before(self.now() - records.keep_routine) >= RECORDS_AT_ONCE:
-                self.finished = -math.inf
+        retention = self.monitor.wiring.settings.inventory.records
+        has_all_indexes = self.monitor.primary_store.is_readable and all(store.index for store in self.monitor.stores)
+        if retention and has_all_indexes and time.monotonic() - self.finished_at >= REMOVE_EVERY_S:
+            self.finished_at, self.error = time.monotonic(), None
+            if self.remove_before(self.clock() - retention.keep_routine) >= RECORDS_AT_ONCE:
+                self.finished_at = -math.inf
         if self.error:
             raise self.error.with_traceback(None)
 
     def remove_before(self, cutoff: float) -> int:
-        """Remove here and in every store, and return the largest number removed in one place.
+        """Remove records from the state directory and every store. Return the largest count of one place.
 
         A store that refuses keeps its copies and delays no other.
         """
-        cluster, past = self.monitor.name, self.history.look()
-        runs = [run for each in past.values() for run in each.runs if run.cluster == cluster]
-        indexes = [stock.index for stock in self.monitor.stocks if stock.index]
-        needed = find_needed_records(runs, indexes) | {name for name, each in past.items() if each.broken}
+        cluster, operations = self.monitor.name, self.history.read_operations()
+        runs = [run for each in operations.values() for run in each.runs if run.cluster == cluster]
+        indexes = [store.index for store in self.monitor.stores if store.index]
+        needed = find_needed_records(runs, indexes) | {name for name, each in operations.items() if each.broken}
         expired = sorted({run.operation for run in runs if is_routine_before(run.operation, cutoff)} - needed)
-        counts = {"the state directory": self.history.remove(expired[:RECORDS_AT_ONCE])}
-        for stock in self.monitor.stocks:
+        counts = {"the state directory": self.history.remove_records(expired[:RECORDS_AT_ONCE])}
+        for store in self.monitor.stores:
             try:
-                counts[stock.store] = remove_stored_records(stock.there, cluster, cutoff, needed)
+                counts[store.store_name] = remove_stored_records(store.object_store, cluster, cutoff, needed)
             except QuorateError as error:
                 self.error = error
         if any(counts.values()):
@@ -67,8 +67,8 @@ class RecordRemoval:
 def remove_stored_records(store: ObjectStore, cluster: str, cutoff: float, needed: Collection[str]) -> int:
     """Remove expired records from one store, also those that another machine has written."""
     keys: dict[str, list[str]] = defaultdict(list)
-    for each in store.ls(get_record_directory(cluster, "")):
-        keys[each.key.split("/")[2]].append(each.key)
+    for entry in store.ls(get_record_directory(cluster, "")):
+        keys[entry.key.split("/")[2]].append(entry.key)
     expired = (
         keys[operation]
         for operation in keys
@@ -76,12 +76,12 @@ def remove_stored_records(store: ObjectStore, cluster: str, cutoff: float, neede
         and operation not in needed
         and not (operation.startswith("prove-") and has_restored(store, keys[operation]))
     )
-    chosen = tuple(islice(expired, RECORDS_AT_ONCE))
-    for record in chosen:
+    batch = tuple(islice(expired, RECORDS_AT_ONCE))
+    for record in batch:
         for key in record:
             with suppress(Missing):
                 store.remove(key)
-    return len(chosen)
+    return len(batch)
 
 
 def has_restored(store: ObjectStore, keys: Collection[str]) -> bool:

@@ -14,6 +14,7 @@ from temporalio.service import RPCError
 from temporalio.worker import Replayer
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner, SandboxRestrictions
 
+from quorate.advice import Advice
 from quorate.errors import OtherVersion
 from worker.daemon.registry import WORKFLOWS
 from worker.runtime.operations_client import (
@@ -44,24 +45,24 @@ log = structlog.get_logger("quorate.daemon")
 
 
 async def refuse_incompatible_operations(operations: OperationsClient, workflows: Iterable[type] = WORKFLOWS) -> None:
-    """OtherVersion names every open operation that this code would continue differently."""
-    unfit: list[tuple[OperationRun, str]] = []
-    for found, history in await read_open_histories(operations):
-        differs = await find_replay_difference(tuple(workflows), history)
-        log.info("open operation", operation=found.operation, begun_by=found.version, goes_on=not differs)
-        unfit += [(found, differs)] if differs else []
-    if unfit:
+    """Raise OtherVersion, which names every open operation that this code would continue differently."""
+    incompatible: list[tuple[OperationRun, str]] = []
+    for run, history in await read_open_histories(operations):
+        difference = await find_replay_difference(tuple(workflows), history)
+        log.info("open operation", operation=run.operation, begun_by=run.version, goes_on=not difference)
+        incompatible += [(run, difference)] if difference else []
+    if incompatible:
         raise OtherVersion(
-            "; ".join(format_incompatible_operation(*each) for each in unfit),
-            next=format_old_version_command(operations, unfit[0][0]),
+            "; ".join(format_incompatible_operation(*each) for each in incompatible),
+            next=advise_old_version(operations, incompatible[0][0]),
         )
 
 
 async def read_open_histories(operations: OperationsClient) -> list[tuple[OperationRun, WorkflowHistory]]:
     """Read the history of every open operation. If the server does not answer, the daemon does not start."""
     try:
-        found = await operations.unfinished()
-        return [(each, await operations.handle(each).fetch_history()) for each in found]
+        runs = await operations.unfinished()
+        return [(each, await operations.handle(each).fetch_history()) for each in runs]
     except RPCError as error:
         raise build_refused_error(operations.settings, get_server_address(operations.settings), error) from error
 
@@ -80,18 +81,18 @@ async def find_replay_difference(workflows: tuple[type, ...], history: WorkflowH
     result = await replayer.replay_workflow(history, raise_on_replay_failure=False)
     if result.replay_failure is None:
         return ""
-    said = " ".join(str(result.replay_failure).split())
-    inner = REPLAY_ERROR.search(said)
-    return inner[1] if inner else said
+    message = " ".join(str(result.replay_failure).split())
+    match = REPLAY_ERROR.search(message)
+    return match[1] if match else message
 
 
-def format_incompatible_operation(found: OperationRun, differs: str) -> str:
-    begun_by = f"Quorate {found.version}" if found.version else "another version"
-    begun_by = f"another build of {begun_by}" if found.version == get_version() else begun_by
-    named = f"{found.operation or found.workflow} on {found.cluster or 'an unknown cluster'}"
-    return f"Quorate {get_version()} cannot continue {named}, which {begun_by} started: {differs}"
+def format_incompatible_operation(run: OperationRun, difference: str) -> str:
+    starter = f"Quorate {run.version}" if run.version else "another version"
+    starter = f"another build of {starter}" if run.version == get_version() else starter
+    subject = f"{run.operation or run.workflow} on {run.cluster or 'an unknown cluster'}"
+    return f"Quorate {get_version()} cannot continue {subject}, which {starter} started: {difference}"
 
 
-def format_old_version_command(operations: OperationsClient, found: OperationRun) -> str:
-    with_it = f"with Quorate {found.version}" if found.version else "with the version that started it"
-    return f"quorate --config {operations.settings.path} up --detach  # {with_it}, until it has ended"
+def advise_old_version(operations: OperationsClient, run: OperationRun) -> Advice:
+    condition = f"with Quorate {run.version}" if run.version else "with the version that started it"
+    return operations.settings.advise("up --detach", comment=f"{condition}, until it has ended")

@@ -32,16 +32,17 @@ class ScheduleKeeper(ExitStack):
     async def follow_inventory(self) -> None:
         """Reconcile now. Retry a failure in the background, because a restore must not wait for it."""
         self.close()
-        if not await self._try():
-            self.callback(asyncio.create_task(self._retry()).cancel)
+        if not await self._try_to_reconcile():
+            self.callback(asyncio.create_task(self._retry_until_reconciled()).cancel)
 
-    async def _retry(self) -> None:
+    async def _retry_until_reconciled(self) -> None:
         while True:
             await asyncio.sleep(RETRY_S)
-            if await self._try():
+            if await self._try_to_reconcile():
                 return
 
-    async def _try(self) -> bool:
+    async def _try_to_reconcile(self) -> bool:
+        """Reconcile once, and return whether the server has answered."""
         try:
             await reconcile_schedules(self.operations.settings, self.operations.client)
         except RPCError as error:
@@ -55,36 +56,37 @@ async def reconcile_schedules(settings: Settings, client: Client) -> dict[str, s
 
     A schedule that the server refuses does not stop the others.
     """
-    ours = read_ownership(settings)
-    want = list_wanted_schedules(settings, ours)
-    done = dict(zip(want, await ask_few_at_once(partial(reconcile_schedule, client), want.values()), strict=True))
-    for id_ in await list_schedule_ids(client, ours.names):
-        if id_ not in want:
-            done[id_] = await pause_orphaned(client, id_)
-    for id_, what in sorted(done.items()):
-        (log.warning if what.startswith(("refused", "paused")) else log.info)("schedule", id=id_, done=what)
-    return done
+    ownership = read_ownership(settings)
+    wanted = list_wanted_schedules(settings, ownership)
+    results = dict(
+        zip(wanted, await ask_few_at_once(partial(reconcile_schedule, client), wanted.values()), strict=True)
+    )
+    for schedule_id in await list_schedule_ids(client, ownership.names):
+        if schedule_id not in wanted:
+            results[schedule_id] = await pause_orphaned(client, schedule_id)
+    for schedule_id, result in sorted(results.items()):
+        (log.warning if result.startswith(("refused", "paused")) else log.info)(
+            "schedule", id=schedule_id, done=result
+        )
+    return results
 
 
-async def reconcile_schedule(client: Client, want: WantedSchedule) -> str:
+async def reconcile_schedule(client: Client, wanted: WantedSchedule) -> str:
     """Create or change a schedule, or leave it as it is. A pause by a person remains."""
     try:
-        seen = await describe_schedule(client, want.id)
-        if seen is None:
-            await client.create_schedule(want.id, want.laid(ScheduleState()), rpc_timeout=RPC_TIMEOUT)
+        description = await describe_schedule(client, wanted.id)
+        if description is None:
+            await client.create_schedule(wanted.id, wanted.laid(ScheduleState()), rpc_timeout=RPC_TIMEOUT)
             return "created"
-        as_laid = (await read_schedule_memo(seen, "digest"), await read_schedule_memo(seen, "owner")) == (
-            want.digest,
-            want.owner,
-        )
-        if as_laid and seen.schedule.state.note != ORPHANED_NOTE:
+        memo = await read_schedule_memo(description, "digest"), await read_schedule_memo(description, "owner")
+        if memo == (wanted.digest, wanted.owner) and description.schedule.state.note != ORPHANED_NOTE:
             return "kept"
 
-        def change(given: ScheduleUpdateInput) -> ScheduleUpdate:
-            before = given.description
-            return ScheduleUpdate(want.laid(keep_pause(before.schedule.state), get_next_run(before)))
+        def build_update(update_input: ScheduleUpdateInput) -> ScheduleUpdate:
+            current = update_input.description
+            return ScheduleUpdate(wanted.laid(keep_pause(current.schedule.state), get_next_run(current)))
 
-        await client.get_schedule_handle(want.id).update(change, rpc_timeout=ANSWER_TIMEOUT)
+        await client.get_schedule_handle(wanted.id).update(build_update, rpc_timeout=ANSWER_TIMEOUT)
     except ScheduleAlreadyRunningError:
         return "created by another daemon"
     except RPCError as error:
@@ -99,10 +101,10 @@ def keep_pause(state: ScheduleState) -> ScheduleState:
     return ScheduleState() if state.note == ORPHANED_NOTE else state
 
 
-async def pause_orphaned(client: Client, id_: str) -> str:
+async def pause_orphaned(client: Client, schedule_id: str) -> str:
     """Pause a schedule that the inventory no longer has, and give the reason, unless it is already paused."""
-    seen = await describe_schedule(client, id_)
-    if seen is None or seen.schedule.state.paused:
+    description = await describe_schedule(client, schedule_id)
+    if description is None or description.schedule.state.paused:
         return "left paused: not in the inventory"
-    await client.get_schedule_handle(id_).pause(note=ORPHANED_NOTE, rpc_timeout=RPC_TIMEOUT)
+    await client.get_schedule_handle(schedule_id).pause(note=ORPHANED_NOTE, rpc_timeout=RPC_TIMEOUT)
     return "paused: not in the inventory"

@@ -12,7 +12,7 @@ from worker.daemon.database_trial import try_server
 from worker.inventory_file import Settings
 from worker.runtime import temporal_connection, temporal_server
 
-PATIENCE_S = 5.0  # for a server that is just starting; after that the supervisor restarts the daemon
+CONNECT_TIMEOUT_S = 5.0  # for a server that is just starting; after that the supervisor restarts the daemon
 RETENTION_S = 90 * 86400
 log = structlog.get_logger("quorate.daemon")
 
@@ -25,8 +25,8 @@ async def connect_to_server(settings: Settings, stack: AsyncExitStack) -> Client
         return client
     server = await asyncio.to_thread(temporal_server.ensure_server, settings, try_server)
     log.info("temporal", pid=server.pid, address=server.address, version=server.version)
-    keeper = asyncio.create_task(keep_server_alive(settings))
-    stack.callback(stop_own_server, settings, keeper)
+    keep_alive_task = asyncio.create_task(keep_server_alive(settings))
+    stack.callback(stop_own_server, settings, keep_alive_task)
     client = await wait_for_connection(settings, server.address)
     await extend_retention(client)
     return client
@@ -47,8 +47,8 @@ async def keep_server_alive(settings: Settings) -> None:
                 log.error("temporal did not start", error=str(error))  # noqa: TRY400 - the reason, not our stack
 
 
-def stop_own_server(settings: Settings, keeper: asyncio.Task[None]) -> None:
-    keeper.cancel()
+def stop_own_server(settings: Settings, keep_alive_task: asyncio.Task[None]) -> None:
+    keep_alive_task.cancel()
     server = temporal_server.read_known_server(settings.state)
     if server:
         temporal_server.stop_server(server)
@@ -56,7 +56,7 @@ def stop_own_server(settings: Settings, keeper: asyncio.Task[None]) -> None:
 
 async def wait_for_connection(settings: Settings, address: str) -> Client:
     """Wait until the server accepts connections. Raise permanent errors at once."""
-    deadline = asyncio.get_running_loop().time() + PATIENCE_S
+    deadline = asyncio.get_running_loop().time() + CONNECT_TIMEOUT_S
     while True:
         try:
             return await temporal_connection.connect_temporal(settings, address)
@@ -78,9 +78,9 @@ async def extend_retention(client: Client) -> None:
 
 async def check_namespace(settings: Settings, client: Client) -> None:
     """Check an external server. Nothing is changed there; what is missing is logged."""
-    kept_s = await temporal_connection.read_retention_s(settings, client)
-    if kept_s < RETENTION_S:
-        log.warning("temporal keeps closed runs shorter than advised", kept_s=kept_s, advised_s=RETENTION_S)
+    retention_s = await temporal_connection.read_retention_s(settings, client)
+    if retention_s < RETENTION_S:
+        log.warning("temporal keeps closed runs shorter than advised", kept_s=retention_s, advised_s=RETENTION_S)
     if missing := sorted(
         set(temporal_server.SEARCH_ATTRIBUTES) - await temporal_connection.read_search_attributes(client)
     ):

@@ -14,6 +14,7 @@ from activities.adapters.audit_files import FileJournals
 from activities.backup.preflight import BEAT_S, PreflightActivities
 from activities.engine.chain_heads import ChainHeads
 from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.registration import Activities
 from activities.engine.step_counter import StepCounter
 from quorate.schedule.temporal_names import ServerNames
 from worker.daemon.admission import AdmissionActivity
@@ -22,7 +23,6 @@ from worker.daemon.namespace import build_worker_identity
 from worker.daemon.registry import (
     BACKUP_WORKFLOWS,
     WORKFLOWS,
-    Activities,
     list_step_activities,
     list_stream_activities,
 )
@@ -44,35 +44,51 @@ GRACE = timedelta(seconds=20)
 
 
 def build_workers(
-    client: Client, wiring: Wiring, inventory: InventoryInForce, ours: NamespaceOwnership, stack: AsyncExitStack
+    client: Client, wiring: Wiring, inventory: InventoryInForce, ownership: NamespaceOwnership, stack: AsyncExitStack
 ) -> list[AbstractAsyncContextManager[Any]]:
     """Build all workers. Operations that change nodes share no queue, thread, connection or event loop with backups.
 
     The queue for steps accepts every workflow, because version 0.1.0 started all of them there.
     """
-    apart = NodeWiring(wiring.settings, wiring.chain, heads_elsewhere=wiring.heads_elsewhere, beside=wiring)
-    stack.enter_context(inventory.keep_current(apart))
-    stack.callback(apart.hosts.close)
-    identity = build_worker_identity(wiring.settings, ours)
+    node_wiring = NodeWiring(
+        wiring.settings, wiring.chain, heads_elsewhere=wiring.heads_elsewhere, main_wiring=wiring
+    )
+    stack.enter_context(inventory.keep_current(node_wiring))
+    stack.callback(node_wiring.hosts.close)
+    identity = build_worker_identity(wiring.settings, ownership)
     heads = ChainHeads(wiring.journals.head)
-    admit = AdmissionActivity(inventory, apart.remains.found).admit
-    on_nodes, bulk = [*list_step_activities(apart), admit], [*list_stream_activities(wiring), admit]
-    return [build_queue_workers(client, ours.names, identity, on_nodes, bulk, stack, heads, AdmissionInterceptor())]
+    admit = AdmissionActivity(inventory, node_wiring.remains.found).admit
+    step_activities, stream_activities = (
+        [*list_step_activities(node_wiring), admit],
+        [*list_stream_activities(wiring), admit],
+    )
+    return [
+        build_queue_workers(
+            client,
+            ownership.names,
+            identity,
+            step_activities,
+            stream_activities,
+            stack,
+            heads,
+            AdmissionInterceptor(),
+        )
+    ]
 
 
 def build_queue_workers(
     client: Client,
     names: ServerNames,
     identity: str,
-    on_nodes: Activities,
-    bulk: Activities,
+    step_activities: Activities,
+    stream_activities: Activities,
     stack: AsyncExitStack,
-    *more: Interceptor,
+    *interceptors: Interceptor,
 ) -> WorkerGroup:
-    """Build one worker for each queue. `more` are interceptors of those that run workflows."""
-    steps = StepCounter()
+    """Build one worker for each queue. Those that run workflows get `interceptors`."""
+    step_counter = StepCounter()
 
-    def made(
+    def build_worker(
         queue: str, workflows: Sequence[type], workflow_slots: int, activities: Activities, slots: int
     ) -> Worker:
         return Worker(
@@ -88,34 +104,42 @@ def build_queue_workers(
             max_cached_workflows=50,
             max_heartbeat_throttle_interval=timedelta(seconds=1),
             graceful_shutdown_timeout=GRACE,
-            interceptors=[ErrorInterceptor(), *more, *([steps] if queue == names.steps_queue else [])],
+            interceptors=[ErrorInterceptor(), *interceptors, *([step_counter] if queue == names.steps_queue else [])],
             workflow_runner=WORKFLOW_SANDBOX,
         )
 
-    operations = made(names.steps_queue, WORKFLOWS, WORKFLOW_SLOTS, on_nodes, STEP_SLOTS)
-    asked_for = made(names.streams_queue, BACKUP_WORKFLOWS, BACKUP_WORKFLOW_SLOTS, bulk, STREAM_SLOTS)
-    scheduled = made(
-        names.scheduled_queue, (*BACKUP_WORKFLOWS, ScheduledBackup), BACKUP_WORKFLOW_SLOTS, bulk, STREAM_SLOTS
+    steps_worker = build_worker(names.steps_queue, WORKFLOWS, WORKFLOW_SLOTS, step_activities, STEP_SLOTS)
+    streams_worker = build_worker(
+        names.streams_queue, BACKUP_WORKFLOWS, BACKUP_WORKFLOW_SLOTS, stream_activities, STREAM_SLOTS
     )
-    places = Worker(
+    scheduled_worker = build_worker(
+        names.scheduled_queue,
+        (*BACKUP_WORKFLOWS, ScheduledBackup),
+        BACKUP_WORKFLOW_SLOTS,
+        stream_activities,
+        STREAM_SLOTS,
+    )
+    places_worker = Worker(
         client,
         task_queue=names.places_queue,
         identity=identity,
-        activities=[PreflightActivities(order_search_attributes, steps.is_busy).place],
+        activities=[PreflightActivities(order_search_attributes, step_counter.is_busy).place],
         max_concurrent_activities=SCHEDULED_BACKUPS,
         max_heartbeat_throttle_interval=timedelta(seconds=BEAT_S),
         graceful_shutdown_timeout=GRACE,
         interceptors=[ErrorInterceptor()],
     )
-    return WorkerGroup([OwnLoopWorker(operations, names.steps_queue), asked_for, scheduled, places])
+    return WorkerGroup(
+        [OwnLoopWorker(steps_worker, names.steps_queue), streams_worker, scheduled_worker, places_worker]
+    )
 
 
 @dataclass(eq=False)
 class NodeWiring(Wiring):
-    """The wiring for nodes. `beside` has the audit trails, because each may have only one writer in a process."""
+    """The wiring for steps on nodes. It shares the audit trails of `main_wiring`: each may have only one writer."""
 
-    beside: Wiring = field(kw_only=True)
+    main_wiring: Wiring = field(kw_only=True)
 
     @cached_property
     def journals(self) -> FileJournals:
-        return self.beside.journals
+        return self.main_wiring.journals

@@ -18,16 +18,16 @@ class ThreadPerTask(ThreadPoolExecutor):
     def __init__(self, name: str, expected_tasks: int | None = None) -> None:
         super().__init__(expected_tasks)  # Temporal warns if this is below its number of slots
         self.name = name
-        self.unfinished: set[Future[Any]] = set()
+        self.pending_futures: set[Future[Any]] = set()
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         pool = ThreadPoolExecutor(1, self.name)
         future = pool.submit(fn, *args, **kwargs)
         pool.shutdown(wait=False)
-        self.unfinished.add(future)
-        future.add_done_callback(self.unfinished.discard)
+        self.pending_futures.add(future)
+        future.add_done_callback(self.pending_futures.discard)
         return future
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:  # noqa: FBT001, FBT002, ARG002
         if wait:
-            wait_for_futures(self.unfinished.copy())
+            wait_for_futures(self.pending_futures.copy())

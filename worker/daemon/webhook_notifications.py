@@ -23,10 +23,10 @@ from quorate.monitoring.notifications import (
 from quorate.ports import SecretResolver, WebhookSender
 from worker.runtime import temporal_server
 
-GIVEN_UP_S = 86400.0  # older notifications are dropped
-FORGOTTEN_S = 7 * 86400.0
+GIVE_UP_AFTER_S = 86400.0  # older notifications are dropped
+FORGET_AFTER_S = 7 * 86400.0  # how long the id of a sent notification is kept
 BACKOFF_S, BACKOFF_MAX_S = 5.0, 300.0
-SILENT_S = 90.0
+SILENT_S = 90.0  # after this time without an answer of Temporal, the pings stop
 PAGERDUTY_URL = "https://events.pagerduty.com/v2/enqueue"
 
 
@@ -40,7 +40,7 @@ class NotificationOutbox:
     path: Path
     lock: threading.Lock = field(default_factory=threading.Lock)
     receivers: dict[str, dict[str, Any]] = field(init=False)  # in the file's format
-    unsaved: bool = False
+    has_unsaved_changes: bool = False
 
     def __post_init__(self) -> None:
         try:
@@ -48,11 +48,13 @@ class NotificationOutbox:
         except (OSError, ValueError, TypeError):
             self.receivers = {}
 
-    def waiting(self, receiver: str, notices: Iterable[Notification], now: float) -> tuple[Notification, ...]:
+    def list_pending(
+        self, receiver: str, notifications: Iterable[Notification], now: float
+    ) -> tuple[Notification, ...]:
         """Return the pending notifications, the oldest first; none from before the webhook was configured."""
-        kept = self._get_entry(receiver, now)
-        left = (each for each in notices if each.at >= kept["since"] and each.id not in kept["told"])
-        return tuple(sorted((each for each in left if now - each.at < GIVEN_UP_S), key=lambda each: each.at))
+        entry = self._get_entry(receiver, now)
+        unsent = (each for each in notifications if each.at >= entry["since"] and each.id not in entry["told"])
+        return tuple(sorted((each for each in unsent if now - each.at < GIVE_UP_AFTER_S), key=lambda each: each.at))
 
     def get_open_incidents(self, receiver: str, now: float) -> dict[str, Notification]:
         """Return the last notification that was sent of every incident that the webhook still believes to be open."""
@@ -60,31 +62,35 @@ class NotificationOutbox:
             name: Notification(**fields) for name, fields in self._get_entry(receiver, now).get("open", {}).items()
         }
 
-    def note_done(self, receiver: str, notice: Notification, now: float, *, sent: bool = True) -> None:
-        """Note a notification as done. One that was not sent repeats an open incident."""
-        kept = self._get_entry(receiver, now)
-        told = {id_: at for id_, at in kept["told"].items() if now - at < FORGOTTEN_S}
-        incidents = dict(kept.get("open", {}))
-        if notice.outcome == RESOLVED_OUTCOME:
-            del incidents[notice.incident]
-        elif notice.incident and sent:
-            incidents[notice.incident] = asdict(notice)
+    def mark_done(self, receiver: str, notification: Notification, now: float, *, sent: bool = True) -> None:
+        """Record that a notification is done. `sent` is False if it only repeats an open incident and was skipped."""
+        entry = self._get_entry(receiver, now)
+        done_ids = {notification_id: at for notification_id, at in entry["told"].items() if now - at < FORGET_AFTER_S}
+        incidents = dict(entry.get("open", {}))
+        if notification.outcome == RESOLVED_OUTCOME:
+            del incidents[notification.incident]
+        elif notification.incident and sent:
+            incidents[notification.incident] = asdict(notification)
         with self.lock:
-            self.receivers[receiver] = {**kept, "told": {**told, notice.id: notice.at}, "open": incidents}
+            self.receivers[receiver] = {
+                **entry,
+                "told": {**done_ids, notification.id: notification.at},
+                "open": incidents,
+            }
             self._save()
 
     def _get_entry(self, receiver: str, now: float) -> dict[str, Any]:
         with self.lock:
-            if receiver not in self.receivers or self.unsaved:
+            if receiver not in self.receivers or self.has_unsaved_changes:
                 self.receivers.setdefault(receiver, {"since": now, "told": {}})
                 self._save()
             return self.receivers[receiver]
 
     def _save(self) -> None:
-        self.unsaved = True
+        self.has_unsaved_changes = True
         with suppress(OSError):  # the next use tries again
             temporal_server.replace_file(self.path, json.dumps(self.receivers))
-            self.unsaved = False
+            self.has_unsaved_changes = False
 
 
 @dataclass(slots=True)
@@ -95,83 +101,84 @@ class WebhookReceiver:
     webhooks: WebhookSender
     secrets: SecretResolver
     outbox: NotificationOutbox
-    notices: Callable[[], Iterable[Notification]]
+    list_notifications: Callable[[], Iterable[Notification]]
     is_resolved: Callable[[Notification], bool]  # whether the incident of a notification is over
-    failures: int = 0
-    quiet_until: float = 0.0
-    trouble: QuorateError | None = None
+    failure_count: int = 0
+    retry_at: float = 0.0
+    last_error: QuorateError | None = None
 
     @property
     def name(self) -> str:
-        """Return a stable name for the reference. It contains no secret."""
-        where = f"{self.settings.url or ''} {self.settings.key or ''}"
-        return f"{self.settings.form}-{hashlib.sha256(where.encode()).hexdigest()[:6]}"
+        """A stable name for logs, metrics and the outbox. It contains no secret."""
+        references = f"{self.settings.url or ''} {self.settings.key or ''}"
+        return f"{self.settings.form}-{hashlib.sha256(references.encode()).hexdigest()[:6]}"
 
     @property
-    def waiting(self) -> tuple[Notification, ...]:
-        return self.outbox.waiting(self.name, self.notices(), time.time())
+    def pending(self) -> tuple[Notification, ...]:
+        return self.outbox.list_pending(self.name, self.list_notifications(), time.time())
 
     @property
-    def figures(self) -> tuple[MetricSample, ...]:
-        return (MetricSample("quorate_notices_waiting", (self.name,), len(self.waiting)),)
+    def samples(self) -> tuple[MetricSample, ...]:
+        return (MetricSample("quorate_notices_waiting", (self.name,), len(self.pending)),)
 
-    def send(self) -> None:
+    def send_pending(self) -> None:
         """Send pending notifications. Skip one that the webhook refuses; stop if the webhook does not answer."""
-        if self.trouble and time.monotonic() < self.quiet_until:
-            raise self.trouble.with_traceback(None)  # which would grow with every raise
-        self.trouble = self._send_all()
-        if self.trouble:
-            self.failures += 1
-            self.quiet_until = time.monotonic() + min(BACKOFF_MAX_S, BACKOFF_S * 2**self.failures)
-            raise self.trouble
-        self.failures = 0
+        if self.last_error and time.monotonic() < self.retry_at:
+            raise self.last_error.with_traceback(None)  # which would grow with every raise
+        self.last_error = self._send_due()
+        if self.last_error:
+            self.failure_count += 1
+            self.retry_at = time.monotonic() + min(BACKOFF_MAX_S, BACKOFF_S * 2**self.failure_count)
+            raise self.last_error
+        self.failure_count = 0
 
-    def _send_all(self) -> QuorateError | None:
-        refused: QuorateError | None = None
-        for notice in self._list_due():
+    def _send_due(self) -> QuorateError | None:
+        """Return the error that stopped the sending, else the first refusal."""
+        refusal: QuorateError | None = None
+        for notification in self._list_due():
             try:
-                self._send(notice)
+                self._send_notification(notification)
             except Denied as error:
-                refused = refused or error
+                refusal = refusal or error
             except QuorateError as error:
                 return error
-        return refused
+        return refusal
 
     def _list_due(self) -> Iterator[Notification]:
         """Yield what is new, without repetitions of open incidents; then the end of each incident that is over."""
-        for notice in self.waiting:
-            last = self.outbox.get_open_incidents(self.name, time.time()).get(notice.incident)
-            if last and notice.at - last.at < REMIND_S:
-                self.outbox.note_done(self.name, notice, time.time(), sent=False)
+        for notification in self.pending:
+            last_sent = self.outbox.get_open_incidents(self.name, time.time()).get(notification.incident)
+            if last_sent and notification.at - last_sent.at < REMIND_S:
+                self.outbox.mark_done(self.name, notification, time.time(), sent=False)
             else:
-                yield notice
-        for last in self.outbox.get_open_incidents(self.name, time.time()).values():
-            if self.is_resolved(last):
-                yield build_resolution(last, time.time())
+                yield notification
+        for last_sent in self.outbox.get_open_incidents(self.name, time.time()).values():
+            if self.is_resolved(last_sent):
+                yield build_resolution(last_sent, time.time())
 
-    def _send(self, notice: Notification) -> None:
+    def _send_notification(self, notification: Notification) -> None:
         settings = self.settings
         url = self.secrets.resolve(settings.url).decode() if settings.url else PAGERDUTY_URL
         key = self.secrets.resolve(settings.key).decode().strip() if settings.key else ""
-        text = json.dumps(build_webhook_body(settings.form, notice, key)).encode()
-        self.webhooks.call(f"webhook {self.name}", url.strip(), text)
-        self.outbox.note_done(self.name, notice, time.time())
+        body = json.dumps(build_webhook_body(settings.form, notification, key)).encode()
+        self.webhooks.call(f"webhook {self.name}", url.strip(), body)
+        self.outbox.mark_done(self.name, notification, time.time())
 
 
 @dataclass(frozen=True, slots=True)
 class DeadMansSwitch:
     """Pings an external monitor, which raises an alarm when pings stop.
 
-    `silent_s` returns the time since Temporal's last answer.
+    `measure_silence_s` returns the time since Temporal's last answer.
     """
 
     url: str
     webhooks: WebhookSender
     secrets: SecretResolver
-    silent_s: Callable[[], float]
+    measure_silence_s: Callable[[], float]
 
     def ping(self) -> None:
         """Send a ping, unless the daemon could carry out no operation."""
-        if (silent_s := self.silent_s()) > SILENT_S:
+        if (silent_s := self.measure_silence_s()) > SILENT_S:
             raise Failed(f"the dead man's switch is left alone: Temporal has not answered for {silent_s:.0f} s")
         self.webhooks.call("the dead man's switch", self.secrets.resolve(self.url).decode().strip())

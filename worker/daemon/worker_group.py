@@ -21,12 +21,12 @@ class WorkerGroup(AbstractAsyncContextManager[None]):
             await worker.__aenter__()
 
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, error_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        exits = (worker.__aexit__(kind, error, trace) for worker in self.workers)
-        ended = await asyncio.gather(*exits, return_exceptions=True)
-        if failed := next((each for each in ended if isinstance(each, BaseException)), None):
-            raise failed
+        exits = (worker.__aexit__(error_type, error, traceback) for worker in self.workers)
+        results = await asyncio.gather(*exits, return_exceptions=True)
+        if failure := next((each for each in results if isinstance(each, BaseException)), None):
+            raise failure
 
 
 class OwnLoopWorker(AbstractAsyncContextManager[None]):
@@ -44,22 +44,22 @@ class OwnLoopWorker(AbstractAsyncContextManager[None]):
 
     async def __aenter__(self) -> None:
         self.thread.start()
-        self.entered_by = asyncio.current_task()
-        self.running = asyncio.wrap_future(asyncio.run_coroutine_threadsafe(self.worker.run(), self.loop))
-        self.running.add_done_callback(self._cancel_after_failure)
+        self.owner_task = asyncio.current_task()
+        self.run_future = asyncio.wrap_future(asyncio.run_coroutine_threadsafe(self.worker.run(), self.loop))
+        self.run_future.add_done_callback(self._cancel_after_failure)
 
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, error_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         self.is_ending = True
         try:
             await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(self.worker.shutdown(), self.loop))
-            await self.running
+            await self.run_future
         finally:
             self.loop.call_soon_threadsafe(self.loop.stop)
             await asyncio.to_thread(self.thread.join)
             self.loop.close()
 
-    def _cancel_after_failure(self, _running: "asyncio.Future[None]") -> None:
-        if not self.is_ending and self.entered_by:
-            self.entered_by.cancel()
+    def _cancel_after_failure(self, _run_future: "asyncio.Future[None]") -> None:
+        if not self.is_ending and self.owner_task:
+            self.owner_task.cancel()

@@ -19,45 +19,55 @@ FOR_EVER = 2**64 - 1
 
 @dataclass(frozen=True, slots=True)
 class CredentialExpiry:
+    """Reads the credentials that the inventory names for a cluster."""
+
     secrets: SecretResolver
     certificates: Certificates
 
-    def expiries(self, cluster: Cluster) -> dict[str, float]:
+    def read_expiries(self, cluster: Cluster) -> dict[str, float]:
         """Return the expiry times by purpose. Leave out unreadable credentials and those that never expire."""
-        found: dict[str, float | None] = {}
+        expiries: dict[str, float | None] = {}
         if tls := cluster.etcd.tls:
             files = {"etcd-client": self._list_certificates(tls.cert), "etcd-ca": self._list_certificates(tls.ca)}
-            found |= {kind: each.not_after for kind, each in list_in_use(files)}
+            expiries |= {kind: each.not_after for kind, each in list_in_use(files)}
         if cluster.kubernetes:
-            found["kubeconfig"] = self._kubeconfig(cluster.kubernetes.kubeconfig)
-        ssh_expiries = (read_ssh_expiry(self._read(each)) for each in list_ssh_certificates(cluster))
-        found["ssh"] = min((at for at in ssh_expiries if at is not None), default=None)
-        return {kind: at for kind, at in found.items() if at is not None}
+            expiries["kubeconfig"] = self._read_kubeconfig_expiry(cluster.kubernetes.kubeconfig)
+        ssh_expiries = (read_ssh_expiry(self._read_secret(each)) for each in list_ssh_certificates(cluster))
+        expiries["ssh"] = min((expiry for expiry in ssh_expiries if expiry is not None), default=None)
+        return {kind: expiry for kind, expiry in expiries.items() if expiry is not None}
 
-    def _kubeconfig(self, reference: str) -> float | None:
+    def _read_kubeconfig_expiry(self, reference: str) -> float | None:
         try:
-            found = read_kubeconfig(self.secrets, reference)
+            kubeconfig = read_kubeconfig(self.secrets, reference)
         except QuorateError:
             return None
-        return self._pem(found.certificate.data) if found.certificate else read_token_expiry(found.token.data)
+        return (
+            self._read_pem_expiry(kubeconfig.certificate.data)
+            if kubeconfig.certificate
+            else read_token_expiry(kubeconfig.token.data)
+        )
 
-    def _read(self, reference: str) -> bytes:
+    def _read_secret(self, reference: str) -> bytes:
         try:
             return self.secrets.resolve(reference)
         except QuorateError:
             return b""
 
     def _list_certificates(self, reference: str) -> tuple[Certificate, ...]:
-        pems = PEM_BLOCK.findall(self._read(reference).decode(errors="replace"))
+        pems = PEM_BLOCK.findall(self._read_secret(reference).decode(errors="replace"))
         return tuple(filter(None, map(self.certificates.read, pems)))
 
-    def _pem(self, data: bytes) -> float | None:
+    def _read_pem_expiry(self, data: bytes) -> float | None:
         certificate = self.certificates.read(data.decode(errors="replace"))
         return certificate.not_after if certificate else None
 
 
 def read_ssh_expiry(data: bytes) -> float | None:
-    found = None
+    identity = None
     with suppress(ValueError):
-        found = load_ssh_public_identity(data.strip())
-    return float(found.valid_before) if isinstance(found, SSHCertificate) and found.valid_before < FOR_EVER else None
+        identity = load_ssh_public_identity(data.strip())
+    return (
+        float(identity.valid_before)
+        if isinstance(identity, SSHCertificate) and identity.valid_before < FOR_EVER
+        else None
+    )

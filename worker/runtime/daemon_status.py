@@ -9,14 +9,37 @@ import os
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+from quorate.advice import advise
 from quorate.errors import Busy
 from worker.inventory_file import Settings
 from worker.runtime import temporal_server
 
+STATUS_FILE, LOCK_FILE, LOG_FILE = "daemon.json", "daemon.lock", "daemon.log"  # relative to the state directory
+RESTART_ADVICE = advise("down", comment="then", then=advise("up", "--detach"))
 PF_EXITING = 0x4  # linux/sched.h
+
+
+@dataclass(frozen=True, slots=True)
+class DaemonState:
+    """The daemon after a request to start or stop it."""
+
+    summary: str  # completes "the daemon …", such as "is up"
+    pid: int | None
+    state_dir: Path
+    log: Path
+
+
+def read_daemon_state(settings: Settings, summary: str) -> DaemonState:
+    pid = read_daemon_record(settings).get("pid")
+    return DaemonState(summary, pid if isinstance(pid, int) else None, settings.state, get_log_path(settings))
+
+
+def get_log_path(settings: Settings) -> Path:
+    return settings.state / LOG_FILE
 
 
 @contextmanager
@@ -25,14 +48,13 @@ def lock_state_directory(settings: Settings) -> Iterator[None]:
 
     The kernel releases the lock when the process ends in any way; children do not inherit it.
     """
-    with (settings.state / "daemon.lock").open("a") as lock:
+    with (settings.state / LOCK_FILE).open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            first = describe_daemon(settings)
             raise Busy(
-                f"a daemon already runs for {settings.state}: {first}",
-                next=f"quorate --config {settings.path} down",
+                f"a daemon already runs for {settings.state}: {describe_daemon(settings)}",
+                next=settings.advise("down"),
             ) from None
         record = {
             "pid": os.getpid(),
@@ -40,16 +62,16 @@ def lock_state_directory(settings: Settings) -> Iterator[None]:
             "config": str(settings.path),
             "ready": False,
         }
-        temporal_server.replace_file(settings.state / "daemon.json", json.dumps(record))
+        temporal_server.replace_file(settings.state / STATUS_FILE, json.dumps(record))
         try:
             yield
         finally:
-            (settings.state / "daemon.json").unlink(missing_ok=True)
+            (settings.state / STATUS_FILE).unlink(missing_ok=True)
 
 
 def describe_daemon(settings: Settings) -> str:
     """Describe the daemon of this state directory in words."""
-    record = read_status_file(settings.state / "daemon.json")
+    record = read_daemon_record(settings)
     if not record:
         return "it is starting"
     return f"pid {record.get('pid')}, since {record.get('started')}, with {record.get('config')}"
@@ -57,29 +79,33 @@ def describe_daemon(settings: Settings) -> str:
 
 def is_daemon_ready(settings: Settings) -> bool:
     """Whether the daemon that holds the lock polls for work and is not ending."""
-    record = read_status_file(settings.state / "daemon.json")
+    record = read_daemon_record(settings)
     return bool(record.get("ready")) and is_daemon_running(settings) and not is_process_ending(record.get("pid"))
 
 
 def is_standby(settings: Settings) -> bool:
     """Whether another daemon of this inventory is the active one."""
-    return bool(read_status_file(settings.state / "daemon.json").get("standby"))
+    return bool(read_daemon_record(settings).get("standby"))
 
 
 def is_process_ending(pid: object) -> bool:
     """Whether this process is gone or being killed; its lock remains until the kernel has removed it."""
     try:
-        state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        stat_fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         status = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
     except OSError:
         return True
-    pending = int(status["SigPnd"], 16) | int(status["ShdPnd"], 16)
-    return state[0] in "ZX" or bool(int(state[6]) & PF_EXITING) or bool(pending >> (signal.SIGKILL - 1) & 1)
+    pending_signals = int(status["SigPnd"], 16) | int(status["ShdPnd"], 16)
+    return (
+        stat_fields[0] in "ZX"
+        or bool(int(stat_fields[6]) & PF_EXITING)
+        or bool(pending_signals >> (signal.SIGKILL - 1) & 1)
+    )
 
 
 def is_daemon_running(settings: Settings) -> bool:
     try:
-        with (settings.state / "daemon.lock").open("a") as lock:
+        with (settings.state / LOCK_FILE).open("a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except FileNotFoundError:
         return False
@@ -88,7 +114,13 @@ def is_daemon_running(settings: Settings) -> bool:
     return False
 
 
+def read_daemon_record(settings: Settings) -> dict[str, object]:
+    """Read what the daemon has published about itself, such as `pid` and `ready`."""
+    return read_status_file(settings.state / STATUS_FILE)
+
+
 def read_status_file(path: Path) -> dict[str, object]:
+    """Read a JSON object; empty if the file is missing or damaged."""
     try:
         record = json.loads(path.read_text())
     except (OSError, ValueError):
@@ -100,6 +132,6 @@ def write_ready(settings: Settings) -> None:
     write_status(settings, ready=True)
 
 
-def write_status(settings: Settings, **more: object) -> None:
-    record = {**read_status_file(settings.state / "daemon.json"), **more}
-    temporal_server.replace_file(settings.state / "daemon.json", json.dumps(record))
+def write_status(settings: Settings, **fields: object) -> None:
+    record = {**read_daemon_record(settings), **fields}
+    temporal_server.replace_file(settings.state / STATUS_FILE, json.dumps(record))

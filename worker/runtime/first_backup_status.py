@@ -1,4 +1,4 @@
-"""What the daemon tells `quorate up` about first backups. It is a part of the daemon's status file."""
+"""The state of first backups, which the daemon writes into its status file for `quorate up`."""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -15,7 +15,7 @@ RUNNING = "running"
 
 @dataclass(frozen=True, slots=True)
 class FirstBackup:
-    """The first backup of a cluster. `earlier` says that its run ended before the daemon looked."""
+    """The first backup of a cluster. `earlier` is set if its run ended before this daemon first checked it."""
 
     cluster: str
     outcome: str = CHECKING
@@ -35,5 +35,5 @@ def write_first_backups(settings: Settings, backups: Iterable[FirstBackup]) -> N
 
 
 def read_first_backups(settings: Settings) -> tuple[FirstBackup, ...]:
-    rows = daemon_status.read_status_file(settings.state / "daemon.json").get(STATUS_FIELD)
+    rows = daemon_status.read_daemon_record(settings).get(STATUS_FIELD)
     return tuple(FirstBackup(**row) for row in rows) if isinstance(rows, list) else ()

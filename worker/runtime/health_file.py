@@ -8,9 +8,8 @@ import os
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import asdict
 
-from quorate.monitoring.obstacles import BackupObstacle
+from quorate.monitoring.obstacles import BackupObstacle, decode_obstacle, encode_obstacle
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
 
@@ -21,17 +20,17 @@ STUCK_S = 60.0
 
 def build_stuck_obstacle(stuck_s: float) -> BackupObstacle:
     message = f"the daemon has been stuck for {stuck_s:.0f} s"
-    return BackupObstacle("stuck", message, "quorate down  # then: quorate up --detach", restart_helps=True)
+    return BackupObstacle("stuck", message, daemon_status.RESTART_ADVICE, restart_helps=True)
 
 
 @contextmanager
 def open_health_file(settings: Settings) -> Iterator[Callable[[Iterable[BackupObstacle]], None]]:
-    """Give the function that writes the present obstacles, as many as fit."""
+    """Open the file, and yield a function that writes the present obstacles, as many as fit."""
     path = settings.state / HEALTH_FILE
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
 
     def write_obstacles(obstacles: Iterable[BackupObstacle]) -> None:
-        rows = [asdict(each) for each in obstacles]
+        rows = [encode_obstacle(each) for each in obstacles]
         while len(text := json.dumps({"pid": os.getpid(), "at": time.monotonic(), "obstacles": rows})) > SIZE_BYTES:
             rows.pop()
         with suppress(OSError):  # commands notice the age of the last write
@@ -48,12 +47,12 @@ def open_health_file(settings: Settings) -> Iterator[Callable[[Iterable[BackupOb
 def read_daemon_obstacles(settings: Settings) -> tuple[BackupObstacle, ...]:
     """Return what the daemon of this state directory reports; nothing if none runs, or one of an older version."""
     health = daemon_status.read_status_file(settings.state / HEALTH_FILE)
-    pid = daemon_status.read_status_file(settings.state / "daemon.json").get("pid")
+    pid = daemon_status.read_daemon_record(settings).get("pid")
     match health:
         case {"at": float(at), "obstacles": list(rows)} if health.get("pid") == pid:
             if not daemon_status.is_daemon_running(settings):
                 return ()
             if (stuck_s := time.monotonic() - at) > STUCK_S:
                 return (build_stuck_obstacle(stuck_s),)
-            return tuple(BackupObstacle(**row) for row in rows)
+            return tuple(decode_obstacle(row) for row in rows)
     return ()

@@ -6,9 +6,10 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
+from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from worker.inventory_file import Settings, salvage_settings
-from worker.runtime.daemon_status import is_daemon_running, read_status_file
+from worker.runtime.daemon_status import RESTART_ADVICE, get_log_path, is_daemon_running, read_status_file
 from worker.runtime.temporal_server import replace_file
 
 STATUS_FILE, REQUEST_FILE, HISTORY_FILE = "inventory.json", "reload.json", "daemon.reloads.jsonl"
@@ -23,7 +24,7 @@ class InventoryStatus:
     outcome: str  # applied | unchanged | waiting | broken | failed
     sha256: str = ""  # of the file; "" if it could not be read
     changed: tuple[str, ...] = ()  # names of fields
-    weakening: tuple[str, ...] = ()
+    weakening: tuple[str, ...] = ()  # edits that lower a protection, which a person has to confirm
     needs_restart: tuple[str, ...] = ()  # changed fields that only a start of the daemon applies
     error: str = ""
     request: str = ""  # id of the last `quorate reload` that was answered
@@ -89,11 +90,11 @@ def find_inventory_findings(settings: Settings) -> tuple[Finding, ...]:
     status = read_inventory_status(settings.state) if is_daemon_running(settings) else None
     if status is None or not status.problem:
         return ()
-    reload = f"quorate --config {status.config} reload"
-    command = {
-        BROKEN: f"{reload}  # after you have corrected the file",
-        FAILED: f"tail {settings.state}/daemon.log",
-        WAITING: f"{reload}  # if you intend this edit",
-    }.get(status.outcome, "quorate down  # then: quorate up --detach")
+    reload = advise(f"--config {status.config} reload")
+    advice = {
+        BROKEN: reload.with_comment("after you have corrected the file"),
+        FAILED: Advice(f"tail {get_log_path(settings)}"),
+        WAITING: reload.with_comment("if you intend this edit"),
+    }.get(status.outcome, RESTART_ADVICE)
     message = "the inventory in force differs from the file"
-    return (Finding("inventory-not-in-force", "WARN", message, status.problem, command),)
+    return (Finding("inventory-not-in-force", "WARN", message, status.problem, advice),)

@@ -41,13 +41,17 @@ def prepare_ownership(settings: Settings) -> NamespaceOwnership:
 
     Versions that knew no `id` used names without one.
     """
-    if known := read_recorded_ownership(settings):
-        return known
+    if recorded := read_recorded_ownership(settings):
+        return recorded
     had_daemon = (settings.state / SIGNING_KEY_FILE).exists()
-    first = NamespaceOwnership(secrets.token_hex(8), ServerNames("" if had_daemon else settings.inventory.id or ""))
-    write_ownership(settings, first)
-    return first
+    ownership = NamespaceOwnership(
+        secrets.token_hex(8), ServerNames("" if had_daemon else settings.inventory.id or "")
+    )
+    write_ownership(settings, ownership)
+    return ownership
 
 
-def write_ownership(settings: Settings, now: NamespaceOwnership) -> None:
-    replace_file(settings.state / OWNERSHIP_FILE, json.dumps({"owner": now.owner, "id": now.names.inventory}))
+def write_ownership(settings: Settings, ownership: NamespaceOwnership) -> None:
+    replace_file(
+        settings.state / OWNERSHIP_FILE, json.dumps({"owner": ownership.owner, "id": ownership.names.inventory})
+    )

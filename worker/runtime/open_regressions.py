@@ -20,12 +20,12 @@ ANSWER_S = 10.0
 START_S = 360.0  # a kubelet waits up to 300 s before it starts a container again
 
 
-def find_regression_findings(wiring: "Wiring", case: DiagnosisContext) -> tuple[Finding, ...]:
+def find_regression_findings(wiring: "Wiring", context: DiagnosisContext) -> tuple[Finding, ...]:
     """Ask the cluster only if something is open, and not while an operation or a freeze stops its processes."""
     records = RegressionRecords(wiring.settings.operations, wiring.settings.state)
-    if case.claim or case.frozen or not (due := select_due(records.list_open(case.name), case)):
+    if context.claim or context.frozen or not (regressions := select_due(records.list_open(context.name), context)):
         return ()
-    return review_regressions(build_observer(wiring), records, case, due)
+    return review_regressions(build_observer(wiring), records, context, regressions)
 
 
 def build_observer(wiring: "Wiring") -> "ClusterObserver":
@@ -35,10 +35,10 @@ def build_observer(wiring: "Wiring") -> "ClusterObserver":
     return ClusterObserver(wiring.hosts, ForwardedApis(wiring.kube_apis, wiring.hosts), wiring.certificates)
 
 
-def select_due(regressions: tuple[OpenRegression, ...], case: DiagnosisContext) -> tuple[OpenRegression, ...]:
-    """Leave out what belongs to a machine or a Kubernetes that the cluster has no more."""
-    settings = case.settings
-    machines = {"", *map_machine_hosts(settings)} - set(case.seen.left_out_by)
+def select_due(regressions: tuple[OpenRegression, ...], context: DiagnosisContext) -> tuple[OpenRegression, ...]:
+    """Leave out the regressions of a machine or a Kubernetes that the cluster no longer has."""
+    settings = context.settings
+    machines = {"", *map_machine_hosts(settings)} - set(context.seen.left_out_by)
     return tuple(
         each
         for each in regressions
@@ -47,45 +47,58 @@ def select_due(regressions: tuple[OpenRegression, ...], case: DiagnosisContext) 
 
 
 def close_mended(
-    observer: "ClusterObserver", records: RegressionRecords, case: DiagnosisContext, due: tuple[OpenRegression, ...]
+    observer: "ClusterObserver",
+    records: RegressionRecords,
+    context: DiagnosisContext,
+    regressions: tuple[OpenRegression, ...],
 ) -> dict[OpenRegression, Difference]:
-    """Look again, close those that are mended, and return the others with what is seen now."""
-    earlier = tuple(each.regression.observation for each in due)
-    now = observer.look_again(case.name, case.settings, earlier, within_s=ANSWER_S)
-    differences = {each.before: each for each in compare_looks(Look(earlier), now)}
-    left = {entry: differences[old] for entry, old in zip(due, earlier, strict=True) if old in differences}
+    """Observe the regressions again, close those that are mended, and return the others with their present state."""
+    observations = tuple(each.regression.observation for each in regressions)
+    look = observer.look_again(context.name, context.settings, observations, within_s=ANSWER_S)
+    differences = {each.before: each for each in compare_looks(Look(observations), look)}
+    unmended = {
+        entry: differences[observation]
+        for entry, observation in zip(regressions, observations, strict=True)
+        if observation in differences
+    }
     with suppress(OSError):  # whoever may only read the state directory looks again the next time
-        records.close(each for each in due if each not in left)
-    return left
+        records.close(each for each in regressions if each not in unmended)
+    return unmended
 
 
 def review_regressions(
-    observer: "ClusterObserver", records: RegressionRecords, case: DiagnosisContext, due: tuple[OpenRegression, ...]
+    observer: "ClusterObserver",
+    records: RegressionRecords,
+    context: DiagnosisContext,
+    regressions: tuple[OpenRegression, ...],
 ) -> tuple[Finding, ...]:
-    """Report those that are not mended. Of several about the same thing the newest is reported."""
+    """Return a finding for each regression that is not mended. If several concern one thing, the newest counts."""
     findings = {
-        each.line: build_finding(case, each, difference)
-        for each, difference in close_mended(observer, records, case, due).items()
-        if not each.starting or has_failed_to_start(case, each, difference)
+        each.line: build_finding(context, each, difference)
+        for each, difference in close_mended(observer, records, context, regressions).items()
+        if not each.starting or has_failed_to_start(context, each, difference)
     }
     return merge_findings(findings.values())
 
 
-def has_failed_to_start(case: DiagnosisContext, entry: OpenRegression, difference: Difference) -> bool:
-    """Tell whether it has had its time. etcd and the control plane have findings of their own, as has an outage."""
+def has_failed_to_start(context: DiagnosisContext, entry: OpenRegression, difference: Difference) -> bool:
+    """Whether something that was starting has had enough time.
+
+    An outage, etcd and the control plane are left out, because they have findings of their own.
+    """
     return (
-        case.now.timestamp() - entry.ended > START_S
-        and case.seen.has_quorum
+        context.now.timestamp() - entry.ended > START_S
+        and context.seen.has_quorum
         and difference.verdict is not Verdict.UNKNOWN
-        and not is_cluster_process(case.settings, difference.before)
+        and not is_cluster_process(context.settings, difference.before)
     )
 
 
-def build_finding(case: DiagnosisContext, entry: OpenRegression, difference: Difference) -> Finding:
-    unknown = difference.verdict is Verdict.UNKNOWN
-    regression = entry.regression if unknown else describe_difference(case.name, case.settings, difference)
+def build_finding(context: DiagnosisContext, entry: OpenRegression, difference: Difference) -> Finding:
+    is_unknown = difference.verdict is Verdict.UNKNOWN
+    regression = entry.regression if is_unknown else describe_difference(context.name, context.settings, difference)
     evidence = (
-        f"since {entry.operation}{'; it cannot be seen now' if unknown else ''}; "
+        f"since {entry.operation}{'; it cannot be seen now' if is_unknown else ''}; "
         f"if it is meant to stay so: `quorate accept {entry.operation}`"
     )
-    return Finding("worse", "WARN", regression.message, evidence, regression.next)
+    return Finding("worse", "WARN", regression.message, evidence, regression.advice)

@@ -10,8 +10,8 @@ def find_proxy(url: str) -> str:
     parts = urlsplit(url)
     if not parts.hostname or is_local_host(parts.hostname) or proxy_bypass(parts.netloc.rpartition("@")[2]):
         return ""
-    known = getproxies()
-    proxy = known.get(parts.scheme) or known.get("all", "")
+    proxies = getproxies()
+    proxy = proxies.get(parts.scheme) or proxies.get("all", "")
     return f"http://{proxy.removeprefix('//')}" if proxy and "://" not in proxy else proxy
 
 

@@ -1,4 +1,4 @@
-"""Connect to a Temporal server, read its settings for us, and explain failures."""
+"""Connect to a Temporal server, read the settings of its namespace, and explain failures."""
 
 import asyncio
 import re
@@ -14,6 +14,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.runtime import Runtime
 from temporalio.service import RPCError, RPCStatusCode
 
+from quorate.advice import Advice
 from quorate.errors import Denied, Unreachable
 from worker.inventory_file import Settings
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES, get_socket_path, read_known_server
@@ -24,7 +25,6 @@ CONNECT_S = 15.0  # a server that accepts connections but never answers would bl
 # Describing a schedule queries the server's own workflow, which takes 5 s more if its worker has dropped it from the
 # cache.
 ANSWER_TIMEOUT = timedelta(seconds=20)
-RESTART_COMMAND = "quorate --config {path} up --detach  # once {once}"
 # A message of the client's core, our wording for it, and whether the error is permanent.
 CONNECTION_ERRORS = (
     (r"InvalidCertificate\(UnknownIssuer", "its certificate is not signed by temporal.tls.ca", True),
@@ -32,11 +32,11 @@ CONNECTION_ERRORS = (
     (r"InvalidCertificate\(Expired", "its certificate has expired", True),
     (r"AlertReceived\(", "it does not accept the client certificate in temporal.tls.cert", True),
     (r"InvalidContentType|InvalidMessage", "it does not use TLS, but temporal.tls is set", True),
-    (r"Unauthenticated|Request unauthorized", "it refuses {sent}", True),
+    (r"Unauthenticated|Request unauthorized", "it refuses {credentials}", True),
     (r"ConnectionRefused", "no server listens there", False),
     (r"No such file or directory|502 Bad Gateway", "it is still starting", False),
     (r"dns error", "the host name does not exist", False),
-    (r"transport error|Canceled", "it closes the connection; it may require {want}", False),
+    (r"transport error|Canceled", "it closes the connection; it may require {requirement}", False),
 )
 TIMEOUT_TEXT = re.compile("Timeout expired|TimedOut")
 NO_ANSWER_CODES = (RPCStatusCode.CANCELLED, RPCStatusCode.DEADLINE_EXCEEDED)
@@ -95,30 +95,31 @@ def get_secret_resolver(settings: Settings) -> Callable[[str], bytes]:
 
 def build_silent_error(settings: Settings, address: str) -> Unreachable:
     """Build the error for a server that accepts a connection or a request and never answers."""
-    quorate = f"quorate --config {settings.path}"
-    ours = f"{quorate} down && {quorate} up --detach  # restarts the server; running operations continue"
-    theirs = f"{quorate} doctor  # shows whether it answers again; then running operations continue"
-    remedy = theirs if settings.inventory.temporal.address else ours
-    return Unreachable(f"Temporal at {address} does not answer", next=remedy)
+    if settings.inventory.temporal.address:
+        advice = settings.advise("doctor", comment="shows whether it answers again; then running operations continue")
+    else:
+        restart = f"{settings.advise('down')} && {settings.advise('up --detach')}"
+        advice = Advice(restart, comment="restarts the server; running operations continue")
+    return Unreachable(f"Temporal at {address} does not answer", next=advice)
 
 
-def build_unreachable_error(settings: Settings, address: str, said: str) -> Unreachable:
-    """Build the error, with a known explanation if there is one."""
-    if TIMEOUT_TEXT.search(said):
+def build_unreachable_error(settings: Settings, address: str, client_message: str) -> Unreachable:
+    """Build the error for a failed connection. If CONNECTION_ERRORS explains the client's message, use that."""
+    if TIMEOUT_TEXT.search(client_message):
         return build_silent_error(settings, address)
-    secured = settings.inventory.temporal.tls
-    want = "another client certificate than temporal.tls.cert" if secured else "TLS, but temporal.tls is not set"
-    sent = (
+    tls = settings.inventory.temporal.tls
+    requirement = "another client certificate than temporal.tls.cert" if tls else "TLS, but temporal.tls is not set"
+    credentials = (
         "temporal.api_key" if settings.inventory.temporal.api_key else "clients without an API key (temporal.api_key)"
     )
-    for pattern, words, final in CONNECTION_ERRORS:
-        if re.search(pattern, said):
-            kind = Denied if final else Unreachable
-            message = f"Temporal at {address}: {words.format(want=want, sent=sent)}"
-            return kind(message, next=format_daemon_restart(settings, "that is corrected"))
-    plain = said.partition("\n\nStack backtrace:")[0].removeprefix("Failed client connect: ")
+    for pattern, explanation, is_permanent in CONNECTION_ERRORS:
+        if re.search(pattern, client_message):
+            error_class = Denied if is_permanent else Unreachable
+            message = f"Temporal at {address}: {explanation.format(requirement=requirement, credentials=credentials)}"
+            return error_class(message, next=advise_daemon_start(settings, "that is corrected"))
+    reason = client_message.partition("\n\nStack backtrace:")[0].removeprefix("Failed client connect: ")
     return Unreachable(
-        f"Temporal at {address} does not answer: {plain}", next=format_daemon_restart(settings, "it answers")
+        f"Temporal at {address} does not answer: {reason}", next=advise_daemon_start(settings, "it answers")
     )
 
 
@@ -126,16 +127,21 @@ def build_refused_error(settings: Settings, address: str, error: RPCError) -> Un
     """Build the error for a server that refuses. An embedded server that cannot write gives no reason, so add it."""
     namespace = settings.inventory.temporal.namespace
     if error.status is RPCStatusCode.NOT_FOUND and namespace in error.message:
-        create = f"temporal operator namespace create --address {address} --namespace {namespace} --retention 90d"
-        return Denied(f"Temporal at {address} has no namespace {namespace}", next=create)
-    if why := explain_full_server_disk(settings):
+        advice = Advice(
+            f"temporal operator namespace create --address {address} --namespace {namespace} --retention 90d"
+        )
+        return Denied(f"Temporal at {address} has no namespace {namespace}", next=advice)
+    if disk_problem := explain_full_server_disk(settings):
         return Unreachable(
-            f"Temporal at {address}: {error.message}; {why}", next=state_disk.format_disk_remedy(settings.state)
+            f"Temporal at {address}: {error.message}; {disk_problem}",
+            next=state_disk.advise_freeing_disk(settings.state),
         )
     if error.status in NO_ANSWER_CODES:
         return build_silent_error(settings, address)
-    kind = Denied if error.status in FINAL_CODES else Unreachable
-    return kind(f"Temporal at {address}: {error.message}", next=format_daemon_restart(settings, "that is corrected"))
+    error_class = Denied if error.status in FINAL_CODES else Unreachable
+    return error_class(
+        f"Temporal at {address}: {error.message}", next=advise_daemon_start(settings, "that is corrected")
+    )
 
 
 def explain_full_server_disk(settings: Settings) -> str:
@@ -143,28 +149,28 @@ def explain_full_server_disk(settings: Settings) -> str:
     return "" if settings.inventory.temporal.address else state_disk.explain_full_disk(settings.state)
 
 
-def format_daemon_restart(settings: Settings, once: str) -> str:
-    return RESTART_COMMAND.format(path=settings.path, once=once)
+def advise_daemon_start(settings: Settings, condition: str) -> Advice:
+    return settings.advise("up --detach", comment=f"once {condition}")
 
 
 async def read_retention_s(settings: Settings, client: Client) -> int:
     """Return how long the namespace keeps closed runs. Denied if there is no such namespace."""
     request = DescribeNamespaceRequest(namespace=client.namespace)
     try:
-        found = await client.workflow_service.describe_namespace(request, timeout=RPC_TIMEOUT)
+        description = await client.workflow_service.describe_namespace(request, timeout=RPC_TIMEOUT)
     except RPCError as error:
         raise build_refused_error(settings, client.service_client.config.target_host, error) from error
-    return int(found.config.workflow_execution_retention_ttl.ToSeconds())
+    return int(description.config.workflow_execution_retention_ttl.ToSeconds())
 
 
 async def read_search_attributes(client: Client) -> frozenset[str]:
-    """Return which of our search attributes the namespace has; none if the server does not tell."""
+    """Return which of Quorate's search attributes the namespace has; none if the server does not tell."""
     try:
-        found = await read_custom_attributes(client)
+        attributes = await read_custom_attributes(client)
     except RPCError:
         return frozenset()
     keyword = IndexedValueType.INDEXED_VALUE_TYPE_KEYWORD
-    return frozenset(name for name in SEARCH_ATTRIBUTES if found.get(name) == keyword)
+    return frozenset(name for name in SEARCH_ATTRIBUTES if attributes.get(name) == keyword)
 
 
 async def read_custom_attributes(client: Client) -> Mapping[str, int]:
@@ -182,16 +188,16 @@ async def read_custom_attributes(client: Client) -> Mapping[str, int]:
 
 async def order_search_attributes(client: Client) -> tuple[str, ...]:
     """Return the attributes for cluster, kind and operation; "" for one that the namespace does not have."""
-    there = await read_search_attributes(client)
-    return tuple(name if name in there else "" for name in SEARCH_ATTRIBUTES)
+    available = await read_search_attributes(client)
+    return tuple(name if name in available else "" for name in SEARCH_ATTRIBUTES)
 
 
 async def build_known_attributes(client: Client, values: Mapping[str, str]) -> TypedSearchAttributes:
     """Keep only values whose attribute exists in the namespace: the server would refuse the others."""
-    there = await read_search_attributes(client)
+    available = await read_search_attributes(client)
     pairs = [
         SearchAttributePair(SearchAttributeKey.for_keyword(name), value)
         for name, value in values.items()
-        if name in there
+        if name in available
     ]
     return TypedSearchAttributes(pairs)

@@ -20,6 +20,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import IO
 
+from quorate.advice import Advice
 from quorate.errors import NoDaemon, Unreachable
 from worker import private_network
 from worker.inventory_file import Settings
@@ -59,24 +60,31 @@ class TemporalServer:
 
 def find_binary(settings: Settings) -> Path:
     """Return the program that the inventory names, else that of the extra `server`, of PATH or of the cache."""
-    named = settings.inventory.temporal.binary
-    usual = (Path(sysconfig.get_path("scripts")) / "temporal", shutil.which("temporal"), BINARY_CACHE.expanduser())
-    for place in (named,) if named else usual:
-        if place and os.access(place, os.X_OK):
-            return Path(place)
+    configured = settings.inventory.temporal.binary
+    default_paths = (
+        Path(sysconfig.get_path("scripts")) / "temporal",
+        shutil.which("temporal"),
+        BINARY_CACHE.expanduser(),
+    )
+    for path in (configured,) if configured else default_paths:
+        if path and os.access(path, os.X_OK):
+            return Path(path)
     raise NoDaemon(
-        f"no `temporal` binary: {named} does not exist"
-        if named
+        f"no `temporal` binary: {configured} does not exist"
+        if configured
         else "no `temporal` binary, neither installed with Quorate nor in PATH",
-        next=f"{format_install_command()}  # or set a binary in temporal.binary of {settings.path}, or a running "
-        "server in temporal.address",
+        next=advise_install(
+            SERVER_PACKAGE,
+            comment=f"or set a binary in temporal.binary of {settings.path}, or a running server in temporal.address",
+        ),
     )
 
 
-def format_install_command(package: str = SERVER_PACKAGE) -> str:
-    """Return the install command for this Python: environments made by `uv` have no pip."""
+def advise_install(package: str, *, comment: str) -> Advice:
+    """Advise the command that installs a package for this Python: environments made by `uv` have no pip."""
     python = shlex.quote(sys.executable)
-    return f"{python} -m pip install {package}" if find_spec("pip") else f"uv pip install --python {python} {package}"
+    installer = f"{python} -m pip install" if find_spec("pip") else f"uv pip install --python {python}"
+    return Advice(installer, (package,), comment)
 
 
 def read_known_server(state: Path) -> TemporalServer | None:
@@ -92,19 +100,19 @@ def read_known_server(state: Path) -> TemporalServer | None:
 
 def ensure_server(settings: Settings, try_server: TryServer) -> TemporalServer:
     """Adopt a healthy server. Stop any other first, because two servers would open the same file without an error."""
-    before = read_known_server(settings.state)
-    if before and before.private is not None and is_healthy(settings.state, before):
-        return before
-    if before:
-        stop_server(before)
-    return start_server(settings, before, try_server)
+    previous = read_known_server(settings.state)
+    if previous and previous.private is not None and is_healthy(settings.state, previous):
+        return previous
+    if previous:
+        stop_server(previous)
+    return start_server(settings, previous, try_server)
 
 
 def is_healthy(state: Path, server: TemporalServer) -> bool:
     return server.alive and (is_socket_open(state) if server.private else is_port_open(server.port))
 
 
-def start_server(settings: Settings, before: TemporalServer | None, try_server: TryServer) -> TemporalServer:
+def start_server(settings: Settings, previous: TemporalServer | None, try_server: TryServer) -> TemporalServer:
     """Start a server, on its former port if that is free, so that waiting clients find it again.
 
     Another version than the one that wrote the database is tried on a copy first.
@@ -112,56 +120,56 @@ def start_server(settings: Settings, before: TemporalServer | None, try_server: 
     binary, state, namespace = find_binary(settings), settings.state, settings.inventory.temporal.namespace
     version = read_server_version(binary)
     database = find_database(state, version)
-    made_by = before.version if before else database.stem.removeprefix("temporal-")
-    if made_by != version and database.exists():
-        try_server(binary, version, database, made_by)
-    port = before.port if before and not is_port_open(before.port) else find_free_port()
+    database_version = previous.version if previous else database.stem.removeprefix("temporal-")
+    if database_version != version and database.exists():
+        try_server(binary, version, database, database_version)
+    port = previous.port if previous and not is_port_open(previous.port) else find_free_port()
     with (state / "temporal.log").open("ab") as log:
-        process, private = launch_server(binary, state, database, port, namespace, log)
-    server = TemporalServer(process.pid, read_start_time(process.pid), port, version, private)
-    told = {**asdict(server), "address": server.address, "namespace": namespace}
-    replace_file(state / "temporal.json", json.dumps(told))
+        process, is_private = launch_server(binary, state, database, port, namespace, log)
+    server = TemporalServer(process.pid, read_start_time(process.pid), port, version, is_private)
+    record = {**asdict(server), "address": server.address, "namespace": namespace}
+    replace_file(state / "temporal.json", json.dumps(record))
     wait_for_server(process, state, server, state / "temporal.log")
     return server
 
 
 def launch_server(
-    binary: Path, home: Path, database: Path, port: int, namespace: str, log: IO[bytes]
+    binary: Path, directory: Path, database: Path, port: int, namespace: str, log: IO[bytes]
 ) -> tuple[subprocess.Popen[bytes], bool]:
     """Start the program, and return whether it has a network namespace of its own.
 
     It gets one if the machine permits that, because the server has no authentication.
     """
-    told, tell = os.pipe()
-    inside = [
+    read_end, write_end = os.pipe()
+    wrapper = [
         sys.executable,
         "-I",
         "-S",
         private_network.__file__,
-        str(tell),
-        str(home.absolute() / SOCKET_NAME),
+        str(write_end),
+        str(directory.absolute() / SOCKET_NAME),
         str(port),
     ]
     process = subprocess.Popen(
-        [*inside, *build_server_command(binary.absolute(), database, port, namespace)],
+        [*wrapper, *build_server_command(binary.absolute(), database, port, namespace)],
         stdin=subprocess.DEVNULL,
         stdout=log,
         stderr=log,
-        env=build_environment(home),
-        pass_fds=[tell],
+        env=build_environment(directory),
+        pass_fds=[write_end],
         start_new_session=True,  # the daemon handles Ctrl-C, and stops the server in order
     )
-    os.close(tell)
-    with os.fdopen(told, "rb") as said:
-        return process, said.read() == private_network.PRIVATE_REPLY
+    os.close(write_end)
+    with os.fdopen(read_end, "rb") as reply:
+        return process, reply.read() == private_network.PRIVATE_REPLY
 
 
-def wait_for_server(process: subprocess.Popen[bytes], home: Path, server: TemporalServer, log: Path) -> None:
+def wait_for_server(process: subprocess.Popen[bytes], directory: Path, server: TemporalServer, log: Path) -> None:
     """Wait until the server answers."""
     deadline = time.monotonic() + START_S
-    while not (is_server_ready(home) if server.private else is_port_open(server.port)):
+    while not (is_server_ready(directory) if server.private else is_port_open(server.port)):
         if process.poll() is not None or time.monotonic() > deadline:
-            raise Unreachable(f"the Temporal server did not start: {read_last_line(log)}", next=f"tail {log}")
+            raise Unreachable(f"the Temporal server did not start: {read_last_line(log)}", next=Advice(f"tail {log}"))
         time.sleep(0.05)
 
 
@@ -211,16 +219,16 @@ def is_server_ready(state: Path) -> bool:
 
 def find_database(state: Path, version: str) -> Path:
     """Return the database that was written last by any version; else a new one, named for this version."""
-    written = [
+    write_times = [
         (path.stat().st_mtime, path) for path in state.glob("temporal-*.db*") if not path.name.endswith("-shm")
     ]
-    return max(written)[1].with_suffix(".db") if written else state / f"temporal-{version}.db"
+    return max(write_times)[1].with_suffix(".db") if write_times else state / f"temporal-{version}.db"
 
 
 def build_environment(state: Path) -> dict[str, str]:
     """Leave out the user's settings for `temporal`: their file may be unreadable, or name another server."""
-    ours = {name: value for name, value in os.environ.items() if not name.startswith("TEMPORAL_")}
-    return {**ours, "HOME": str(state), "XDG_CONFIG_HOME": str(state)}
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("TEMPORAL_")}
+    return {**environment, "HOME": str(state), "XDG_CONFIG_HOME": str(state)}
 
 
 def read_last_line(path: Path) -> str:
@@ -239,11 +247,11 @@ def build_server_command(binary: Path, database: Path, port: int, namespace: str
 
 def stop_server(server: TemporalServer) -> None:
     """Stop the server by its pid, if that is still the same process."""
-    for how, patience_s in ((signal.SIGTERM, STOP_S), (signal.SIGKILL, STOP_S)):
+    for signal_number, timeout_s in ((signal.SIGTERM, STOP_S), (signal.SIGKILL, STOP_S)):
         if not server.alive:
             return
-        os.kill(server.pid, how)
-        deadline = time.monotonic() + patience_s
+        os.kill(server.pid, signal_number)
+        deadline = time.monotonic() + timeout_s
         while server.alive and time.monotonic() < deadline:
             reap_child(server.pid)
             time.sleep(0.02)
@@ -258,7 +266,7 @@ def reap_child(pid: int) -> None:
 
 
 def read_start_time(pid: int) -> str:
-    """Field 22 of /proc/PID/stat; "" for no process and for a zombie."""
+    """Read the start time of a process, field 22 of /proc/PID/stat; "" for no process and for a zombie."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
@@ -274,9 +282,9 @@ def describe_binary(binary: Path) -> str:
 
 
 def read_server_version(binary: Path) -> str:
-    """`1.5.1` of `temporal version 1.5.1 (Server 1.29.1, UI 2.42.1)`."""
-    said = subprocess.run([binary, "--version"], capture_output=True, text=True, timeout=20, check=False).stdout
-    words = said.split()
+    """Read the version: `1.5.1` in `temporal version 1.5.1 (Server 1.29.1, UI 2.42.1)`."""
+    output = subprocess.run([binary, "--version"], capture_output=True, text=True, timeout=20, check=False).stdout
+    words = output.split()
     return words[2] if len(words) > 2 else "unknown"
 
 
@@ -296,6 +304,7 @@ def find_free_port() -> int:
 
 
 def replace_file(path: Path, text: str) -> None:
-    part = path.with_suffix(".part")
-    part.write_text(text)
-    part.rename(path)
+    """Write the file by a rename, so that no reader finds half of it."""
+    temporary = path.with_suffix(".part")
+    temporary.write_text(text)
+    temporary.rename(path)

@@ -27,7 +27,7 @@ from worker.state.removed_records import RunCounts, add_removed_counts
 
 PROVEN_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)  # verdicts of drills whose recovery time counts
 CLOCK_ADAPTER: TypeAdapter[RecoveryTimes] = TypeAdapter(RecoveryTimes)
-CHECKED_IN_TURN = 120  # at each look; a year of hourly backups of one cluster then takes an hour
+CHECKED_IN_TURN = 120  # at each reading; a year of hourly backups of one cluster then takes an hour
 REMOVING_DIRECTORY = "record.part"  # relative to the state directory
 
 
@@ -50,74 +50,78 @@ class FinishedOperation:
 class OperationHistory:
     """A cache of finished operations, of which there may be years.
 
-    A record is read again only if its files have changed. Each look checks that for the records that may change, and
-    for a fixed number of the others in turn, so that its cost does not depend on the age of the state directory.
+    A record is read again only if its files have changed. Each reading checks the records that may change, and a
+    fixed number of the others in turn, so that its cost does not depend on the age of the state directory.
     """
 
     root: Path
     names: RecordNames = field(init=False)
-    listed: frozenset[str] = frozenset()
-    known: Mapping[str, FinishedOperation] = field(default_factory=dict)
-    watched: frozenset[str] = frozenset()  # those that may change
-    unchecked: list[str] = field(default_factory=list)  # the rest of the present round
+    listed_ids: frozenset[str] = frozenset()  # the ids at the last reading
+    operations: Mapping[str, FinishedOperation] = field(default_factory=dict)
+    changeable_ids: frozenset[str] = frozenset()  # ids of the records that may change
+    unchecked_ids: list[str] = field(default_factory=list)  # the ids whose turn has not come in the present round
     lock: threading.RLock = field(default_factory=threading.RLock)
 
     def __post_init__(self) -> None:
         self.names = RecordNames(self.root)
 
-    def look(self) -> Mapping[str, FinishedOperation]:
+    def read_operations(self) -> Mapping[str, FinishedOperation]:
         """Return all operations by id. The result is the same object as long as nothing has changed."""
         with self.lock:
             names = self.names.read()
-            added, gone = ((), ()) if names is self.listed else (names - self.listed, self.listed - names)
-            self.unchecked = self.unchecked or list(self.known)
-            due = {*added, *self.watched, *self.unchecked[-CHECKED_IN_TURN:]} & names
+            added, removed = (
+                ((), ()) if names is self.listed_ids else (names - self.listed_ids, self.listed_ids - names)
+            )
+            self.unchecked_ids = self.unchecked_ids or list(self.operations)
+            due = {*added, *self.changeable_ids, *self.unchecked_ids[-CHECKED_IN_TURN:]} & names
             changed = dict(filter(None, map(self._read_if_changed, due)))
-            del self.unchecked[-CHECKED_IN_TURN:]
-            if changed or gone:
-                self.known = {name: each for name, each in {**self.known, **changed}.items() if name in names}
-                self.watched = frozenset(name for name, each in self.known.items() if each.may_change)
-            self.listed = names
-            return self.known
+            del self.unchecked_ids[-CHECKED_IN_TURN:]
+            if changed or removed:
+                self.operations = {
+                    name: each for name, each in {**self.operations, **changed}.items() if name in names
+                }
+                self.changeable_ids = frozenset(name for name, each in self.operations.items() if each.may_change)
+            self.listed_ids = names
+            return self.operations
 
-    def remove(self, operations: Sequence[str]) -> int:
+    def remove_records(self, operations: Sequence[str]) -> int:
         """Remove records, and return their number. Each is first moved away, so that nobody reads half of it."""
-        state, removed = self.root.parent, RunCounts()
+        state, counts = self.root.parent, RunCounts()
         with self.lock:
-            known = self.look()
+            finished = self.read_operations()
             try:
                 for name in operations:
                     shutil.rmtree(state / REMOVING_DIRECTORY, ignore_errors=True)
                     shutil.move(self.root / name, state / REMOVING_DIRECTORY)
-                    removed.update((run.cluster, run.kind, run.result) for run in known[name].runs)
+                    counts.update((run.cluster, run.kind, run.result) for run in finished[name].runs)
             finally:
                 shutil.rmtree(state / REMOVING_DIRECTORY, ignore_errors=True)
-                if removed:
-                    add_removed_counts(state, removed)
+                if counts:
+                    add_removed_counts(state, counts)
         return len(operations)
 
     def _read_if_changed(self, name: str) -> tuple[str, FinishedOperation] | None:
-        home, before = self.root / name, self.known.get(name)
+        directory, cached = self.root / name, self.operations.get(name)
         try:
-            files = stat_record_files(home)
-            if before and before.fingerprint == compute_fingerprint(files):
+            files = stat_record_files(directory)
+            if cached and cached.fingerprint == compute_fingerprint(files):
                 return None
-            return name, read_finished_operation(home, files)
+            return name, read_finished_operation(directory, files)
         except FileNotFoundError:
-            return name, FinishedOperation()  # a file was renamed just now; the next look reads it
+            return name, FinishedOperation()  # a file was renamed just now; the next reading gets it
 
 
-def stat_record_files(home: Path) -> dict[str, os.stat_result]:
+def stat_record_files(directory: Path) -> dict[str, os.stat_result]:
     """Find outcomes and audit chains, by their path in the record. Plans and lists of keys are large and left out."""
-    found: dict[str, os.stat_result] = {}
+    files: dict[str, os.stat_result] = {}
     for folder, prefix, suffix in (("", "outcome", ".json"), ("audit/", "", ".jsonl")):
-        with suppress(FileNotFoundError), os.scandir(f"{home}/{folder}") as entries:
-            found |= {
+        with suppress(FileNotFoundError), os.scandir(f"{directory}/{folder}") as entries:
+            files |= {
                 folder + each.name: each.stat()
                 for each in entries
                 if each.name.startswith(prefix) and each.name.endswith(suffix)
             }
-    return dict(sorted(found.items()))
+    return dict(sorted(files.items()))
 
 
 def compute_fingerprint(files: Mapping[str, os.stat_result]) -> int:
@@ -125,21 +129,20 @@ def compute_fingerprint(files: Mapping[str, os.stat_result]) -> int:
     return hash(tuple((name, each.st_size, each.st_ctime_ns) for name, each in files.items()))
 
 
-def read_finished_operation(home: Path, files: Mapping[str, os.stat_result]) -> FinishedOperation:
-    texts = {name: (home / name).read_text(errors="replace") for name in files}
-    record, fingerprint = OperationRecord(home.name, str(home), texts), compute_fingerprint(files)
-    ended = {name: each.st_mtime for name, each in files.items()}
-    runs, chains = tuple(build_runs(record, read_operation_cluster(home), ended)), record.chains
+def read_finished_operation(directory: Path, files: Mapping[str, os.stat_result]) -> FinishedOperation:
+    texts = {name: (directory / name).read_text(errors="replace") for name in files}
+    record, fingerprint = OperationRecord(directory.name, str(directory), texts), compute_fingerprint(files)
+    end_times = {name: each.st_mtime for name, each in files.items()}
+    runs, chains = tuple(build_runs(record, read_operation_cluster(directory), end_times)), record.chains
     if not any(is_chain_sealed(lines) for lines in chains.values()):
-        return FinishedOperation(
-            runs, fingerprint=fingerprint
-        )  # the last line may be incomplete: it is being written
+        # The trail is not verified yet, because its last line may be half written.
+        return FinishedOperation(runs, fingerprint=fingerprint)
     return FinishedOperation(
         runs, max(map(read_seal_time, chains.values())), find_broken_records(chains), fingerprint
     )
 
 
-def build_runs(record: OperationRecord, cluster: str, ended: dict[str, float]) -> Iterator[RunOutcome]:
+def build_runs(record: OperationRecord, cluster: str, end_times: dict[str, float]) -> Iterator[RunOutcome]:
     kind = record.operation.rpartition("-")[0]
     if kind not in list_outcomes():
         return
@@ -152,7 +155,7 @@ def build_runs(record: OperationRecord, cluster: str, ended: dict[str, float]) -
                 began=parse_start_time(record.operation),
                 operation=record.operation,
                 file=sys.intern(name),
-                ended=ended.get(name, 0.0),
+                ended=end_times.get(name, 0.0),
                 why=describe_failure(outcome),
                 snapshot=str(outcome.get("snapshot") or ""),
                 scenario=str(outcome.get("scenario") or ""),
@@ -182,17 +185,19 @@ def read_seal_time(lines: list[str]) -> float:
     return 0.0
 
 
-def measure_audit(past: Mapping[str, FinishedOperation]) -> Iterator[MetricSample]:
-    closed = [told for told in past.values() if told.sealed_at]
-    yield MetricSample("quorate_audit_chain_ok", (), float(not any(told.broken for told in past.values())))
-    yield MetricSample("quorate_audit_trails", ("sealed",), len(closed))
-    yield MetricSample("quorate_audit_trails", ("open",), len(past) - len(closed))
+def measure_audit(operations: Mapping[str, FinishedOperation]) -> Iterator[MetricSample]:
+    sealed = [operation for operation in operations.values() if operation.sealed_at]
     yield MetricSample(
-        "quorate_audit_last_seal_timestamp_seconds", (), max((t.sealed_at for t in closed), default=0.0)
+        "quorate_audit_chain_ok", (), float(not any(operation.broken for operation in operations.values()))
+    )
+    yield MetricSample("quorate_audit_trails", ("sealed",), len(sealed))
+    yield MetricSample("quorate_audit_trails", ("open",), len(operations) - len(sealed))
+    yield MetricSample(
+        "quorate_audit_last_seal_timestamp_seconds", (), max((each.sealed_at for each in sealed), default=0.0)
     )
 
 
-def list_held_drills(root: Path) -> Iterator[DrillRun]:
+def list_recorded_drills(root: Path) -> Iterator[DrillRun]:
     """Yield every recorded drill that has a verdict. Skip unreadable records."""
     for path in root.glob("drill-*/outcome.json"):
         with suppress(OSError):
@@ -204,7 +209,7 @@ def list_held_drills(root: Path) -> Iterator[DrillRun]:
 
 def read_drill_coverage(inventory: Inventory, root: Path, now: datetime) -> tuple[DrillCoverage, ...]:
     """Compare the recorded drills with those that the inventory requires."""
-    return list_drill_coverage(inventory, list_held_drills(root), now)
+    return list_drill_coverage(inventory, list_recorded_drills(root), now)
 
 
 def get_measured_s(outcome: dict[str, Any]) -> float | None:

@@ -22,12 +22,12 @@ START_TEXT = '"step":"start"'  # text in the audit trail from the point of no re
 
 
 @dataclass(frozen=True, slots=True)
-class KnownOperation:
-    """One operation. `final` means that it has ended and cannot be continued."""
+class MembershipRecord:
+    """What one operation has done to the members. `is_final` means that it has ended and cannot be continued."""
 
     cluster: str
     change: MembershipChange | None
-    final: bool
+    is_final: bool
 
 
 @dataclass(slots=True)
@@ -35,68 +35,78 @@ class LeftOutRecords:
     """Reads left-out members. It is called every second, so final records are read only once."""
 
     root: Path
-    known: dict[str, KnownOperation] = field(default_factory=dict)
-    leaves: dict[str, bool] = field(default_factory=dict)  # whether a plan leaves out a member
+    records: dict[str, MembershipRecord] = field(default_factory=dict)
+    plan_leaves_out: dict[str, bool] = field(default_factory=dict)  # by operation
     names: RecordNames = field(init=False)
 
     def __post_init__(self) -> None:
         self.names = RecordNames(self.root, MEMBERSHIP_OPERATIONS)
 
     def of(self, cluster: str) -> Mapping[str, LeftOutMember]:
-        return self.by_cluster().get(cluster, {})
+        return self.read_by_cluster().get(cluster, {})
 
-    def by_cluster(self) -> Mapping[str, Mapping[str, LeftOutMember]]:
+    def read_by_cluster(self) -> Mapping[str, Mapping[str, LeftOutMember]]:
         """Return the left-out members of every cluster, from one reading of the records."""
         names = sorted(self.names.read(), key=lambda name: name.rpartition("-")[2])
-        oldest_first = list(dropwhile(lambda name: not self._leaves(name), names))  # mostly empty
-        known = {name: self._read(name) for name in oldest_first}
-        self.known = known
+        oldest_first = list(dropwhile(lambda name: not self._leaves_out_member(name), names))  # mostly empty
+        records = {name: self._read_record(name) for name in oldest_first}
+        self.records = records
         changes: dict[str, list[MembershipChange]] = {}
-        for each in (known[name] for name in oldest_first):
-            if each.change:
-                changes.setdefault(each.cluster, []).append(each.change)
-        return {cluster: find_left_out_members(those) for cluster, those in changes.items()}
+        for operation in records.values():
+            if operation.change:
+                changes.setdefault(operation.cluster, []).append(operation.change)
+        return {cluster: find_left_out_members(cluster_changes) for cluster, cluster_changes in changes.items()}
 
-    def _leaves(self, name: str) -> bool:
-        if name not in self.leaves:
+    def _leaves_out_member(self, name: str) -> bool:
+        if name not in self.plan_leaves_out:
             try:
-                self.leaves[name] = LEFT_OUT_TEXT in (self.root / name / "plan.json").read_text(errors="replace")
+                self.plan_leaves_out[name] = LEFT_OUT_TEXT in (self.root / name / "plan.json").read_text(
+                    errors="replace"
+                )
             except OSError:
                 return False  # the plan does not exist yet, or cannot be read now
-        return self.leaves[name]
+        return self.plan_leaves_out[name]
 
-    def _read(self, name: str) -> KnownOperation:
-        before = self.known.get(name)
-        if before and before.final:
-            return before
-        home = self.root / name
-        word = read_outcome_word(home)
-        chosen = read_json_object(home / "plan.json").get("chosen") or {}
-        return KnownOperation(
-            str(chosen.get("cluster", "")), read_membership_change(home, chosen, word), word not in {"", Outcome.HELD}
+    def _read_record(self, name: str) -> MembershipRecord:
+        cached = self.records.get(name)
+        if cached and cached.is_final:
+            return cached
+        directory = self.root / name
+        outcome = read_last_outcome(directory)
+        approved_plan = read_json_object(directory / "plan.json").get("chosen") or {}
+        return MembershipRecord(
+            str(approved_plan.get("cluster", "")),
+            read_membership_change(directory, approved_plan, outcome),
+            outcome not in {"", Outcome.HELD},
         )
 
 
-def read_membership_change(home: Path, chosen: Mapping[str, Any], word: str) -> MembershipChange | None:
+def read_membership_change(
+    directory: Path, approved_plan: Mapping[str, Any], outcome: str
+) -> MembershipChange | None:
     """Return the change of the members; None if there is none. A running operation counts from the start of etcd."""
-    if chosen.get("runbook") == "replace-member":
-        replaced = (chosen.get("replaced") or {}).get("member")
-        return MembershipChange(home.name, (str(replaced),)) if word == "replaced" else None
-    if word != Outcome.RESTORED and not (word in {"", Outcome.HELD} and has_started_etcd(home)):
+    if approved_plan.get("runbook") == "replace-member":
+        replaced = (approved_plan.get("replaced") or {}).get("member")
+        return MembershipChange(directory.name, (str(replaced),)) if outcome == "replaced" else None
+    if outcome != Outcome.RESTORED and not (outcome in {"", Outcome.HELD} and has_started_etcd(directory)):
         return None
-    members = tuple(str(share["member"]) for share in chosen.get("shares") or ())
-    former = chosen.get("cluster_id") or (chosen.get("snapshot") or {}).get("cluster_id") or ""
-    return MembershipChange(home.name, members, tuple(map(str, chosen.get("without") or ())), str(former))
+    members = tuple(str(share["member"]) for share in approved_plan.get("shares") or ())
+    former_cluster_id = (
+        approved_plan.get("cluster_id") or (approved_plan.get("snapshot") or {}).get("cluster_id") or ""
+    )
+    return MembershipChange(
+        directory.name, members, tuple(map(str, approved_plan.get("without") or ())), str(former_cluster_id)
+    )
 
 
-def read_outcome_word(home: Path) -> str:
+def read_last_outcome(directory: Path) -> str:
     """Return the last outcome: an adopted operation has several. Empty while it runs."""
-    last = max(home.glob("outcome*.json"), key=lambda path: parse_turn(path.name), default=None)
-    return str(read_json_object(last).get("outcome", "")) if last else ""
+    last_path = max(directory.glob("outcome*.json"), key=lambda path: parse_turn(path.name), default=None)
+    return str(read_json_object(last_path).get("outcome", "")) if last_path else ""
 
 
-def has_started_etcd(home: Path) -> bool:
-    return any(START_TEXT in path.read_text(errors="replace") for path in home.glob("audit/*.jsonl"))
+def has_started_etcd(directory: Path) -> bool:
+    return any(START_TEXT in path.read_text(errors="replace") for path in directory.glob("audit/*.jsonl"))
 
 
 def read_json_object(path: Path) -> dict[str, Any]:

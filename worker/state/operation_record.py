@@ -58,12 +58,13 @@ def read_plan(record: OperationRecord) -> Plan | None:
 
 
 def parse_turn(name: str) -> int:
+    """Return the turn in the name of an outcome's file: 0 for `outcome.json`, 2 for `outcome-2.json`."""
     return int(name.removesuffix(".json").partition("-")[2] or 0)
 
 
-def read_operation_cluster(home: Path) -> str:
+def read_operation_cluster(directory: Path) -> str:
     """Return the cluster of the operation; "" until its first file is recorded."""
-    file = home / CLUSTER_FILE
+    file = directory / CLUSTER_FILE
     return file.read_text() if file.exists() else ""
 
 

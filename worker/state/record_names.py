@@ -23,13 +23,13 @@ class RecordNames:
 
     root: Path
     prefixes: tuple[str, ...] = ("",)
-    cached: tuple[float | None, frozenset[str]] = (None, frozenset())  # with the directory's time, once that is safe
+    cache: tuple[float | None, frozenset[str]] = (None, frozenset())  # with the directory's time, once that is safe
 
     def read(self) -> frozenset[str]:
-        changed = self.root.stat().st_mtime if self.root.is_dir() else 0.0
-        listed_at, names = self.cached
-        if changed != listed_at:
-            settled = abs(time.time() - changed) > SETTLED_S
+        modified_at = self.root.stat().st_mtime if self.root.is_dir() else 0.0
+        listed_at, names = self.cache
+        if modified_at != listed_at:
+            is_settled = abs(time.time() - modified_at) > SETTLED_S
             names = frozenset(name for name in list_record_names(self.root) if name.startswith(self.prefixes))
-            self.cached = changed if settled else None, names
+            self.cache = modified_at if is_settled else None, names
         return names

@@ -31,43 +31,46 @@ class OpenRegression:
 
     @property
     def line(self) -> str:
+        """The line that stands for this regression in the file of closed ones."""
         return json.dumps(self.regression.observation.key)
 
 
 @dataclass(frozen=True, slots=True)
 class RegressionRecords:
+    """The regressions in the records under `operations`. The state directory has the list of closed ones."""
+
     operations: Path
     state: Path
 
     def list_open(self, cluster: str) -> tuple[OpenRegression, ...]:
-        """List those of a cluster, the oldest operation first."""
+        """List the open regressions of a cluster, the oldest operation first."""
         names = [path.name for path in self.operations.iterdir()] if self.operations.is_dir() else []
-        changing = [name for name in names if get_lock(name.rpartition("-")[0]) is Lock.NODES]
-        changing.sort(key=lambda name: name.rpartition("-")[2])
-        return tuple(each for name in changing for each in self.list_open_of(name) if each.cluster == cluster)
+        node_operations = [name for name in names if get_lock(name.rpartition("-")[0]) is Lock.NODES]
+        node_operations.sort(key=lambda name: name.rpartition("-")[2])
+        return tuple(each for name in node_operations for each in self.list_open_of(name) if each.cluster == cluster)
 
     def list_open_of(self, operation: str) -> tuple[OpenRegression, ...]:
         try:
             recorded = read_regressions(self.operations / operation)
         except OSError:
             return ()  # it has not ended yet
-        closed: list[str] = []
+        closed_lines: list[str] = []
         with suppress(OSError):
-            closed = (self.state / CLOSED_DIRECTORY / operation).read_text().splitlines() if recorded else []
-        return tuple(each for each in recorded if each.line not in closed)
+            closed_lines = (self.state / CLOSED_DIRECTORY / operation).read_text().splitlines() if recorded else []
+        return tuple(each for each in recorded if each.line not in closed_lines)
 
     def close(self, regressions: Iterable[OpenRegression]) -> None:
-        """Note that these need no further look; OSError if the state directory cannot be written."""
-        for each in regressions:
+        """Record that these regressions are mended or accepted; OSError if the state directory cannot be written."""
+        for regression in regressions:
             make_private_directory(self.state / CLOSED_DIRECTORY)
-            with (self.state / CLOSED_DIRECTORY / each.operation).open("a") as file:
-                file.write(f"{each.line}\n")
+            with (self.state / CLOSED_DIRECTORY / regression.operation).open("a") as file:
+                file.write(f"{regression.line}\n")
 
 
 @cache
-def read_regressions(home: Path) -> tuple[OpenRegression, ...]:
+def read_regressions(directory: Path) -> tuple[OpenRegression, ...]:
     """Read an outcome, which never changes. An aborted operation is left out: it has the finding `claimed`."""
-    path = home / "outcome.json"
+    path = directory / "outcome.json"
     text = path.read_text(errors="replace")
     if not any(each in text for each in LIST_BEGINNINGS):
         return ()
@@ -77,8 +80,8 @@ def read_regressions(home: Path) -> tuple[OpenRegression, ...]:
         return ()
     if result.outcome == Outcome.HELD:
         return ()
-    cluster, ended = (home / CLUSTER_FILE).read_text(), path.stat().st_mtime
+    cluster, ended_at = (directory / CLUSTER_FILE).read_text(), path.stat().st_mtime
     return tuple(
-        OpenRegression(home.name, cluster, ended, each, starting=each in result.starting)
+        OpenRegression(directory.name, cluster, ended_at, each, starting=each in result.starting)
         for each in (*result.worse, *result.starting)
     )

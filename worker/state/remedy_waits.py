@@ -18,10 +18,10 @@ def get_waits_path(state: Path, cluster: str) -> Path:
 
 def write_remedy_waits(state: Path, cluster: str, waits: Iterable[RemedyWait]) -> None:
     """Replace the file, or remove it if nothing waits. A full disk must not keep a remedy from starting."""
-    path, listed = get_waits_path(state, cluster), tuple(waits)
+    path, entries = get_waits_path(state, cluster), tuple(waits)
     with suppress(OSError):
-        if listed:
-            path.with_suffix(".part").write_bytes(WAITS.dump_json(listed))
+        if entries:
+            path.with_suffix(".part").write_bytes(WAITS.dump_json(entries))
             path.with_suffix(".part").replace(path)
         else:
             path.unlink(missing_ok=True)

@@ -18,6 +18,6 @@ def read_removed_counts(state: Path) -> RunCounts:
 
 def add_removed_counts(state: Path, counts: RunCounts) -> None:
     total = read_removed_counts(state) + counts
-    part = (state / REMOVED_FILE).with_suffix(".part")
-    part.write_text(json.dumps([[*key, count] for key, count in sorted(total.items())]))
-    part.rename(state / REMOVED_FILE)
+    temporary = (state / REMOVED_FILE).with_suffix(".part")
+    temporary.write_text(json.dumps([[*key, count] for key, count in sorted(total.items())]))
+    temporary.rename(state / REMOVED_FILE)

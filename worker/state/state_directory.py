@@ -6,12 +6,12 @@ An account that can write there can start and cancel operations.
 import ctypes
 import os
 import pwd
-import shlex
 import stat
 import sys
 from fnmatch import fnmatch
 from pathlib import Path
 
+from quorate.advice import Advice
 from quorate.errors import Denied
 
 PRIVATE_MODE = 0o700
@@ -26,36 +26,39 @@ def enter_state_directory(state: Path, config: Path) -> None:
     Denied for other accounts, with the command that works. Files that root writes belong to the owner from here on.
     """
     try:
-        found = state.stat()
+        status = state.stat()
     except FileNotFoundError:
         return
     except PermissionError as error:
         raise Denied(
-            f"{state} is in a directory that belongs to another account", next=format_account_command("root", config)
+            f"{state} is in a directory that belongs to another account", next=advise_other_account("root", config)
         ) from error
-    if not stat.S_ISDIR(found.st_mode):
+    if not stat.S_ISDIR(status.st_mode):
         return  # commands that need the directory report that themselves
-    if os.geteuid() not in {0, found.st_uid}:
-        owner = get_account_name(found.st_uid)
-        who = "only root" if found.st_uid == 0 else f"only {owner} and root"
+    if os.geteuid() not in {0, status.st_uid}:
+        owner = get_account_name(status.st_uid)
+        permitted = "only root" if status.st_uid == 0 else f"only {owner} and root"
         raise Denied(
-            f"{state} belongs to the account {owner}: {who} can use it", next=format_account_command(owner, config)
+            f"{state} belongs to the account {owner}: {permitted} can use it",
+            next=advise_other_account(owner, config),
         )
-    if is_open_to_others(found) and is_own_directory(state):
+    if is_open_to_others(status) and is_own_directory(state):
         state.chmod(PRIVATE_MODE)
-    if os.geteuid() == 0 and found.st_uid != 0:
-        write_files_as(found)
+    if os.geteuid() == 0 and status.st_uid != 0:
+        write_files_as(status)
 
 
-def format_account_command(name: str, config: Path) -> str:
-    """Return the typed command for another account: sudo has another PATH, and no QUORATE_CONFIG."""
+def advise_other_account(name: str, config: Path) -> Advice:
+    """Advise the typed command for another account: sudo has another PATH, and no QUORATE_CONFIG."""
     program, *words = sys.argv
-    named = () if {"-c", "--config"} & {word.partition("=")[0] for word in words} else ("--config", str(config))
-    return shlex.join(["sudo", "-u", name, str(Path(program).absolute()), *named, *words])
+    config_option = (
+        () if {"-c", "--config"} & {word.partition("=")[0] for word in words} else ("--config", str(config))
+    )
+    return Advice("sudo", ("-u", name, str(Path(program).absolute()), *config_option, *words))
 
 
-def is_open_to_others(found: os.stat_result) -> bool:
-    return bool(found.st_mode & (stat.S_IRWXG | stat.S_IRWXO))
+def is_open_to_others(status: os.stat_result) -> bool:
+    return bool(status.st_mode & (stat.S_IRWXG | stat.S_IRWXO))
 
 
 def is_own_directory(state: Path) -> bool:

@@ -57,7 +57,7 @@ def render_help(ctx: Any) -> str:
     usage = (
         ctx.command_path,
         "[OPTIONS]",
-        *map(name_argument, arguments),
+        *map(format_argument, arguments),
         getattr(command, "subcommand_metavar", ""),
     )
     sections = [
@@ -65,8 +65,8 @@ def render_help(ctx: Any) -> str:
         *(wrap_text(each, width) for each in split_paragraphs(command.help)),
         *render_command_groups(command, path, width),
         render_examples(EXAMPLES.get(path, ()), width),
-        render_terms("Arguments", [(name_argument(each), describe_parameter(each)) for each in arguments], width),
-        render_terms("Options", [(name_option(each), describe_parameter(each)) for each in options], width),
+        render_terms("Arguments", [(format_argument(each), describe_parameter(each)) for each in arguments], width),
+        render_terms("Options", [(format_option(each), describe_parameter(each)) for each in options], width),
         *(wrap_text(each, width) for each in split_paragraphs(command.epilog)),
     ]
     return "\n\n".join(filter(None, sections))
@@ -116,12 +116,12 @@ def render_terms(heading: str, rows: Sequence[tuple[str, str]], width: int, *, t
     return "\n".join(lines)
 
 
-def name_argument(argument: Any) -> str:
+def format_argument(argument: Any) -> str:
     name = str(argument.metavar or argument.name.upper())
     return name if argument.required or "[" in name else f"[{name}]"
 
 
-def name_option(option: Any) -> str:
+def format_option(option: Any) -> str:
     spellings = ", ".join(sorted((*option.opts, *option.secondary_opts), key=len))
     return spellings if option.is_flag else f"{spellings} {option.metavar or option.name.upper()}"
 

@@ -1,0 +1,72 @@
+"""`quorate up`: start the daemon, which runs the operations."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.options import OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+
+if TYPE_CHECKING:
+    from worker.inventory_file import Settings
+
+DetachOption = Annotated[
+    bool,
+    typer.Option(
+        "--detach", "-d", help="Run the daemon in the background. Its log is daemon.log in the state directory."
+    ),
+]
+StandbyOption = Annotated[
+    bool,
+    typer.Option("--standby", help="Wait while another daemon uses this inventory, and take over when it ends."),
+]
+
+
+def up(
+    ctx: typer.Context,
+    *,
+    detach: DetachOption = False,
+    standby: StandbyOption = False,
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Start the daemon, which runs all operations.
+
+    It also takes the scheduled backups. Without --detach, it runs in the foreground until you press Ctrl-C.
+    """
+    from worker.runtime.daemon_status import get_log_path
+    from worker.service.daemon_start import check_standby_possible, ensure_daemon
+
+    here = cli_context(ctx)
+    settings = here.settings()
+    if standby:
+        check_standby_possible(settings)
+    if not detach:
+        from worker.daemon.main import run_daemon  # it loads Temporal and every adapter
+
+        run_daemon(settings, standby=standby)
+        return 0
+    with json_errors(here, output, {"daemon": None, "log": str(get_log_path(settings))}):
+        summary = ensure_daemon(settings, standby=standby)
+    print_running_daemon(here, settings, output, summary)
+    return 0
+
+
+def print_running_daemon(here: CliContext, settings: "Settings", output: OutputForm, summary: str) -> None:
+    """Print the daemon's state, a warning if its key is not trusted, and the results of first backups."""
+    from worker.cli.views.daemon import format_daemon_state, render_next_steps
+    from worker.key_checks import list_trust_warnings
+    from worker.runtime.daemon_status import read_daemon_state
+    from worker.service.daemon_start import wait_for_first_backups
+    from worker.service.json.daemon import running_daemon_json
+
+    warnings = list_trust_warnings(settings)
+    if output is OutputForm.JSON:
+        first_backups = wait_for_first_backups(settings, print_warning)
+        print_json(running_daemon_json(read_daemon_state(settings, summary), warnings, first_backups))
+        return
+    print_text(format_daemon_state(read_daemon_state(settings, summary)))
+    for warning in warnings:
+        print_text(f"warning: {warning}")
+    first_backups = wait_for_first_backups(settings, print_text)
+    print_text(render_next_steps(first_backups, list(settings.inventory.clusters), here.format_advice))
