@@ -15,8 +15,8 @@ from quorate.ssh_signatures import Signer, SshSignature, parse_public_key
 from tests.support.demo_cluster import INVENTORY
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN
-from worker.cli.common.context import CliContext
-from worker.cli.views.open_operation import approval_json, format_approval
+from worker.cli.views.open_operation import format_approval
+from worker.service.json.open_operation import approval_json
 
 BOB = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIsQmMWxMv0pPNGx7PaSZuBqMZ0eeXWm2yRQhzNlDkmz"
 CAM = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIsQmMWxMv0pPNGx7PaSZuBqMZ0eeXWm2yRQhzNlDkm0"
@@ -165,7 +165,7 @@ def test_plan_digest_covers_approver_keys(tmp_path: Path) -> None:
 
 class TestMessagesWhileWaiting:
     def test_awaited_approval_shows_approvers_expiry_and_command(self) -> None:
-        text = format_approval(replace(KEYED, reason="the disk is gone"), "restore-1", CliContext())
+        text = format_approval(replace(KEYED, reason="the disk is gone"), "restore-1", str)
         assert text == (
             "waits for approval until 2026-11-28T15:30:00Z: 1 of 2 approved (ann); can approve: bob, with an "
             f"SSH key\n  reason: the disk is gone\n  quorate approve restore-1 --digest {DIGEST} --key FILE"
@@ -182,12 +182,12 @@ class TestMessagesWhileWaiting:
         ],
     )
     def test_awaited_approval_lists_approvers_without_keys(self, awaiting: AwaitedApproval, message: str) -> None:
-        text = format_approval(awaiting, "restore-1", CliContext())
+        text = format_approval(awaiting, "restore-1", str)
         assert message in text
         assert "--as" not in text  # the name would be another person's
 
     def test_awaited_approval_json_has_same_facts(self) -> None:
-        assert approval_json(KEYED, "restore-1", CliContext()) == {
+        assert approval_json(KEYED, "restore-1", str) == {
             "digest": DIGEST,
             "until": "2026-11-28T15:30:00Z",
             "people": 2,

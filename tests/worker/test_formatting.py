@@ -3,8 +3,9 @@ import pytest
 from quorate.engine.operation import OperationProgress, StepRecord
 from quorate.text.quantities import format_seconds, format_size
 from worker.cli.views.format import TextColours, format_table
-from worker.cli.views.step_tree import OperationView, PlaceActivity, parse_byte_count, render_step_tree
+from worker.cli.views.step_tree import OperationView, PlaceActivity, render_step_tree
 from worker.cli.views.terminal import prepare_for_terminal
+from worker.service.open_operation import parse_byte_count
 
 TITLES = {"claim": "Claim every node", "stage": "Stage", "start": "Start etcd"}
 
@@ -39,9 +40,9 @@ def test_step_tree_without_colours_is_plain_text() -> None:
     )
 
 
-def view(*steps: StepRecord, doing: tuple[PlaceActivity, ...] = (), phase: str = "running") -> OperationView:
+def view(*steps: StepRecord, activities: tuple[PlaceActivity, ...] = (), phase: str = "running") -> OperationView:
     progress = OperationProgress("restore-1", phase, "now", steps, TITLES)
-    return OperationView("RESTORE demo", progress, doing, {"stage": 10.0}, "note", 14.0, 105.0)
+    return OperationView("RESTORE demo", progress, activities, {"stage": 10.0}, "note", 14.0, 105.0)
 
 
 def test_step_tree_shows_finished_running_and_pending_steps() -> None:
@@ -52,7 +53,7 @@ def test_step_tree_shows_finished_running_and_pending_steps() -> None:
         StepRecord("stage", "b", "running", 100.0),
     )
     head, claim, stage, at_b, start, note = render_step_tree(
-        view(*steps, doing=(PlaceActivity("b", "etcdutl …", 2, 0.5),)), PLAIN
+        view(*steps, activities=(PlaceActivity("b", "etcdutl …", 2, 0.5),)), PLAIN
     ).splitlines()
     assert head == "RESTORE demo  running  00:14"
     assert (claim.split()[:3], claim.split()[-2:]) == (["✓", "1", "Claim"], ["0.4", "s"])
@@ -69,7 +70,7 @@ def test_step_tree_marks_step_failed_on_any_node() -> None:
 
 def test_step_tree_titles_undo_after_its_step() -> None:
     assert "Undo: Stage" in render_step_tree(
-        view(StepRecord("undo-stage", "a", "running", 100.0), phase="undoing"), PLAIN
+        view(StepRecord("undo-stage", "a", "running", 100.0), phase="unactivities"), PLAIN
     )
 
 

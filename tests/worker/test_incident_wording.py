@@ -22,10 +22,11 @@ from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from worker.__main__ import answer
 from worker.cli.common.context import CliContext
+from worker.cli.common.follow import print_result
 from worker.cli.common.output import OutputForm
 from worker.cli.status import render_overview, render_recovery_options
 from worker.cli.views.format import TextColours
-from worker.cli.views.results import print_result, render_restore_result
+from worker.cli.views.results import render_operation_result
 from worker.service.cluster_health import ClusterHealth, ServerState
 from worker.service.page_index import BACKUP_OUTCOMES
 
@@ -42,8 +43,8 @@ def build_case(tmp_path: Path, seen: ClusterState) -> DiagnosisContext:
 
 
 def test_result_does_not_call_the_cluster_id_of_the_snapshot_the_former_one() -> None:
-    assert "c2 (it was c1)" in render_restore_result(RESTORED, HERE)
-    text = render_restore_result(replace(RESTORED, previous_id_from_snapshot=True), HERE)
+    assert "c2 (it was c1)" in render_operation_result(RESTORED, HERE.style)
+    text = render_operation_result(replace(RESTORED, previous_id_from_snapshot=True), HERE.style)
     assert "c2 (the id before the restore is unknown; the snapshot is from cluster c1)" in text
 
 
@@ -51,7 +52,7 @@ def test_result_does_not_call_the_cluster_id_of_the_snapshot_the_former_one() ->
 def test_no_differences_after_lost_quorum_does_not_promise_that_nothing_was_lost(
     outage_s: float, warns: bool
 ) -> None:
-    text = render_restore_result(replace(RESTORED, differences=(), outage_s=outage_s), HERE)
+    text = render_operation_result(replace(RESTORED, differences=(), outage_s=outage_s), HERE.style)
     assert "none between the restored keys and those of the newest member" in text
     assert ("They may be lost." in text) == warns
 

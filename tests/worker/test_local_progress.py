@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.backup_steps import dump_snapshot, filled_cluster
 from tests.support.in_process_cli import InProcessCli
-from worker.cli.views.local_progress import LineProgress, LocalProgress
+from worker.cli.common.local_progress import LineProgress, LocalProgress
 
 pytestmark = pytest.mark.slow
 

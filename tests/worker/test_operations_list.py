@@ -12,12 +12,12 @@ from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress, S
 from quorate.engine.plan import HoldChoice
 from quorate.operation_ids import format_operation_id
 from quorate.ssh_signatures import Signer
-from worker.cli.common.context import CliContext
 from worker.cli.views.open_operation import format_waiting
-from worker.cli.watch import choose_main_operation
+from worker.cli.views.operations_list import format_operation_cells
 from worker.runtime.activity_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
-from worker.service.operations_list import build_operation_rows, choose_operations, format_operation_cells
+from worker.service.json.operations import operation_rows_json
+from worker.service.operations_list import choose_main_operation, choose_operations
 from worker.service.record_lookup import find_last_ended
 from worker.state.operation_record import OperationRecord
 
@@ -50,7 +50,7 @@ def running(name: str, **more: object) -> OperationStatus:
 
 def test_operations_ls_shows_time_person_and_duration() -> None:
     name = operation("backup")
-    (row,) = build_operation_rows([record(name, outcome="verified", snapshot="demo/1")], (), (), CliContext())
+    (row,) = operation_rows_json([record(name, outcome="verified", snapshot="demo/1")], (), (), str)
     assert format_operation_cells(row) == [name, "demo", "verified", "11-28 15:30", "ann", "1 min 15 s"]
 
 
@@ -64,34 +64,32 @@ def test_operations_ls_shows_the_newest_and_all_that_run(kind: str, limit: int, 
 
 
 def test_operations_ls_prefers_recorded_duration() -> None:
-    (row,) = build_operation_rows(
-        [record(operation("restore"), outcome="restored", duration_s=8.04)], (), (), CliContext()
-    )
+    (row,) = operation_rows_json([record(operation("restore"), outcome="restored", duration_s=8.04)], (), (), str)
     assert (row["duration_s"], format_operation_cells(row)[-1]) == (8.04, "8.0 s")
 
 
 def test_operations_ls_shows_operation_waiting_for_approval() -> None:
     name = operation("restore")
     awaiting = AwaitedApproval(DIGEST, 2, ("ann",), BEGAN + 1800, ("ann", "bob"), reason="both disks are gone")
-    glimpse = running(name, awaiting=awaiting)
-    (row,) = build_operation_rows((), [glimpse.found], [glimpse], CliContext())
+    status = running(name, awaiting=awaiting)
+    (row,) = operation_rows_json((), [status.found], [status], str)
     assert (row["state"], row["waits_for"], format_operation_cells(row)[2]) == (
         "running",
         "approval",
         "waits for approval",
     )
     assert row["approval"]["reason"] == "both disks are gone"
-    (line,) = format_waiting(glimpse, CliContext())
+    (line,) = format_waiting(status, str)
     assert "can approve: bob" in line
     assert f"quorate approve {name} --digest {DIGEST}" in line
 
 
 def test_operations_ls_shows_held_operation() -> None:
     hold = Hold(1, "start", "b: no such unit", (HoldChoice.RETRY,))
-    glimpse = running(operation("restore"), hold=hold)
-    (row,) = build_operation_rows((), [glimpse.found], [glimpse], CliContext())
+    status = running(operation("restore"), hold=hold)
+    (row,) = operation_rows_json((), [status.found], [status], str)
     assert (row["state"], row["waits_for"], format_operation_cells(row)[2]) == ("running", "choice", "held")
-    assert "is held at step start: b: no such unit" in next(format_waiting(glimpse, CliContext()))
+    assert "is held at step start: b: no such unit" in next(format_waiting(status, str))
 
 
 @pytest.mark.parametrize(
@@ -101,8 +99,8 @@ def test_operations_ls_shows_held_operation() -> None:
 def test_stalled_step_is_named_after_ten_seconds(since_s: float, text: str, message: bool) -> None:
     step = StepRecord("stream", "cluster", "running")
     progress = OperationProgress("backup-1", "running", "Stream it", (step,), {"stream": "Stream it into the store"})
-    heard = ActivityStatus("cluster", text, 1, None, since=time.time() - since_s)
-    lines = list(format_waiting(running(operation("backup"), progress=progress, heard=(heard,)), CliContext()))
+    heard = ActivityStatus("cluster", text, 1, None, started_at=time.time() - since_s)
+    lines = list(format_waiting(running(operation("backup"), progress=progress, heard=(heard,)), str))
     assert len(lines) == message
     assert all("Stream it into the store: not" in line and "quorate doctor demo" in line for line in lines)
 
@@ -111,8 +109,8 @@ def test_failing_step_shows_attempt_last_error_and_next_try() -> None:
     step = StepRecord("stop", "b", "running", BEGAN)
     progress = OperationProgress("restore-1", "running", "Stop etcd", (step,), {"stop": "Stop etcd"})
     heard = ActivityStatus("b", "", 4, None, "IndexError: list index out of range", next_at=BEGAN + 9)
-    glimpse = running(operation("restore"), progress=progress, heard=(heard,))
-    (row,) = build_operation_rows((), [glimpse.found], [glimpse], CliContext())
+    status = running(operation("restore"), progress=progress, heard=(heard,))
+    (row,) = operation_rows_json((), [status.found], [status], str)
     assert row["attempts"] == [
         {
             "step": "stop",
@@ -122,26 +120,24 @@ def test_failing_step_shows_attempt_last_error_and_next_try() -> None:
             "next_attempt": "2026-11-28T15:30:09Z",
         }
     ]
-    assert list(format_waiting(glimpse, CliContext())) == [
-        "retries  Stop etcd (b): IndexError: list index out of range"
-    ]
-    with_log = replace(glimpse, heard=(replace(heard, failure="exited 1\nits journal ends: killed"),))
-    assert list(format_waiting(with_log, CliContext())) == ["retries  Stop etcd (b): exited 1 …"]
+    assert list(format_waiting(status, str)) == ["retries  Stop etcd (b): IndexError: list index out of range"]
+    with_log = replace(status, heard=(replace(heard, failure="exited 1\nits journal ends: killed"),))
+    assert list(format_waiting(with_log, str)) == ["retries  Stop etcd (b): exited 1 …"]
 
 
 def test_drill_shows_approval_awaited_by_its_restore() -> None:
     restore, drill = operation("restore", 60), operation("drill")
     hold = Hold(1, "verify-api", "cluster: not ready", (HoldChoice.RETRY, HoldChoice.ABORT))
-    glimpse = running(drill, inner=running(restore, hold=hold))
-    (row,) = build_operation_rows((), [glimpse.found], [glimpse], CliContext())
+    status = running(drill, child=running(restore, hold=hold))
+    (row,) = operation_rows_json((), [status.found], [status], str)
     assert (row["waits_for"], format_operation_cells(row)[2]) == ("choice", "held")
-    (line,) = format_waiting(glimpse, CliContext())
+    (line,) = format_waiting(status, str)
     assert line.splitlines() == [
         f"{restore} is held at step verify-api: cluster: not ready",
         f"  quorate retry {restore}  # or: quorate abort {restore}",
     ]
     awaiting = AwaitedApproval(DIGEST, 1, (), BEGAN + 60, ("bob",), (Signer("bob", "ssh-ed25519 AAAA"),))
-    (line,) = format_waiting(running(drill, inner=running(restore, awaiting=awaiting)), CliContext())
+    (line,) = format_waiting(running(drill, child=running(restore, awaiting=awaiting)), str)
     assert line.startswith(f"{restore} waits for approval until ")
     assert line.endswith(f"quorate approve {restore} --digest {DIGEST} --key FILE")
 

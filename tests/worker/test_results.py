@@ -8,6 +8,7 @@ from quorate.etcd.key_differences import KINDS_MAX, KeyDifference, compare_keys,
 from quorate.restore.outage import format_age_limit
 from quorate.runbooks.prove import ProveResult
 from quorate.runbooks.verify import VerifyResult
+from worker.cli.views.format import ViewStyle
 from worker.cli.views.results import NO_DIFFERENCES, format_differences, render_prove_result, render_verify_result
 
 HEADING = "  differences  compared with just before the restore:"
@@ -32,7 +33,7 @@ def test_restore_result_lists_key_differences_by_kind(message: dict[str, object]
 
 
 def test_verification_without_work_prints_no_zero_counts() -> None:
-    said = render_verify_result(VerifyResult("verify-1", "sound", newest="demo/x-41"))
+    said = render_verify_result(VerifyResult("verify-1", "sound", newest="demo/x-41"), ViewStyle())
     assert "none was due; `--all` verifies them all again" in said
     assert "0 sound" not in said
 
@@ -73,7 +74,7 @@ def test_one_deployment_is_named_among_many_larger_kinds() -> None:
 def test_good_proof_says_in_plain_words_that_the_copy_is_isolated() -> None:
     facts = {"api_server": "v1.34.1", "keys": "sre-1", "readyz_s": "21.72", "namespaces": "4", "secrets": "1"}
     facts |= {"way_out": "10.0.0.9: Network is unreachable"}
-    text = render_prove_result(ProveResult("prove-1", "proved", snapshot="demo/x-41", facts=facts))
+    text = render_prove_result(ProveResult("prove-1", "proved", snapshot="demo/x-41", facts=facts), ViewStyle())
     assert "isolated: yes" in text
     assert "v1.34.1 was ready after 21.7 s" in text
     assert "4 namespaces and 1 secret\n" in text
@@ -82,7 +83,7 @@ def test_good_proof_says_in_plain_words_that_the_copy_is_isolated() -> None:
 
 def test_proof_that_ended_before_the_network_check_claims_no_isolation() -> None:
     result = ProveResult("prove-1", "proved", snapshot="demo/x-41", facts={"hash": "7", "revision": "41"})
-    assert "isolated" not in render_prove_result(result)
+    assert "isolated" not in render_prove_result(result, ViewStyle())
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 def address(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     monkeypatch.setattr("worker.runtime.temporal_connection.CONNECT_S", 0.6)
     monkeypatch.setattr("worker.service.server_query.ANSWER_S", 1.0)
-    monkeypatch.setattr("worker.cli.common.follow.LATE_S", 0.3)
+    monkeypatch.setattr("worker.service.server_query.LATE_S", 0.3)
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield f"127.0.0.1:{server.getsockname()[1]}"
 
@@ -52,4 +52,4 @@ def test_watch_names_silent_temporal_server(tmp_path: Path, temporal: str, messa
     config = tmp_path / "quorate.yaml"
     config.write_text(INVENTORY.format(state=tmp_path / "state", store=tmp_path / "store") + temporal)
     operations = OperationsClient(load_settings(config), cast(Client, None))
-    assert operations.why_no_answer().startswith(message)
+    assert operations.explain_silent_server().startswith(message)

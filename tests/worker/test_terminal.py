@@ -24,7 +24,7 @@ from worker.cli.status import render_finding
 from worker.cli.views.format import TextColours, format_table
 from worker.cli.views.open_operation import format_approval, format_waiting
 from worker.cli.views.plan import render_plan
-from worker.cli.views.results import render_restore_result
+from worker.cli.views.results import render_operation_result
 from worker.cli.views.tables import format_terminal_table
 from worker.daemon.logging_setup import escape_control_characters
 from worker.runtime.operations_client import OperationRun, OperationStatus
@@ -58,7 +58,7 @@ def test_cell_adds_no_line_and_keeps_the_columns_aligned(table) -> None:
 
 def test_reason_adds_no_line_to_a_request_for_approval() -> None:
     awaiting = AwaitedApproval(digest="d1", until=0.0, people=2, approved_by=(HOSTILE,), reason=HOSTILE)
-    first, reason, command = format_approval(awaiting, "restore-1", CliContext()).split("\n")
+    first, reason, command = format_approval(awaiting, "restore-1", str).split("\n")
     assert (SHOWN in first, reason, command.split()[1]) == (True, f"  reason: {SHOWN}", "approve")
 
 
@@ -67,7 +67,7 @@ def test_key_and_decision_add_no_line_to_a_result() -> None:
     result = OperationResult(
         "restore-1", Outcome.RESTORED, "demo/x", 41, differences=differences, decisions=(HOSTILE,)
     )
-    lines = render_restore_result(result, CliContext()).split("\n")
+    lines = render_operation_result(result, CliContext().style).split("\n")
     assert [line.endswith(SHOWN) for line in lines if "nothing was lost" in line] == [True, True]
 
 
@@ -91,7 +91,7 @@ def test_recorded_outcome_adds_no_line_of_its_own(cli: InProcessCli, fields: dic
 
 def test_reason_of_a_hold_adds_no_line() -> None:
     run = OperationRun("restore-1", "demo", "restore", "ann", "", "", 0.0, "running")
-    (text,) = format_waiting(OperationStatus(run, hold=Hold(1, "fence", HOSTILE, ())), CliContext())
+    (text,) = format_waiting(OperationStatus(run, hold=Hold(1, "fence", HOSTILE, ())), str)
     assert text.split("\n")[0] == f"is held at step fence: {SHOWN}"
 
 

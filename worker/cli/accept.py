@@ -2,12 +2,10 @@
 
 import typer
 
-from quorate.errors import BadInput, Failed
 from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.options import OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
-
-FIELDS = ("operation", "accepted")
+from worker.service.json.steering import acceptance_json
 
 
 def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = OutputForm.TABLE) -> int:
@@ -15,21 +13,13 @@ def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
 
     Quorate then stops reporting it as a finding. The record of the operation stays as it is.
     """
-    from worker.state.regression_records import RegressionRecords
+    from worker.service.steering import accept_regressions
 
     here = cli_context(ctx)
-    with json_errors(here, output, {"operation": operation, "accepted": []}):
-        settings = here.settings()
-        records = RegressionRecords(settings.operations, settings.state)
-        if "/" in operation or not (left := records.list_open_of(operation)):
-            raise BadInput(f"nothing is known to be worse since {operation}", next="quorate")
-        try:
-            records.close(left)
-        except OSError as error:
-            raise Failed(f"the acceptance cannot be noted in {settings.state}: {error}") from error
-    messages = [each.regression.message for each in left]
+    with json_errors(here, output, acceptance_json(operation, [])):
+        messages = accept_regressions(here.settings(), operation)
     if output is OutputForm.JSON:
-        print_json({"operation": operation, "accepted": messages})
+        print_json(acceptance_json(operation, messages))
     else:
         print_text("\n".join(f"accepted  {each}" for each in messages))
     return 0

@@ -1,31 +1,25 @@
 """`quorate approve`: approve the plan of a waiting operation, with a signature if the inventory lists keys."""
 
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.errors import BadInput, Refusal
+from quorate.errors import BadInput
 from worker.cli.common.context import CliContext, cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
+from worker.cli.common.operation_query import run_steering_command, send_to_operation
 from worker.cli.common.options import ActorOption, OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_document, print_json, print_text, print_warning
-from worker.cli.views.open_operation import (
-    approval_json,
-    format_approval,
-    format_approval_command,
-)
+from worker.cli.views.open_operation import format_approval
 from worker.service.inputs import get_actor
+from worker.service.json.open_operation import approval_json
+from worker.service.json.steering import approval_message_json
+from worker.service.open_operation import advise_approval
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import AwaitedApproval
-    from worker.runtime.operations_client import OperationRun, OperationsClient
+    from worker.service.steering import OperationControl
 
-from worker.cli.common.operation_query import run_steering_command, send_to_operation
-from worker.cli.operations import render_operation
-
-DIGEST_MIN = 12
 DigestOption = Annotated[
     str, typer.Option("--digest", metavar="DIGEST", help="Approve the plan with this digest. Read the plan first.")
 ]
@@ -67,7 +61,8 @@ def approve(
     Without --digest, the command shows the plan and the full command that approves it, and approves nothing. If the
     inventory lists the keys of approvers, your SSH key signs the approval.
     """
-    from quorate.engine.operation import GivenApproval
+    from worker.cli.common.approval_signature import sign_approval
+    from worker.service.approval import read_pending_approval, send_approval
 
     here = cli_context(ctx)
     if dry_run or not digest:
@@ -77,105 +72,49 @@ def approve(
     if print_message:
         return print_approval_message(here, operation, digest, output)
 
-    async def send(client: "OperationsClient", found: "OperationRun") -> str:
-        awaiting = await get_awaited_approval(client, found)
-        whole = complete_digest(digest, awaiting)
-        proof = sign_approval(found, awaiting, whole, key, signature)
-        return str(await client.update(found, "approve", GivenApproval(whole, get_actor(who), proof, awaiting.until)))
+    async def sign_and_send(control: "OperationControl") -> str:
+        pending = await read_pending_approval(control)
+        proof = sign_approval(pending, digest, key, signature)
+        return await send_approval(control, pending, digest=digest, actor=get_actor(who), signature=proof)
 
-    return run_steering_command(here, operation, send, output)
+    return run_steering_command(here, operation, sign_and_send, output)
 
 
 def show_awaited_approval(here: CliContext, operation: str, digest: str, output: OutputForm, *, dry_run: bool) -> int:
     """Show the awaited approval. Unless that was all that was asked for, fail: nothing has been approved."""
+    from worker.cli.views.recorded_outcome import render_record
+    from worker.service.approval import read_pending_approval
     from worker.service.record_lookup import find_record
 
     with json_errors(here, output, {"operation": operation, "done": None}) as fields:
-        found, awaiting = send_to_operation(here.settings(), operation, find_awaited_approval)
-        fields["approval"] = approval_json(awaiting, operation, here)
+        pending = send_to_operation(here.settings(), operation, read_pending_approval)
+        fields["approval"] = approval_json(pending.awaiting, operation, here.format_advice)
         if digest:
-            check_digest(digest, awaiting)
+            pending.check_digest(digest)
         if output is OutputForm.TABLE:
-            print_text(render_operation(find_record(here.wiring(), operation), here))
-            print_text(f"{found.operation} {format_approval(awaiting, operation, here)}")
+            print_text(render_record(find_record(here.wiring(), operation), here.style))
+            print_text(f"{operation} {format_approval(pending.awaiting, operation, here.format_advice)}")
+        advice = advise_approval(pending.awaiting, operation)
         if dry_run:
-            following = here.format_advice(format_approval_command(awaiting, operation))
-            return end_dry_run(here, output, fields, fields["approval"], following=following)
+            return end_dry_run(here, output, fields, fields["approval"], advice=advice)
         raise BadInput(
-            "nothing was approved: add --digest with the digest of the plan that you have read",
-            next=format_approval_command(awaiting, operation),
+            "nothing was approved: add --digest with the digest of the plan that you have read", next=advice
         )
-
-
-async def find_awaited_approval(
-    client: "OperationsClient", found: "OperationRun"
-) -> "tuple[OperationRun, AwaitedApproval]":
-    return found, await get_awaited_approval(client, found)
-
-
-def check_digest(digest: str, awaiting: "AwaitedApproval") -> None:
-    if complete_digest(digest, awaiting) != awaiting.digest:
-        raise Refusal(f"the plan that awaits approval has digest {awaiting.digest}, not {digest}")
 
 
 def print_approval_message(here: CliContext, operation: str, digest: str, output: OutputForm) -> int:
     """Print exactly the bytes to sign, and on standard error how to sign them."""
-    from quorate.engine.approval import APPROVAL_NAMESPACE, format_approval_message
-
-    async def ask(client: "OperationsClient", found: "OperationRun") -> str:
-        awaiting = await get_awaited_approval(client, found)
-        check_digest(digest, awaiting)
-        return format_approval_message(found.cluster, found.operation, awaiting)
+    from quorate.engine.approval import APPROVAL_NAMESPACE
+    from worker.service.approval import advise_handing_in, read_pending_approval
 
     with json_errors(here, output, {"operation": operation, "message": None}):
-        text = send_to_operation(here.settings(), operation, ask)
-    hand_in = here.format_advice(f"quorate approve {operation} --digest {digest} --signature message.sig")
+        pending = send_to_operation(here.settings(), operation, read_pending_approval)
+        pending.check_digest(digest)
+    advice = advise_handing_in(operation, digest)
     if output is OutputForm.JSON:
-        print_json({"operation": operation, "message": text, "next": hand_in})
+        print_json(approval_message_json(operation, pending.message, advice, here.format_advice))
     else:
-        print_document(text)
-        print_warning(
-            f"to sign it:  ssh-keygen -Y sign -n {APPROVAL_NAMESPACE} -f KEY message\nthen:        {hand_in}"
-        )
+        print_document(pending.message)
+        print_warning(f"to sign it:  ssh-keygen -Y sign -n {APPROVAL_NAMESPACE} -f KEY message")
+        print_warning(f"then:        {here.format_advice(advice)}")
     return 0
-
-
-async def get_awaited_approval(client: "OperationsClient", found: "OperationRun") -> "AwaitedApproval":
-    """Return the approval that the operation awaits now. Refusal if there is none."""
-    awaiting = (await client.glimpse_of(found)).awaiting if found.open else None
-    if awaiting is None:
-        raise Refusal(f"{found.operation} does not wait for an approval", next=f"quorate watch {found.operation}")
-    return awaiting
-
-
-def complete_digest(digest: str, awaiting: "AwaitedApproval") -> str:
-    """Complete a shortened digest, if it is long enough to be unique."""
-    return awaiting.digest if len(digest) >= DIGEST_MIN and awaiting.digest.startswith(digest) else digest
-
-
-def sign_approval(
-    found: "OperationRun", awaiting: "AwaitedApproval", digest: str, key: Path | None, signature: Path | None
-) -> str:
-    """Return the signature if one is required. A digest of another plan than the awaited one is never signed."""
-    from quorate.engine.approval import format_approval_message
-    from worker.cli.common.approval_signature import sign_with_agent, sign_with_key
-
-    if not awaiting.signers and (key or signature):
-        raise BadInput(
-            f"{found.cluster} has no SSH keys of approvers in the inventory, so a signature cannot be checked"
-        )
-    if not awaiting.signers or digest != awaiting.digest:
-        return ""
-    if signature:
-        return read_signature(signature)
-    text = format_approval_message(found.cluster, found.operation, awaiting)
-    return sign_with_key(text, key) if key else sign_with_agent(text, awaiting)
-
-
-def read_signature(path: Path) -> str:
-    from activities.user_files import read_user_file
-
-    try:
-        return sys.stdin.read() if str(path) == "-" else read_user_file(path).decode()
-    except (OSError, UnicodeDecodeError) as error:
-        raise BadInput(f"--signature {path}: {error}") from error

@@ -23,54 +23,55 @@ class ActivityStatus:
     place: str
     text: str  # of the last heartbeat
     attempt: int
-    at: float | None  # time of that heartbeat
+    heartbeat_at: float | None
     failure: str = ""  # why the last attempt failed
     kind: str = ""  # kind of that error
     next_at: float | None = None  # when the next attempt begins, if none runs
-    since: float | None = None  # when the running attempt began
+    started_at: float | None = None  # when the running attempt began
 
 
 async def read_activities(
-    seen: WorkflowExecutionDescription, progress: "OperationProgress | None"
+    description: WorkflowExecutionDescription, progress: "OperationProgress | None"
 ) -> tuple[ActivityStatus, ...]:
     """Return pending activities in the order in which they were scheduled, which is that of the running steps."""
-    pending = sorted(seen.raw_description.pending_activities, key=lambda each: int(each.activity_id or 0))
+    pending = sorted(description.raw_description.pending_activities, key=lambda each: int(each.activity_id or 0))
     pending = [each for each in pending if each.activity_type.name != "comparison.look"]  # it runs beside the steps
-    running = [step.host for step in (progress.steps if progress else ()) if step.state == "running"]
-    places = running if len(running) == len(pending) else [each.activity_type.name for each in pending]
+    running_hosts = [step.host for step in (progress.steps if progress else ()) if step.state == "running"]
+    places = running_hosts if len(running_hosts) == len(pending) else [each.activity_type.name for each in pending]
     return tuple([await read_activity(place, each) for place, each in zip(places, pending, strict=True)])
 
 
 async def read_activity(place: str, pending: PendingActivityInfo) -> ActivityStatus:
-    failure, again = unwrap_failure(pending.last_failure), pending.HasField("next_attempt_schedule_time")
-    beaten = pending.HasField("last_heartbeat_time")
+    failure, awaits_retry = unwrap_failure(pending.last_failure), pending.HasField("next_attempt_schedule_time")
+    is_running = pending.HasField("last_started_time") and not awaits_retry
+    has_heartbeat = pending.HasField("last_heartbeat_time")
     return ActivityStatus(
         place=place,
         text=await read_heartbeat_text(pending.heartbeat_details),
         attempt=pending.attempt,
-        at=pending.last_heartbeat_time.seconds if beaten else None,
+        heartbeat_at=pending.last_heartbeat_time.seconds if has_heartbeat else None,
         failure=describe_last_failure(failure),
         kind=failure.application_failure_info.type,
-        next_at=pending.next_attempt_schedule_time.seconds if again else None,
-        since=pending.last_started_time.seconds if pending.HasField("last_started_time") and not again else None,
+        next_at=pending.next_attempt_schedule_time.seconds if awaits_retry else None,
+        started_at=pending.last_started_time.seconds if is_running else None,
     )
 
 
 def unwrap_failure(failure: Failure) -> Failure:
     """Return the step's own failure. The server shortens a large one, and wraps it in a message about its size."""
-    wrapped = failure.HasField("server_failure_info") and failure.HasField("cause")
-    return failure.cause if wrapped else failure
+    is_wrapper = failure.HasField("server_failure_info") and failure.HasField("cause")
+    return failure.cause if is_wrapper else failure
 
 
 def describe_last_failure(failure: Failure) -> str:
     """Return why the last attempt failed, in Quorate's words; "" if none has failed."""
     if not failure.HasField("timeout_failure_info"):
         return failure.message
-    kind, before = failure.timeout_failure_info.timeout_type, unwrap_failure(failure.cause)
-    last_error = before.message if before.HasField("application_failure_info") else ""
-    return describe_timeout(TimeoutType(kind) if kind else None, last_error)
+    timeout_type, cause = failure.timeout_failure_info.timeout_type, unwrap_failure(failure.cause)
+    last_error = cause.message if cause.HasField("application_failure_info") else ""
+    return describe_timeout(TimeoutType(timeout_type) if timeout_type else None, last_error)
 
 
 async def read_heartbeat_text(details: Payloads) -> str:
-    said = await pydantic_data_converter.decode(details.payloads)
-    return str(said[0]) if said else ""
+    values = await pydantic_data_converter.decode(details.payloads)
+    return str(values[0]) if values else ""

@@ -9,12 +9,12 @@ A = TypeVar("A")
 AT_ONCE = 16
 
 
-async def ask_few_at_once(ask: Callable[[Q], Awaitable[A]], questions: Iterable[Q]) -> tuple[A, ...]:
-    """Return the answers in the order of the questions."""
-    turn = asyncio.Semaphore(AT_ONCE)
+async def ask_few_at_once(query: Callable[[Q], Awaitable[A]], arguments: Iterable[Q]) -> tuple[A, ...]:
+    """Query with each argument, and return the answers in the same order."""
+    semaphore = asyncio.Semaphore(AT_ONCE)
 
-    async def wait_and_ask(question: Q) -> A:
-        async with turn:
-            return await ask(question)
+    async def wait_and_query(argument: Q) -> A:
+        async with semaphore:
+            return await query(argument)
 
-    return tuple(await asyncio.gather(*(wait_and_ask(each) for each in questions)))
+    return tuple(await asyncio.gather(*(wait_and_query(each) for each in arguments)))

@@ -34,7 +34,7 @@ def get_awaited_answer(status: "OperationStatus") -> str:
         return ""
     if status.awaiting or status.hold:
         return APPROVAL if status.awaiting else CHOICE
-    return get_awaited_answer(status.inner) if status.inner else ""
+    return get_awaited_answer(status.child) if status.child else ""
 
 
 def advise_approval(awaiting: "AwaitedApproval", operation: str) -> Advice:
@@ -68,7 +68,7 @@ def list_slow_steps(status: "OperationStatus") -> list[SlowStep]:
     hosts: dict[str, list[str]] = {}
     for each in status.heard:
         step, is_stalled = find_running_step(status, each), not (parse_byte_count(each.text) or each.failure)
-        if step and is_stalled and each.since and time.time() - each.since >= get_slow_limit_s(step):
+        if step and is_stalled and each.started_at and time.time() - each.started_at >= get_slow_limit_s(step):
             hosts.setdefault(step, []).append(each.place)
     advice = advise("doctor", status.found.cluster)
     return [SlowStep(step, tuple(names), get_slow_limit_s(step), advice) for step, names in hosts.items()]

@@ -1,107 +1,128 @@
-"""List operations: those recorded here, and those that the server knows."""
+"""List and find operations: those recorded here, and those that the server knows."""
 
 import asyncio
-import calendar
 import json
-import time
-from collections.abc import Iterable, Sequence
-from pathlib import Path
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from worker.cli.common.context import CliContext
-from worker.cli.views.open_operation import format_state, format_utc_time, open_operation_json
+from quorate.errors import NoDaemon, QuorateError
+from worker.service.changed_members import complete_member_change
+from worker.service.record_lookup import find_last_ended, read_local_record
+from worker.service.results import get_operation_kind, is_done_by_command, read_recorded_result
+from worker.service.server_query import ignore, list_open_operations, query_server, query_server_or_none
+from worker.state.operation_record import OperationRecord, parse_start_time
+from worker.state.record_names import list_record_names
 
 if TYPE_CHECKING:
+    from quorate.engine.runbook import RunbookResult
+    from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
-    from worker.state.operation_record import OperationRecord
-
-HEADING = ("OPERATION", "CLUSTER", "STATE", "WHEN", "WHO", "TOOK")
 
 
-async def read_recent_operations(
+@dataclass(frozen=True, slots=True)
+class OperationList:
+    """The newest operations, and all that run. One operation may have both a record and a run."""
+
+    records: Sequence[OperationRecord]
+    runs: Sequence["OperationRun"]
+    statuses: Sequence["OperationStatus"]  # of the runs that are open
+    older_count: int  # how many operations the limit has left out
+    server_error: QuorateError | None  # why the runs are unknown
+
+
+async def list_operations(
+    settings: "Settings", *, kind: str = "", limit: int = 0, warn: Callable[[str], None] = ignore
+) -> OperationList:
+    """List the operations of one kind, or of all. A limit of 0 means no limit."""
+    server_error = None
+    try:
+        runs, statuses = await query_server(settings, lambda client: read_runs(client, 0 if kind else limit), warn)
+    except QuorateError as error:
+        runs, statuses, server_error = (), (), error
+    record_names = await asyncio.to_thread(list_record_names, settings.operations)
+    names, older_count = choose_operations(record_names, runs, kind, limit)
+    records = (read_local_record(settings.operations, name) for name in names)
+    return OperationList(
+        records=await asyncio.to_thread(lambda: [each for each in records if each]),
+        runs=[each for each in runs if each.operation in names],
+        statuses=[each for each in statuses if each.found.operation in names],
+        older_count=older_count,
+        server_error=server_error,
+    )
+
+
+async def read_runs(
     client: "OperationsClient", limit: int
 ) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...]]":
-    """Return the operations that the server still knows, and the status of those that run. 0 means no limit."""
-    newest, running = await asyncio.gather(client.list_recent(limit), client.listed())
-    found = tuple({each.run: each for each in (*running, *newest)}.values())
-    return found, tuple(await asyncio.gather(*(client.glimpse_of(each) for each in found if each.open)))
+    """Return the runs that the server still has, and the status of those that are open. 0 means no limit."""
+    newest_runs, open_runs = await asyncio.gather(client.list_recent(limit), client.listed())
+    runs = tuple({each.run: each for each in (*open_runs, *newest_runs)}.values())
+    return runs, tuple(await asyncio.gather(*(client.glimpse_of(each) for each in runs if each.open)))
 
 
 def choose_operations(
-    recorded: Iterable[str], found: "Sequence[OperationRun]", kind: str, limit: int
+    record_names: Iterable[str], runs: "Sequence[OperationRun]", kind: str, limit: int
 ) -> tuple[set[str], int]:
     """Return the ids of the newest operations and of all that run, and the number of the others. 0 means no limit."""
-    names = {
-        name for name in (*recorded, *(each.operation for each in found)) if kind in {"", name.rpartition("-")[0]}
-    }
+    all_names = (*record_names, *(each.operation for each in runs))
+    names = {name for name in all_names if kind in {"", get_operation_kind(name)}}
     oldest_first = sorted(names, key=lambda name: name.rpartition("-")[2])
-    shown = {*oldest_first[-limit:], *(each.operation for each in found if each.open and each.operation in names)}
-    return shown, len(names) - len(shown)
+    choice = {*oldest_first[-limit:], *(each.operation for each in runs if each.open and each.operation in names)}
+    return choice, len(names) - len(choice)
 
 
-def build_operation_rows(
-    records: "Iterable[OperationRecord]",
-    found: "Iterable[OperationRun]",
-    glimpses: "Iterable[OperationStatus]",
-    here: CliContext,
-) -> list[dict[str, Any]]:
-    """Build one row for each operation, the newest first."""
-    listed = {each.operation: build_record_row(each) for each in records}
-    for each in found:
-        listed[each.operation] = merge_run(listed.get(each.operation, {}), each)
-    for glimpse in glimpses:
-        listed[glimpse.found.operation] |= open_operation_json(glimpse, here)
-    return sorted(listed.values(), key=lambda row: row["operation"].rpartition("-")[2], reverse=True)
+async def read_open_status(settings: "Settings", operation: str) -> "OperationStatus | None":
+    """Return the status of a running operation; None if it is closed, or if no server answers."""
+
+    async def read_status(client: "OperationsClient") -> "OperationStatus | None":
+        run = next((each for each in await client.open() if each.operation == operation), None)
+        return await client.glimpse_of(run) if run else None
+
+    return await query_server_or_none(settings, read_status)
 
 
-def build_record_row(record: "OperationRecord") -> dict[str, Any]:
-    from worker.state.operation_record import read_operation_cluster
-
-    outcome, plan = record.outcome or {}, (record.plan or {}).get("chosen", {})
-    snapshot = outcome.get("snapshot") or plan.get("snapshot", {}).get("id")
-    began, ended, actor = read_time_span(record)
-    took = outcome.get("duration_s")
-    if took is None and outcome and began and ended:
-        took = round(ended - began, 3)
-    return {
-        "operation": record.operation,
-        "cluster": plan.get("cluster")
-        or outcome.get("cluster")
-        or (snapshot or "").partition("/")[0]
-        or read_operation_cluster(Path(record.where))
-        or None,
-        "kind": record.operation.rpartition("-")[0],
-        "outcome": outcome.get("outcome"),
-        "state": outcome.get("outcome", "no outcome on record"),
-        "snapshot": snapshot,
-        "duration_s": took,
-        "began": format_utc_time(began) if began else None,
-        "actor": actor,
-    }
+async def find_latest_operation(settings: "Settings", warn: Callable[[str], None] = ignore) -> str:
+    """Return the running operation, else the last that ended. Unreachable if no server answers."""
+    try:
+        open_runs = await query_server(settings, lambda client: client.open(), warn)
+    except NoDaemon:
+        open_runs = ()
+    if open_runs:
+        return choose_main_operation(open_runs)
+    return await asyncio.to_thread(find_last_ended, settings.operations, lambda each: not is_done_by_command(each))
 
 
-def merge_run(row: dict[str, Any], found: "OperationRun") -> dict[str, Any]:
-    """Add the state on the server. The record has the outcome, the server knows whether the operation runs."""
-    state = row["state"] if row.get("outcome") and not found.open else found.state
-    known = {
-        "operation": found.operation,
-        "cluster": found.cluster,
-        "kind": found.kind,
-        "actor": found.actor or row.get("actor"),
-        "began": format_utc_time(found.began),
-    }
-    return {"snapshot": None, "duration_s": None, **row, **known, "state": state}
+def choose_main_operation(open_runs: "Iterable[OperationRun]") -> str:
+    """Prefer a drill to the operations that it started, then one that changes nodes, then the newest."""
+    return max(open_runs, key=lambda each: (each.kind == "drill", each.changes_nodes, each.began)).operation
 
 
-def read_time_span(record: "OperationRecord") -> tuple[float, float, str | None]:
+async def read_final_result(settings: "Settings", operation: str) -> "RunbookResult | None":
+    """Return the result that is recorded here; None if there is none, or if the operation was adopted and runs.
+
+    Members that the operation removed leave the inventory, as after following it.
+    """
+    record = await asyncio.to_thread(read_local_record, settings.operations, operation)
+    if not (record and record.outcome):
+        return None
+    if any(each.operation == operation for each in await list_open_operations(settings) or ()):
+        return None
+    return await asyncio.to_thread(complete_member_change, read_recorded_result(record.outcome), settings)
+
+
+def read_time_span(record: OperationRecord) -> tuple[float, float, str | None]:
     """Return start, end and requester from the operation's id and audit trail; 0 for an unknown time."""
-    from worker.state.operation_record import parse_start_time
-
-    ends = [parse_audit_entry(lines[-1]) for lines in record.chains.values() if lines]
-    acts = [parse_audit_entry(line) for lines in record.chains.values() for line in lines if '"actor":"' in line]
-    named = sorted((entry["time"], entry["actor"]) for entry in acts if entry.get("actor") and "time" in entry)
-    ended = max((parse_time_or_zero(entry.get("time")) for entry in ends), default=0.0)
-    return parse_start_time(record.operation), ended, named[0][1] if named else None
+    last_entries = [parse_audit_entry(lines[-1]) for lines in record.chains.values() if lines]
+    actor_entries = [
+        parse_audit_entry(line) for lines in record.chains.values() for line in lines if '"actor":"' in line
+    ]
+    actors = sorted(
+        (entry["time"], entry["actor"]) for entry in actor_entries if entry.get("actor") and "time" in entry
+    )
+    ended_at = max((parse_time_or_zero(entry.get("time")) for entry in last_entries), default=0.0)
+    return parse_start_time(record.operation), ended_at, actors[0][1] if actors else None
 
 
 def parse_audit_entry(line: str) -> dict[str, Any]:
@@ -113,30 +134,8 @@ def parse_audit_entry(line: str) -> dict[str, Any]:
     return entry if isinstance(entry, dict) else {}
 
 
-def parse_time_or_zero(time_: object) -> float:
-    from datetime import datetime
-
+def parse_time_or_zero(value: object) -> float:
     try:
-        return datetime.fromisoformat(str(time_)).timestamp()
+        return datetime.fromisoformat(str(value)).timestamp()
     except ValueError:
         return 0.0
-
-
-def format_operation_cells(row: dict[str, Any]) -> list[str]:
-    """Format a row for people: start in the local time zone, and the duration, also of a running operation."""
-    from quorate.text.quantities import format_seconds
-
-    began, took = row.get("began"), row.get("duration_s")
-    at = calendar.timegm(time.strptime(began, "%Y-%m-%dT%H:%M:%SZ")) if began else 0
-    if row["state"] == "running" and at:
-        lasted = f"{format_seconds(time.time() - at)} so far"
-    else:
-        lasted = format_seconds(took) if took is not None else "-"
-    return [
-        row["operation"],
-        row.get("cluster") or "-",
-        format_state(row["state"], row.get("waits_for") or ""),
-        time.strftime("%m-%d %H:%M", time.localtime(at)) if at else "-",
-        row.get("actor") or "-",
-        lasted,
-    ]

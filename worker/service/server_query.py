@@ -4,13 +4,13 @@ Temporal's client takes most of a command's start time, so this module imports i
 """
 
 import asyncio
-import gc
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, TypeVar
 
 from quorate.advice import advise
 from quorate.errors import NoDaemon, QuorateError, StillRunning
+from worker.service.settings import gc_disabled
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
@@ -30,11 +30,8 @@ async def open_operations(
     settings: "Settings", warn: Callable[[str], None] = ignore
 ) -> AsyncIterator["OperationsClient"]:
     """Connect to the server. If that takes long, `warn` gets a message that names what is awaited."""
-    gc.disable()  # a collection finds no garbage during the import, and takes a tenth of its time
-    try:
+    with gc_disabled():
         from worker.runtime.operations_client import connect_operations, get_server_address
-    finally:
-        gc.enable()
     address = get_server_address(settings)
     message = f"waiting for {f'Temporal at {address}' if address else 'the daemon, which is starting'}"
     timer = asyncio.get_running_loop().call_later(LATE_S, warn, message)
@@ -46,7 +43,9 @@ async def open_operations(
         timer.cancel()
 
 
-async def query_server(settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]") -> T:
+async def query_server(
+    settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]", warn: Callable[[str], None] = ignore
+) -> T:
     """Query the server. Unreachable names a silent server, StillRunning a slow daemon.
 
     NoDaemon is raised without loading Temporal's client.
@@ -57,7 +56,7 @@ async def query_server(settings: "Settings", query: "Callable[[OperationsClient]
         raise NoDaemon("no daemon", next=advise("up", "--detach"))
     is_connected = False
     try:
-        async with asyncio.timeout(ANSWER_S), open_operations(settings) as client:
+        async with asyncio.timeout(ANSWER_S), open_operations(settings, warn) as client:
             is_connected = True
             return await query(client)
     except TimeoutError:

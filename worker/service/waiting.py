@@ -1,10 +1,13 @@
 """Start an operation or find one, and wait until it is closed or held. Its progress goes to callbacks."""
 
+import asyncio
+import json
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from quorate.errors import Held, StillRunning
+from worker.service.changed_members import complete_member_change
 from worker.service.open_operation import advise_approval, advise_hold_choices
 from worker.service.server_query import ignore, open_operations
 
@@ -35,17 +38,20 @@ async def run_operation(settings: "Settings", kind: str, request: Any, waiting: 
 
 
 async def follow_operation(settings: "Settings", operation: str, waiting: Waiting) -> "RunbookResult":
-    """Wait for the result of an operation that was started before."""
+    """Wait for the result of an operation that was started before. Members that it removed leave the inventory."""
     async with open_operations(settings, waiting.warn) as client:
-        return await wait_for_result(client, await client.find(operation), waiting)
+        result = await wait_for_result(client, await client.find(operation), waiting)
+    return await asyncio.to_thread(complete_member_change, result, settings)
 
 
 async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiting: Waiting) -> "RunbookResult":
     """Wait for the result. Held, StillRunning and a cancelled wait leave the operation as it is."""
-    status = None
+    status, expected_s = None, dict[str, float]()
     try:
         async for status in client.watch(run, waiting.timeout_s, waiting.poll_s):
-            waiting.on_status(status)
+            # The plan is recorded a moment after the operation starts.
+            expected_s = expected_s or await asyncio.to_thread(read_expected_times, client.settings, run.operation)
+            waiting.on_status(replace(status, expected_s=expected_s))
         if status and status.hold and not status.closed:
             raise build_held_error(status)
         return await client.result(run)
@@ -55,6 +61,16 @@ async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiti
         raise
     finally:
         waiting.on_end()
+
+
+def read_expected_times(settings: "Settings", operation: str) -> dict[str, float]:
+    """Return the usual duration of each step, if the plan is recorded on this machine."""
+    path = settings.operations / operation / "plan.json"
+    try:
+        steps = json.loads(path.read_text())["chosen"]["steps"]
+        return {step["key"]: step["expected_s"] for step in steps}
+    except (OSError, ValueError, KeyError, TypeError):
+        return {}
 
 
 def build_held_error(status: "OperationStatus") -> Held:

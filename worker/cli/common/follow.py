@@ -1,243 +1,103 @@
-"""Follow an operation: show its progress until it is closed or held. Ctrl-C stops only the display."""
+"""Follow an operation: show progress until it is closed or held, and its result. Ctrl-C ends only the display."""
 
 import asyncio
-import json
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from quorate.advice import decode_advice
+from quorate.advice import advise
 from quorate.errors import Detached, Held, StillRunning
 from worker.cli.common.context import CliContext
-from worker.cli.common.output import OutputForm, get_colours, print_text, print_warning
-from worker.cli.views.open_operation import attempts_json, format_approval_command, format_choices, format_notes
-from worker.cli.views.terminal import prepare_for_terminal
-from worker.service.json.values import to_json_value
-from worker.service.settings import gc_disabled
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.views.format import ViewStyle
+from worker.cli.views.open_operation import format_notes, format_progress_lines
+from worker.cli.views.results import render_result
+from worker.cli.views.step_tree import ByteRates, OperationView, render_step_tree
+from worker.cli.views.terminal import format_error_lines, prepare_for_terminal
+from worker.service.json.open_operation import held_json, steps_json
+from worker.service.json.results import result_json
+from worker.service.results import get_result_exit_code
+from worker.service.waiting import Waiting, follow_operation, run_operation
 
 if TYPE_CHECKING:
+    from rich.live import Live
+
     from quorate.engine.runbook import RunbookResult
-    from worker.cli.views.step_tree import OperationView, PlaceActivity
     from worker.inventory_file import Settings
-    from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
+    from worker.runtime.operations_client import OperationRun, OperationStatus
 
+T = TypeVar("T")
 HOUR = "1h"
-LATE_S = 12.0  # commands that can do without an answer give up earlier
-NO_ATTEMPT = dict.fromkeys(("attempt", "last_error", "next_attempt"))
-
-
-class Display(Protocol):
-    @property
-    def poll_s(self) -> float: ...
-
-    def show(self, glimpse: "OperationStatus") -> None: ...
-
-
-@dataclass(slots=True)
-class ChangeDisplay:
-    """A display that prints only changes."""
-
-    display: Display
-    last: "OperationStatus | None" = None
-
-    def show(self, glimpse: "OperationStatus") -> None:
-        self.last = glimpse
-        self.display.show(glimpse)
-
-    @property
-    def steps(self) -> list[Any]:
-        """The steps as JSON; a running step has its attempt."""
-        if not (self.last and self.last.progress):
-            return []
-        tried = {(each.pop("step"), each.pop("host")): each for each in attempts_json(self.last)}
-        return [
-            {**to_json_value(step), **tried.get((step.id, step.host), NO_ATTEMPT)}
-            for step in self.last.progress.steps
-        ]
-
-    @property
-    def where(self) -> list[str]:
-        return list(self.last.hold.where) if self.last and self.last.hold else []
-
-
-@dataclass(slots=True)
-class ByteRates:
-    """Transfer rates by node or store, from one heartbeat to the next."""
-
-    last: dict[str, tuple[float, int, float]] = field(default_factory=dict)
-
-    def doing(self, glimpse: "OperationStatus") -> "tuple[PlaceActivity, ...]":
-        from worker.cli.views.step_tree import PlaceActivity, parse_byte_count
-
-        out, now = [], time.time()
-        for each in glimpse.heard:
-            silent_s = max(0.0, now - each.at) if each.at else 0.0
-            wait_s = max(0.0, each.next_at - now) if each.next_at else 0.0
-            rate = self.rate(each.place, now, parse_byte_count(each.text))
-            out.append(PlaceActivity(each.place, each.text, each.attempt, silent_s, rate, each.failure, wait_s))
-        return tuple(out)
-
-    def rate(self, place: str, now: float, count: int | None) -> float:
-        if count is None:
-            self.last.pop(place, None)
-            return 0.0
-        before, counted, rate = self.last.get(place, (now, count, 0.0))
-        if count < counted:
-            before, counted, rate = now, count, 0.0
-        elif count > counted and now > before:
-            before, counted, rate = now, count, (count - counted) / (now - before)
-        self.last[place] = (before, counted, rate)
-        return rate
-
-
-@dataclass(slots=True)
-class SilentDisplay:
-    """The display for scripts: print only reasons for waiting, once each, on standard error."""
-
-    here: CliContext
-    notes: set[str] = field(default_factory=set)
-    # The end of an operation is reported at once; each query takes processor time from the daemon.
-    poll_s: float = 2.0
-
-    def show(self, glimpse: "OperationStatus") -> None:
-        for note in (glimpse.note, *format_notes(glimpse, self.here)):
-            if note and note not in self.notes:
-                self.notes.add(note)
-                print_warning(note)
+DISPLAY_POLL_S = 0.3
+SCRIPT_POLL_S = 2.0  # each query takes processor time from the daemon
 
 
 @dataclass(slots=True)
 class LineDisplay:
-    """The display without a terminal: a line when a step begins, ends or fails, and for every other note."""
+    """The display without a terminal: each line is printed once. Scripts get only the reasons for waiting."""
 
     here: CliContext
-    said: set[str] = field(default_factory=set)
-    poll_s: float = 0.3
+    output: OutputForm
+    printed_lines: set[str] = field(default_factory=set)
 
-    def show(self, glimpse: "OperationStatus") -> None:
-        for line in format_progress_lines(glimpse, self.here):
-            if line not in self.said:
-                self.said.add(line)
-                print_text(line)
+    def show_status(self, status: "OperationStatus") -> None:
+        if self.output is OutputForm.JSON:
+            self.print_new_lines((status.note, *format_notes(status, self.here.format_advice)), print_warning)
+        else:
+            self.print_new_lines(format_progress_lines(status, self.here.format_advice), print_text)
+
+    def print_new_lines(self, lines: Iterable[str], print_line: Callable[[str], None]) -> None:
+        for line in lines:
+            if line and line not in self.printed_lines:
+                self.printed_lines.add(line)
+                print_line(line)
+
+    def close(self) -> None:
+        """The lines stay as they are."""
 
 
 @dataclass(slots=True)
 class TreeDisplay:
-    """The display on a terminal: the step tree, redrawn in place."""
+    """The display on a terminal: the step tree, redrawn in place. It takes the terminal at the first status."""
 
-    here: CliContext
-    live: Any
-    expecting: Callable[[], dict[str, float]]
-    expected: dict[str, float] = field(default_factory=dict)
+    style: ViewStyle
+    live: "Live | None" = None
     rates: ByteRates = field(default_factory=ByteRates)
-    poll_s: float = 0.3
 
-    def show(self, glimpse: "OperationStatus") -> None:
-        from rich.text import Text
-
-        from worker.cli.views.step_tree import render_step_tree
-
-        view = self.view(glimpse)
-        text = render_step_tree(view, get_colours()) if view else glimpse.note or "…"
-        self.live.update(Text.from_ansi(prepare_for_terminal(text)), refresh=True)
-
-    def view(self, glimpse: "OperationStatus") -> "OperationView | None":
-        from worker.cli.views.step_tree import OperationView
-
-        if glimpse.progress is None:
-            return None
-        found, now = glimpse.found, time.time()
-        self.expected = self.expected or self.expecting()  # the plan is recorded a moment after the operation starts
-        over = glimpse.closed or glimpse.hold
-        footer = (
-            ""
-            if over
-            else "Ctrl-C only ends this display; the operation continues. To stop it: "
-            f"{self.here.format_advice(f'quorate cancel {found.operation}')}"
-        )
-        return OperationView(
-            heading=f"{found.kind.upper()} {found.cluster}  {found.operation}",
-            progress=glimpse.progress,
-            doing=self.rates.doing(glimpse),
-            expected=self.expected,
-            note="\n".join([*format_notes(glimpse, self.here), glimpse.note or footer]),
-            elapsed_s=now - found.began,
-            now=now,
-        )
-
-
-def format_progress_lines(glimpse: "OperationStatus", here: CliContext) -> Iterator[str]:
-    """Yield the notes about one status; the caller prints each of them only once."""
-    from worker.cli.views.step_tree import format_step_line
-
-    if progress := glimpse.progress:
-        yield from (format_step_line(progress, key) for key in dict.fromkeys(step.id for step in progress.steps))
-    yield from format_notes(glimpse, here)
-    if glimpse.note:
-        yield glimpse.note
-
-
-@asynccontextmanager
-async def open_operations(settings: "Settings") -> AsyncIterator["OperationsClient"]:
-    """Connect to the server. Temporal's library is loaded here, because it takes most of a command's start time."""
-    with gc_disabled():
-        from worker.runtime.operations_client import connect_operations as connected
-        from worker.runtime.operations_client import get_server_address
-    where = get_server_address(settings)
-    late = f"waiting for {f'Temporal at {where}' if where else 'the daemon, which is starting'}"
-    telling = asyncio.get_running_loop().call_later(LATE_S, print_warning, late)
-    try:
-        async with connected(settings) as client:
-            telling.cancel()
-            yield client
-    finally:
-        telling.cancel()
-
-
-@contextmanager
-def open_display(
-    here: CliContext, output: OutputForm, expecting: Callable[[], dict[str, float]]
-) -> Iterator[ChangeDisplay]:
-    if output is OutputForm.JSON:
-        yield ChangeDisplay(SilentDisplay(here))
-    elif not sys.stdout.isatty():
-        yield ChangeDisplay(LineDisplay(here))
-    else:
+    def show_status(self, status: "OperationStatus") -> None:
         from rich.console import Console
         from rich.live import Live
+        from rich.text import Text
 
-        with Live(console=Console(highlight=False), auto_refresh=False) as live:
-            yield ChangeDisplay(TreeDisplay(here, live, expecting))
+        if self.live is None:
+            self.live = Live(console=Console(highlight=False), auto_refresh=False)
+            self.live.start()
+        self.live.update(Text.from_ansi(prepare_for_terminal(self.render_status(status))), refresh=True)
 
+    def render_status(self, status: "OperationStatus") -> str:
+        if status.progress is None:
+            return status.note or "…"
+        run, now, format_advice = status.found, time.time(), self.style.format_advice
+        footer = ""
+        if not (status.closed or status.hold):
+            cancel_command = format_advice(advise("cancel", run.operation))
+            footer = f"Ctrl-C only ends this display; the operation continues. To stop it: {cancel_command}"
+        view = OperationView(
+            heading=f"{run.kind.upper()} {run.cluster}  {run.operation}",
+            progress=status.progress,
+            activities=self.rates.measure_activities(status),
+            expected=status.expected_s,
+            note="\n".join([*format_notes(status, format_advice), status.note or footer]),
+            elapsed_s=now - run.began,
+            now=now,
+        )
+        return render_step_tree(view, self.style.paint)
 
-def read_expected_times(settings: "Settings", operation: str) -> dict[str, float]:
-    """Return the usual duration of each step, if the plan is recorded on this machine."""
-    path = settings.operations / operation / "plan.json"
-    try:
-        steps = json.loads(path.read_text())["chosen"]["steps"]
-        return {step["key"]: step["expected_s"] for step in steps}
-    except (OSError, ValueError, KeyError, TypeError):
-        return {}
-
-
-async def wait_for_result(
-    operations: "OperationsClient", found: "OperationRun", patience_s: float, shown: ChangeDisplay
-) -> "RunbookResult":
-    """Wait for the result. Held and StillRunning leave the operation as it is."""
-    async for glimpse in operations.watch(found, patience_s, shown.display.poll_s):
-        shown.show(glimpse)
-    if shown.last and shown.last.hold and not shown.last.closed:
-        raise build_held_error(shown.last)
-    return await operations.result(found)
-
-
-def build_held_error(glimpse: "OperationStatus") -> Held:
-    assert glimpse.hold is not None
-    said = "\n".join((glimpse.hold.reason, *glimpse.hold.where, *glimpse.hold.notes))
-    return Held(f"held at step {glimpse.hold.step}: {said}", next=format_choices(glimpse))
+    def close(self) -> None:
+        if self.live:
+            self.live.stop()
 
 
 @dataclass(slots=True)
@@ -246,47 +106,70 @@ class OperationFollower:
 
     here: CliContext
     output: OutputForm
-    patience_s: float
+    timeout_s: float
     fields: dict[str, Any]
 
     def begin(self, settings: "Settings", kind: str, request: Any) -> "RunbookResult":
         """Start an operation, then wait for its end."""
-        return self.run(request.operation, self._begun(settings, kind, request))
+        return self.wait(request.operation, lambda waiting: run_operation(settings, kind, request, waiting))
 
     def follow(self, settings: "Settings", operation: str) -> "RunbookResult":
         """Wait for an operation that was started before."""
-        return self.run(operation, self._found(settings, operation))
+        return self.wait(operation, lambda waiting: follow_operation(settings, operation, waiting))
 
-    def run(self, operation: str, work: Coroutine[Any, Any, "RunbookResult"]) -> "RunbookResult":
-        """Wait for `work`. Ctrl-C does not stop the operation, and prints the command that follows it again."""
+    def wait(self, operation: str, service: Callable[[Waiting], Coroutine[Any, Any, T]]) -> T:
+        """Run a service that waits for the operation. After Ctrl-C, Detached says how to follow it again."""
+        is_script = self.output is OutputForm.JSON
+        is_tree = not is_script and sys.stdout.isatty()
+        display = TreeDisplay(self.here.style) if is_tree else LineDisplay(self.here, self.output)
+        last_status = None
+
+        def show_status(status: "OperationStatus") -> None:
+            nonlocal last_status
+            last_status = status
+            display.show_status(status)
+
+        waiting = Waiting(
+            self.timeout_s,
+            poll_s=SCRIPT_POLL_S if is_script else DISPLAY_POLL_S,
+            on_start=self.report_start,
+            on_status=show_status,
+            on_end=display.close,
+            warn=print_warning,
+        )
         try:
-            return asyncio.run(work)
+            return asyncio.run(service(waiting))
         except KeyboardInterrupt:
-            raise Detached(f"detached; {operation} continues", next=f"quorate watch {operation}") from None
+            raise Detached(f"detached; {operation} continues", next=advise("watch", operation)) from None
+        except (Held, StillRunning) as error:
+            if last_status:
+                self.fields |= (
+                    held_json(last_status) if isinstance(error, Held) else {"steps": steps_json(last_status)}
+                )
+            raise
 
-    async def _begun(self, settings: "Settings", kind: str, request: Any) -> "RunbookResult":
-        async with open_operations(settings) as client:
-            found = await client.begin(kind, request)
-            self.fields["operation"] = found.operation
-            if self.output is OutputForm.TABLE:
-                back = self.here.format_advice(f"quorate watch {found.operation}")
-                # The daemon has yet to admit the request, and may refuse it.
-                print_text(f"{found.operation} was sent to the daemon; to follow it again: {back}")
-            return await self._end(client, found, settings)
+    def report_start(self, run: "OperationRun") -> None:
+        self.fields["operation"] = run.operation
+        if self.output is OutputForm.TABLE:
+            watch_command = self.here.format_advice(advise("watch", run.operation))
+            print_text(f"{run.operation} was sent to the daemon; to follow it again: {watch_command}")
 
-    async def _found(self, settings: "Settings", operation: str) -> "RunbookResult":
-        async with open_operations(settings) as client:
-            return await self._end(client, await client.find(operation), settings)
 
-    async def _end(self, client: "OperationsClient", found: "OperationRun", settings: "Settings") -> "RunbookResult":
-        with open_display(self.here, self.output, lambda: read_expected_times(settings, found.operation)) as watched:
-            try:
-                return await wait_for_result(client, found, self.patience_s, watched)
-            except Held:
-                self.fields |= {"outcome": "held", "steps": watched.steps, "where": watched.where}
-                raise
-            except StillRunning as error:
-                self.fields["steps"] = watched.steps
-                if watched.last and watched.last.awaiting:
-                    error.advice = decode_advice(format_approval_command(watched.last.awaiting, found.operation))
-                raise
+def print_result(result: "RunbookResult", here: CliContext, output: OutputForm) -> int:
+    """Print the result, and return the exit code."""
+    data = result_json(result, here.format_advice)
+    if output is OutputForm.JSON:
+        print_json(data)
+    else:
+        print_text(render_result(result, here.style))
+        if data.get("error"):
+            print_warning(format_error_lines(data["error"]["message"], data["error"]["next"]))
+        elif data.get("next"):
+            print_text(f"next: {data['next']}")
+    return get_result_exit_code(result)
+
+
+def open_operations(settings: "Settings") -> Any:
+    from worker.service import server_query
+
+    return server_query.open_operations(settings, print_warning)

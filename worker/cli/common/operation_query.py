@@ -2,43 +2,39 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from worker.cli.common.context import CliContext, json_errors
-from worker.cli.common.follow import open_operations
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.service.json.steering import steering_json
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
-    from worker.runtime.operations_client import OperationRun, OperationsClient
+    from worker.service.steering import OperationControl
 
-from worker.cli.operations import T
+T = TypeVar("T")
 
 
 def run_steering_command(
-    here: CliContext,
-    operation: str,
-    send: "Callable[[OperationsClient, OperationRun], Awaitable[str]]",
-    output: OutputForm,
+    here: CliContext, operation: str, send: "Callable[[OperationControl], Awaitable[str]]", output: OutputForm
 ) -> int:
     """Send a command to the operation, then print what was sent and how to follow its effect."""
     with json_errors(here, output, {"operation": operation, "done": None}):
-        done = send_to_operation(here.settings(), operation, send)
-    following = here.format_advice(f"quorate watch {operation}")
+        effect = send_to_operation(here.settings(), operation, send)
+    data = steering_json(operation, effect, here.format_advice)
     if output is OutputForm.JSON:
-        print_json({"operation": operation, "done": done, "next": following})
+        print_json(data)
     else:
-        print_text(f"{operation}: {done}\nnext: {following}")
+        print_text(f"{operation}: {effect}\nnext: {data['next']}")
     return 0
 
 
-def send_to_operation(
-    settings: "Settings", operation: str, send: "Callable[[OperationsClient, OperationRun], Awaitable[T]]"
-) -> T:
+def send_to_operation(settings: "Settings", operation: str, send: "Callable[[OperationControl], Awaitable[T]]") -> T:
     """Find the operation, and send it a command."""
+    from worker.service.steering import control_operation
 
-    async def run() -> T:
-        async with open_operations(settings) as client:
-            return await send(client, await client.find(operation))
+    async def find_and_send() -> T:
+        async with control_operation(settings, operation, print_warning) as control:
+            return await send(control)
 
-    return asyncio.run(run())
+    return asyncio.run(find_and_send())

@@ -1,71 +1,75 @@
-"""Read the outcome of an operation from its record."""
+"""The record of an operation for people: its plan, its outcome and its audit trail."""
 
 from collections.abc import Iterator
+from textwrap import indent
 from typing import Any
 
-from quorate.errors import BadInput, Failed, QuorateError, list_error_kinds
-from worker.cli.common.context import CliContext
-from worker.cli.views.terminal import join_lines, mark_further_lines
-
-# Each of these fields is in the result of one kind of workflow; `steps` is in those of all that change nodes.
-RESULT_FIELDS = frozenset(
-    {"steps", "checks", "stored_bytes", "freed_bytes", "verified_bytes", "restored_bytes", "error"}
-)
-
-
-def is_done_by_command(outcome: dict[str, Any]) -> bool:
-    """Whether a command did the work itself, so that there is no workflow to watch."""
-    return not RESULT_FIELDS & outcome.keys()
-
-
-def read_recorded_result(outcome: dict[str, Any]) -> Any:
-    """Rebuild the recorded result; its fields tell its kind. A recorded error is raised again."""
-    from pydantic import TypeAdapter, ValidationError
-
-    from quorate.engine.operation import OperationResult
-    from quorate.runbooks.backup import BackupResult
-    from quorate.runbooks.drill import DrillResult
-    from quorate.runbooks.prove import ProveResult
-    from quorate.runbooks.prune import PruneResult
-    from quorate.runbooks.verify import VerifyResult
-
-    operation = outcome.get("operation")
-    if is_done_by_command(outcome):
-        raise BadInput(f"{operation} has already ended", next=f"quorate audit show {operation}")
-    if outcome.get("outcome") == "failed" and "checks" not in outcome:
-        raise build_recorded_error(outcome)
-    by_field: dict[str, Any] = {
-        "checks": DrillResult,
-        "stored_bytes": BackupResult,
-        "freed_bytes": PruneResult,
-        "verified_bytes": VerifyResult,
-        "restored_bytes": ProveResult,
-    }
-    kind = next((kind for field, kind in by_field.items() if field in outcome), OperationResult)
-    try:
-        return TypeAdapter(kind).validate_python(outcome)
-    except ValidationError as error:
-        raise BadInput(f"the record of {operation} is invalid: {error.errors()[0]['msg']}") from error
+from quorate.advice import advise
+from quorate.engine.operation import OperationResult
+from quorate.engine.plan import Plan
+from quorate.errors import QuorateError
+from quorate.text.control_characters import show_on_one_line
+from quorate.text.quantities import format_seconds
+from quorate.text.step_titles import reword_step_title
+from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.plan import render_plan
+from worker.cli.views.results import render_operation_result, render_result
+from worker.cli.views.terminal import format_error_lines, join_lines, mark_further_lines
+from worker.service.record_lookup import compute_plan_digest
+from worker.service.results import advise_after_failure, is_done_by_command, read_recorded_result
+from worker.state.operation_record import OperationRecord, read_plan
 
 
-def build_recorded_error(outcome: dict[str, Any]) -> QuorateError:
-    """Rebuild the error that ended the operation, with its original kind."""
-    operation, error = outcome.get("operation"), outcome.get("error") or {}
-    kind = {each.kind: each for each in list_error_kinds()}.get(error.get("kind", ""), Failed)
-    said = error.get("message", "no reason is on record")
-    return kind(f"{operation} failed: {said}", next=f"quorate operations show {operation}")
+def render_record(record: OperationRecord, style: ViewStyle) -> str:
+    lines = [f"{style.paint(record.operation, 'bold')}  {record.where}"]
+    plan, stored_plan, outcome = read_plan(record), record.plan or {}, record.outcome
+    if plan and not outcome:  # a person who is asked for approval has to read all of it
+        lines.append(f"\n{render_plan(plan, style)}\n")
+    elif choices := stored_plan.get("chosen"):
+        source = f" from {choices['snapshot']['id']}" if choices["snapshot"]["id"] else ""
+        lines.append(f"{choices['runbook']} of {choices['cluster']}{source}, digest {compute_plan_digest(record)}")
+        lines += [f"  lost: {show_on_one_line(each)}" for each in stored_plan.get("losses", [])]
+    if outcome:
+        lines += format_outcome(outcome, plan, style)
+    else:
+        watch_command = style.format_advice(advise("watch", record.operation))
+        lines.append(f"no outcome is on record: it still runs, or was lost; {watch_command}")
+    count = sum(map(len, record.chains.values()))
+    lines.append(f"audit: {count} records; {style.format_advice(advise('audit verify', record.operation))}")
+    return "\n".join(lines)
 
 
-def format_recorded_outcome(outcome: dict[str, Any], here: CliContext) -> str:
+def format_outcome(outcome: dict[str, Any], plan: Plan | None, style: ViewStyle) -> Iterator[str]:
+    if "note" in outcome:
+        yield show_on_one_line(f"{outcome['outcome']}  {outcome['cluster']}: {outcome['note']}")
+    if "steps" in outcome:
+        yield from format_result_and_steps(read_recorded_result(outcome), plan, style)
+    elif "note" not in outcome:
+        yield format_stepless_outcome(outcome, style)
+
+
+def format_result_and_steps(result: OperationResult, plan: Plan | None, style: ViewStyle) -> Iterator[str]:
+    yield render_operation_result(result, style)
+    titles = {step.key: reword_step_title(step.title) for step in plan.chosen.steps} if plan else {}
+    titles |= {f"undo-{key}": f"Undo: {title}" for key, title in titles.items()}
+    rows = [
+        [step.id, step.host, step.state, format_seconds(step.duration_s or 0), titles.get(step.id, "")]
+        for step in result.steps
+    ]
+    yield format_table([["STEP", "HOST", "STATE", "TOOK", "WHAT"], *rows], "  ")
+    if result.error:
+        next_command = style.format_advice(advise_after_failure(result))
+        yield indent(format_error_lines(result.error.message, next_command), "  ")
+
+
+def format_stepless_outcome(outcome: dict[str, Any], style: ViewStyle) -> str:
     """Describe for people how an operation without recorded steps ended."""
-    from worker.cli.views.results import convert_result
-
     if is_done_by_command(outcome):
         return join_lines(
             (f"{outcome['outcome']}  {outcome.get('cluster') or ''}".rstrip(), *format_outcome_fields(outcome))
         )
     try:
-        return convert_result(read_recorded_result(outcome), here)[1]
+        return render_result(read_recorded_result(outcome), style)
     except QuorateError as error:
         return mark_further_lines(str(error))
 

@@ -1,18 +1,20 @@
-"""Outcomes of operations: one object for scripts, a few lines for people, one exit code for both."""
+"""The result of an operation, in a few lines for people.
 
+Commands import this module before they start an operation, so what only one kind of result needs is imported late.
+"""
+
+from collections.abc import Callable, Iterator
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
-from quorate.runbooks import get_exit_code, get_result_runbook
-from worker.cli.common.context import CliContext
-from worker.cli.common.output import OutputForm, get_colours, print_json, print_text, print_warning
-from worker.cli.views.terminal import format_error_lines, join_lines
-from worker.service.exit_codes import FINDINGS, NOT_APPROVED
-from worker.service.json.values import to_json_value
+from quorate.advice import advise
+from quorate.runbooks import get_result_runbook
+from quorate.text.quantities import format_seconds, format_size
+from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.terminal import join_lines
+from worker.service.results import get_operation_kind, is_restore
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from quorate.engine.operation import OperationResult
     from quorate.engine.runbook import RunbookResult
     from quorate.runbooks.backup import BackupResult
@@ -21,105 +23,28 @@ if TYPE_CHECKING:
     from quorate.runbooks.prune import PruneResult
     from quorate.runbooks.verify import VerifyResult
 
-DATA_FIELDS = (
-    "snapshot",
-    "revision",
-    "served_revision",
-    "outage_s",
-    "api_outage_s",
-    "cluster_id",
-    "previous_cluster_id",
-    "previous_id_from_snapshot",
-    "differences",
-    "undiffered",
-)
 NO_USABLE_BACKUP = "there is no usable backup"
 NO_DIFFERENCES = "none between the restored keys and those of the newest member that answered before"
 SUBJECT_WIDTH_MAX = 28  # one long name of a kind does not push all other lines to the right
 
 
-def print_result(result: "RunbookResult", here: CliContext, output: OutputForm) -> int:
-    """Print the result, and return the exit code."""
-    code, text, data = convert_result(result, here)
-    if output is OutputForm.JSON:
-        print_json(data)
-    else:
-        print_text(text)
-        if data.get("error"):
-            print_warning(format_error_lines(data["error"]["message"], data["error"]["next"]))
-        elif data.get("next"):
-            print_text(f"next: {data['next']}")
-    return code
+def render_result(result: "RunbookResult", style: ViewStyle) -> str:
+    """Render any result. It is recognized by its class name: an import would load every runbook."""
+    renderers: dict[str, Callable[[Any, ViewStyle], str]] = {
+        "BackupResult": render_backup_result,
+        "PruneResult": render_prune_result,
+        "VerifyResult": render_verify_result,
+        "ProveResult": render_prove_result,
+        "DrillResult": render_drill_result,
+    }
+    return renderers.get(type(result).__name__, render_operation_result)(result, style)
 
 
-def convert_result(result: Any, here: CliContext) -> tuple[int, str, dict[str, Any]]:
-    """Return exit code, text and object.
-
-    The result is recognized by its class name: an import would load every runbook.
-    """
-    code = get_exit_code(result)
-    match type(result).__name__:
-        case "BackupResult":
-            return code, render_backup_result(result), to_json_value(result)
-        case "PruneResult":
-            return code, render_prune_result(result), to_json_value(result)
-        case "VerifyResult":
-            return code, render_verify_result(result), to_json_value(result)
-        case "ProveResult":
-            return code, render_prove_result(result), to_json_value(result)
-        case "DrillResult":
-            return code, render_drill_result(result, here), to_json_value(result)
-    if result.error and result.error.kind == "not-approved":
-        code = NOT_APPROVED
-    return code, render_restore_result(result, here), restore_json(result, here)
-
-
-def restore_json(result: "OperationResult", here: CliContext) -> dict[str, Any]:
-    """Build the object of any runbook that changes nodes. Fields about data are left out where none is moved."""
-    data: dict[str, Any] = to_json_value(result)
+def render_operation_result(result: "OperationResult", style: ViewStyle) -> str:
+    lines = [f"{style.paint.state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
     if not is_restore(result.operation):
-        promised = get_result_runbook(result).json_fields
-        data = {key: value for key, value in data.items() if key not in DATA_FIELDS or key in promised}
-    if not data["member"]:
-        del data["member"]
-    for each in (*data["worse"], *data["starting"]):
-        each["next"] = here.format_advice(each["next"])
-        del each["detail"]
-    if following := data.pop("next"):
-        data["next"] = here.format_advice(following)
-    if result.error:
-        following = here.format_advice(result.error.next or find_following_command(result))
-        data["error"] = {"kind": result.error.kind, "message": result.error.message, "next": following}
-    return data
-
-
-def get_operation_kind(operation: str) -> str:
-    return operation.rpartition("-")[0]
-
-
-def is_restore(operation: str) -> bool:
-    return get_operation_kind(operation) == "restore"
-
-
-def find_following_command(result: "OperationResult") -> str:
-    """Suggest a next command if the error has none."""
-    cluster = result.snapshot.partition("/")[0]
-    if result.outcome == "held":
-        page = f"quorate page steps/{get_operation_kind(result.operation)}"
-        return f"quorate audit show {result.operation}  # the commands that ran; then by hand: {page}"
-    if result.error and result.error.kind == "not-approved" and cluster:
-        return f"quorate plan restore {cluster}"
-    return f"quorate inspect {cluster}" if "/" in result.snapshot else "quorate"
-
-
-def render_restore_result(result: "OperationResult", here: CliContext) -> str:
-    from quorate.text.quantities import format_seconds
-
-    colour = get_colours()
-    lines = [f"{colour.state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
-    if not is_restore(result.operation):
-        lines = [f"{colour.state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
-    lines += format_regressions(result, here)
+        lines = [f"{style.paint.state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
+    lines += format_regressions(result, style)
     if result.served_revision is not None:
         lines.append(
             f"  revision     {result.revision} restored; the cluster continues from {result.served_revision}"
@@ -146,7 +71,7 @@ def render_restore_result(result: "OperationResult", here: CliContext) -> str:
             "  backup       The newest backup is degraded, because one member alone gave it. Take a new one."
         )
     lines.append(f"  {explain_outcome(result)}")
-    lines.append(f"  audit trail  {here.format_advice(f'quorate audit show {result.operation}')}")
+    lines.append(f"  audit trail  {style.format_advice(advise('audit show', result.operation))}")
     return join_lines(lines)
 
 
@@ -165,15 +90,14 @@ def describe_comparison_gap(gap: str) -> str:
     return f"{reason} ({times[when]})" if when in times else gap
 
 
-def format_regressions(result: "OperationResult", here: CliContext) -> "Iterator[str]":
+def format_regressions(result: "OperationResult", style: ViewStyle) -> Iterator[str]:
     """Yield what is worse than before. Lines that have the same command share it."""
-    colour = get_colours()
-    for command, same in groupby(result.worse, key=lambda each: each.next):
-        yield from (f"  {colour('WORSE', 'red')}        {each.message}" for each in same)
-        yield f"               next: {colour(here.format_advice(command), 'bold')}"
+    for advice, regressions in groupby(result.worse, key=lambda each: each.advice):
+        yield from (f"  {style.paint('WORSE', 'red')}        {each.message}" for each in regressions)
+        yield f"               next: {style.paint(style.format_advice(advice), 'bold')}"
 
 
-def format_differences(result: "OperationResult") -> "Iterator[str]":
+def format_differences(result: "OperationResult") -> Iterator[str]:
     """Yield what the restore removed, brought back and reverted, by kind; nothing if the restore ended earlier."""
     from quorate.etcd.difference_text import describe_changed_kinds, summarize_routine_changes
 
@@ -195,13 +119,11 @@ def explain_outcome(result: "OperationResult") -> str:
     return f"{sentence} But see what is WORSE, above." if result.worse and not result.error else sentence
 
 
-def render_backup_result(result: "BackupResult") -> str:
-    from quorate.text.quantities import format_seconds, format_size
-
+def render_backup_result(result: "BackupResult", style: ViewStyle) -> str:
     source = "a file" if get_operation_kind(result.operation) == "import" else result.member or "a member"
     sizes = f"{format_size(result.size_bytes)} from {source}, {format_size(result.stored_bytes)} stored"
     lines = [
-        f"{get_colours().state(result.outcome)}  {result.snapshot}",
+        f"{style.paint.state(result.outcome)}  {result.snapshot}",
         f"  revision {result.revision}, {sizes}, took {format_seconds(result.duration_s)}",
         f"  sha256   {result.sha256}",
     ]
@@ -209,11 +131,9 @@ def render_backup_result(result: "BackupResult") -> str:
     return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
 
 
-def render_prune_result(result: "PruneResult") -> str:
-    from quorate.text.quantities import format_size
-
-    counted = f"{len(result.removed)} removed, {result.kept} kept, {format_size(result.freed_bytes)} freed"
-    lines = [f"{get_colours().state(result.outcome)}  {result.operation}", f"  backups  {counted}"]
+def render_prune_result(result: "PruneResult", style: ViewStyle) -> str:
+    counts = f"{len(result.removed)} removed, {result.kept} kept, {format_size(result.freed_bytes)} freed"
+    lines = [f"{style.paint.state(result.outcome)}  {result.operation}", f"  backups  {counts}"]
     lines += [
         f"  stray    {each} removed: left by a dead attempt or an interrupted removal" for each in result.strays
     ]
@@ -221,24 +141,21 @@ def render_prune_result(result: "PruneResult") -> str:
     return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
 
 
-def render_verify_result(result: "VerifyResult") -> str:
-    from quorate.text.quantities import format_size
-
-    sound, bad = len(result.verified), len(result.quarantined)
-    counted = f"{sound} sound, {bad} quarantined, {format_size(result.verified_bytes)} read"
-    if not (sound or bad or result.findings):
-        counted = "none was due; `--all` verifies them all again"
-    lines = [f"{get_colours().state(result.outcome)}  {result.operation}", f"  backups  {counted}"]
+def render_verify_result(result: "VerifyResult", style: ViewStyle) -> str:
+    sound, quarantined = len(result.verified), len(result.quarantined)
+    counts = f"{sound} sound, {quarantined} quarantined, {format_size(result.verified_bytes)} read"
+    if not (sound or quarantined or result.findings):
+        counts = "none was due; `--all` verifies them all again"
+    lines = [f"{style.paint.state(result.outcome)}  {result.operation}", f"  backups  {counts}"]
     lines += [f"  newest   {result.newest or NO_USABLE_BACKUP}"]
     lines += [f"  finding  {each}" for each in result.findings]
     return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
 
 
-def render_prove_result(result: "ProveResult") -> str:
+def render_prove_result(result: "ProveResult", style: ViewStyle) -> str:
     from quorate.sandbox.wording import describe_proof_facts
-    from quorate.text.quantities import format_seconds, format_size
 
-    heading = f"{get_colours().state(result.outcome)}  {result.snapshot or result.operation}"
+    heading = f"{style.paint.state(result.outcome)}  {result.snapshot or result.operation}"
     rows: list[tuple[str, str]] = []
     if result.snapshot:
         rows += [
@@ -252,13 +169,9 @@ def render_prove_result(result: "ProveResult") -> str:
     return join_lines([heading, *(f"  {label}: {text}" for label, text in rows)])
 
 
-def render_drill_result(result: "DrillResult", here: CliContext) -> str:
+def render_drill_result(result: "DrillResult", style: ViewStyle) -> str:
     """Render the verdict, the recovery times, the results of the checks, and what is left to do."""
-    from quorate.text.quantities import format_seconds
-    from worker.cli.views.format import format_table
-
-    colour = get_colours()
-    lines = [f"{colour.state(result.outcome)}  {result.scenario} on {result.cluster}  {result.operation}"]
+    lines = [f"{style.paint.state(result.outcome)}  {result.scenario} on {result.cluster}  {result.operation}"]
     lines += list(format_objectives(result))
     if result.probed:
         lines += [
@@ -267,16 +180,16 @@ def render_drill_result(result: "DrillResult", here: CliContext) -> str:
             for each in result.probed.tries
         ]
     marks = {True: "ok", False: "FAIL", None: "?"}
-    rows = [[colour.state(marks[each.passed]), each.id, each.observed] for each in result.checks]
+    rows = [[style.paint.state(marks[each.passed]), each.id, each.observed] for each in result.checks]
     lines += ["", format_table([["", "CHECK", "OBSERVED"], *rows]), ""]
     lines += [f"  finding  {each}" for each in result.findings]
     lines += [f"  ran      {each}" for each in result.operations]
     lines += [f"  took     {format_seconds(result.duration_s)}"]
-    lines += [f"  report   {here.format_advice(f'quorate report {result.operation}')}"]
+    lines += [f"  report   {style.format_advice(advise('report', result.operation))}"]
     return "\n".join(lines)
 
 
-def format_objectives(result: "DrillResult") -> "Iterator[str]":
+def format_objectives(result: "DrillResult") -> Iterator[str]:
     """Compare the result with the objectives. A drill that failed, or was stopped, proves none."""
     from quorate.engine.recovery_times import DrillVerdict
 
@@ -288,11 +201,17 @@ def format_objectives(result: "DrillResult") -> "Iterator[str]":
         f"of {format_optional_duration(result.rto_objective_s)}"
     )
     if result.lost.most_s is not None:
-        lost = f"{format_optional_duration(result.lost.least_s)} to {format_optional_duration(result.lost.most_s)}"
-        yield f"  RPO      {lost} of {format_optional_duration(result.rpo_objective_s)}"
+        data_loss = (
+            f"{format_optional_duration(result.lost.least_s)} to {format_optional_duration(result.lost.most_s)}"
+        )
+        yield f"  RPO      {data_loss} of {format_optional_duration(result.rpo_objective_s)}"
 
 
 def format_optional_duration(seconds: float | None) -> str:
-    from quorate.text.quantities import format_seconds
-
     return "-" if seconds is None else format_seconds(seconds)
+
+
+def print_result(result: Any, here: Any, output: Any) -> int:
+    from worker.cli.common import follow
+
+    return follow.print_result(result, here, output)

@@ -1,16 +1,19 @@
 """The steps of a running operation: as a tree that is redrawn, or as one line for each step."""
 
-import re
+import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
-from quorate.engine.operation import OperationProgress, StepRecord
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_clock, format_seconds, format_size
 from quorate.text.step_titles import reword_step_title
 from worker.cli.views.format import TextColours
+from worker.service.open_operation import parse_byte_count
 
-BYTE_COUNT = re.compile(r"^(\d+) (bytes|MiB) ")
+if TYPE_CHECKING:
+    from quorate.engine.operation import OperationProgress, StepRecord
+    from worker.runtime.operations_client import OperationStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,9 +29,9 @@ class PlaceActivity:
     next_try_s: float = 0.0
 
     def __str__(self) -> str:
-        counted = parse_byte_count(self.text)
+        size_bytes = parse_byte_count(self.text)
         parts = [
-            self.text if counted is None else f"{format_size(counted)} {self.text.split(' ', 2)[2]}",
+            self.text if size_bytes is None else f"{format_size(size_bytes)} {self.text.split(' ', 2)[2]}",
             f"{format_size(self.rate)}/s" if self.rate else "",
             f"attempt {self.attempt}" if self.attempt > 1 else "",
             f"no news for {format_seconds(self.silent_s)}" if self.silent_s > 3 else "",
@@ -38,10 +41,35 @@ class PlaceActivity:
         return show_on_one_line(" · ".join(part for part in parts if part))
 
 
-def parse_byte_count(text: str) -> int | None:
-    """Parse `12 MiB stored` or `12582912 bytes sent`; None if a heartbeat has no byte count."""
-    found = BYTE_COUNT.match(text)
-    return int(found[1]) << (20 if found[2] == "MiB" else 0) if found else None
+@dataclass(slots=True)
+class ByteRates:
+    """Transfer rates by node or store, from one heartbeat to the next."""
+
+    samples: dict[str, tuple[float, int, float]] = field(default_factory=dict)  # time, byte count and rate
+
+    def measure_activities(self, status: "OperationStatus") -> tuple[PlaceActivity, ...]:
+        activities, now = [], time.time()
+        for each in status.heard:
+            silent_s = max(0.0, now - each.heartbeat_at) if each.heartbeat_at else 0.0
+            wait_s = max(0.0, each.next_at - now) if each.next_at else 0.0
+            rate = self.update_rate(each.place, now, parse_byte_count(each.text))
+            activities.append(
+                PlaceActivity(each.place, each.text, each.attempt, silent_s, rate, each.failure, wait_s)
+            )
+        return tuple(activities)
+
+    def update_rate(self, place: str, now: float, count: int | None) -> float:
+        """Note the byte count, and return the rate since the count last changed."""
+        if count is None:
+            self.samples.pop(place, None)
+            return 0.0
+        last_time, last_count, rate = self.samples.get(place, (now, count, 0.0))
+        if count < last_count:
+            last_time, last_count, rate = now, count, 0.0
+        elif count > last_count and now > last_time:
+            last_time, last_count, rate = now, count, (count - last_count) / (now - last_time)
+        self.samples[place] = (last_time, last_count, rate)
+        return rate
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +77,8 @@ class OperationView:
     """The state of an operation at one moment, as it is displayed."""
 
     heading: str
-    progress: OperationProgress
-    doing: tuple[PlaceActivity, ...] = ()
+    progress: "OperationProgress"
+    activities: tuple[PlaceActivity, ...] = ()
     expected: dict[str, float] | None = None
     note: str = ""
     elapsed_s: float = 0.0
@@ -75,57 +103,57 @@ def render_step_tree(view: OperationView, paint: TextColours) -> str:
 
 
 def render_step(view: OperationView, paint: TextColours, number: int, key: str) -> list[str]:
-    here = [step for step in view.progress.steps if step.id == key]
-    state = combine_states(here)
+    records = [step for step in view.progress.steps if step.id == key]
+    state = combine_states(records)
     colour = {"done": "green", "running": "cyan", "failed": "red", "skipped": "yellow", "pending": "dim"}[state]
     text = (
         f"  {STATE_MARKS[state]} {number:>2} {get_step_title(view.progress, key):<52} "
-        f"{format_step_time(view, here, key):<22}"
+        f"{format_step_time(view, records, key):<22}"
     )
     lines = [paint(text.rstrip(), colour)]
     if state == "running":
-        heard = {each.host: each for each in view.doing}
-        places = [step.host for step in here if step.state != "done"]
-        lines += [f"       {place}  {str(heard.get(place, '')) or 'running'}" for place in places]
+        activities = {each.host: each for each in view.activities}
+        places = [step.host for step in records if step.state != "done"]
+        lines += [f"       {place}  {str(activities.get(place, '')) or 'running'}" for place in places]
     return lines
 
 
-def combine_states(steps: Sequence[StepRecord]) -> str:
+def combine_states(steps: Sequence["StepRecord"]) -> str:
     states = {step.state for step in steps}
     return next((state for state in ("failed", "running", "skipped", "done") if state in states), "pending")
 
 
-def get_step_title(progress: OperationProgress, key: str) -> str:
+def get_step_title(progress: "OperationProgress", key: str) -> str:
     """Return the title of a step as it is printed."""
     if key.startswith("undo-"):
         return reword_step_title(f"Undo: {progress.titles.get(key.removeprefix('undo-'), key)}")
     return reword_step_title(progress.titles.get(key, progress.title))
 
 
-def name_step_and_hosts(progress: OperationProgress, key: str, hosts: Sequence[str]) -> str:
+def name_step_and_hosts(progress: "OperationProgress", key: str, hosts: Sequence[str]) -> str:
     """Return a step's title with its hosts, unless it names them already or the step runs on no single host."""
-    title, listed = get_step_title(progress, key), ", ".join(hosts)
-    is_named = title.endswith(f": {listed}") or (listed == "sandbox" and listed in title.split())
-    return title if is_named or listed == "cluster" else f"{title} ({listed})"
+    title, host_list = get_step_title(progress, key), ", ".join(hosts)
+    is_named = title.endswith(f": {host_list}") or (host_list == "sandbox" and host_list in title.split())
+    return title if is_named or host_list == "cluster" else f"{title} ({host_list})"
 
 
-def format_step_line(progress: OperationProgress, key: str) -> str:
+def format_step_line(progress: "OperationProgress", key: str) -> str:
     """Show the state of a step in one line, with its duration when it is done."""
     steps = [step for step in progress.steps if step.id == key]
     state = combine_states(steps)
     hosts = sorted(step.host for step in steps if state != "failed" or step.state == "failed")
     durations = [step.duration_s for step in steps if step.duration_s is not None]
-    took = f", {format_seconds(max(durations))}" if state == "done" and durations else ""
-    return f"{state:<8} {name_step_and_hosts(progress, key, hosts)}{took}"
+    duration = f", {format_seconds(max(durations))}" if state == "done" and durations else ""
+    return f"{state:<8} {name_step_and_hosts(progress, key, hosts)}{duration}"
 
 
-def format_step_time(view: OperationView, steps: Sequence[StepRecord], key: str) -> str:
+def format_step_time(view: OperationView, steps: Sequence["StepRecord"], key: str) -> str:
     """Show the duration of a finished step; for a running one the time so far and the expected time."""
     expected = (view.expected or {}).get(key)
-    usual = f" (expected {format_seconds(expected)})" if expected else ""
+    expectation = f" (expected {format_seconds(expected)})" if expected else ""
     if not steps:
-        return usual.strip(" ()")
+        return expectation.strip(" ()")
     if any(step.state == "running" for step in steps):
-        began = min(step.started or view.now for step in steps)
-        return f"{format_clock(view.now - began)}{usual}"
+        started_at = min(step.started or view.now for step in steps)
+        return f"{format_clock(view.now - started_at)}{expectation}"
     return format_seconds(max(step.duration_s or 0 for step in steps))

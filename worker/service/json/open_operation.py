@@ -4,6 +4,8 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat
+from quorate.runbooks import get_runbook
+from worker.service.json.values import to_json_value
 from worker.service.open_operation import advise_approval, find_running_step, get_awaited_answer
 
 if TYPE_CHECKING:
@@ -11,11 +13,12 @@ if TYPE_CHECKING:
     from worker.runtime.operations_client import OperationStatus
 
 UTC_TIME = "%Y-%m-%dT%H:%M:%SZ"
+NO_ATTEMPT = dict.fromkeys(("attempt", "last_error", "next_attempt"))
 
 
 def open_operation_json(status: "OperationStatus", format_advice: AdviceFormat) -> dict[str, Any]:
     """The fields of a running operation, in addition to its `state`. A drill shows those of its child."""
-    active = status.inner or status
+    active = status.child or status
     awaiting = active.awaiting
     return {
         "waits_for": get_awaited_answer(status) or None,
@@ -26,7 +29,7 @@ def open_operation_json(status: "OperationStatus", format_advice: AdviceFormat) 
 
 def approval_json(awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat) -> dict[str, Any]:
     """The approval that an operation waits for."""
-    from quorate.engine.approval import format_expiry  # few operations wait, and the module loads signatures
+    from quorate.engine.approval import format_expiry  # it would delay the start of an operation
 
     return {
         "digest": awaiting.digest,
@@ -38,6 +41,23 @@ def approval_json(awaiting: "AwaitedApproval", operation: str, format_advice: Ad
         "reason": awaiting.reason or None,
         "command": format_advice(advise_approval(awaiting, operation)),
     }
+
+
+def unknown_result_json(operation: str | None) -> dict[str, Any]:
+    """The fields of a result, for an operation of any kind that has given none."""
+    return {**get_runbook("restore").empty_result(), "steps": [], "operation": operation}
+
+
+def held_json(status: "OperationStatus") -> dict[str, Any]:
+    """The fields that a held operation has in place of a result."""
+    return {"outcome": "held", "steps": steps_json(status), "where": list(status.hold.where) if status.hold else []}
+
+
+def steps_json(status: "OperationStatus") -> list[dict[str, Any]]:
+    """The steps so far. A running step has its attempt."""
+    attempts = {(each.pop("step"), each.pop("host")): each for each in attempts_json(status)}
+    steps = status.progress.steps if status.progress else ()
+    return [{**to_json_value(step), **attempts.get((step.id, step.host), NO_ATTEMPT)} for step in steps]
 
 
 def attempts_json(status: "OperationStatus") -> list[dict[str, Any]]:

@@ -1,0 +1,170 @@
+"""Show the progress of work that a command does itself, in the same form as the progress of an operation."""
+
+import sys
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+from quorate.engine.operation import OperationProgress, StepRecord
+from worker.cli.common.output import OutputForm, get_colours, print_text, print_warning
+from worker.cli.views.format import TextColours
+from worker.cli.views.step_tree import (
+    ByteRates,
+    OperationView,
+    PlaceActivity,
+    format_step_line,
+    name_step_and_hosts,
+    render_step_tree,
+)
+from worker.cli.views.terminal import prepare_for_terminal
+from worker.service.open_operation import parse_byte_count
+
+if TYPE_CHECKING:
+    from rich.text import Text
+
+REPEAT_S = 10.0  # without a terminal, a running step is reported again after this time
+RATE_WINDOW_S = 0.5  # a rate between two single chunks would jump
+
+
+@dataclass(slots=True)
+class LocalProgress:
+    """The steps of one command. This class only records them, which is all that `-o json` needs.
+
+    `titles` has every step by its key, in order. `place` is the store or the node that the steps work with.
+    """
+
+    heading: str
+    titles: Mapping[str, str]
+    place: str
+    steps: tuple[StepRecord, ...] = ()
+    activity: PlaceActivity | None = None
+    note: str = ""
+    started_at: float = field(default_factory=time.time)
+    rates: ByteRates = field(default_factory=ByteRates)
+    rate_updated_at: float = 0.0
+    lock: threading.Lock = field(default_factory=threading.Lock)
+
+    @contextmanager
+    def track_step(self, key: str) -> Iterator[None]:
+        """Record a step as running, and then as done or failed."""
+        earlier_steps, started_at, state = self.steps, time.time(), "failed"
+        step = StepRecord(key, self.place, "running", started_at)
+        self.steps, self.activity, self.rates = (*earlier_steps, step), None, ByteRates()
+        self.show_step()
+        try:
+            yield
+            state = "done"
+        finally:
+            step = replace(step, state=state, duration_s=time.time() - started_at)
+            self.steps, self.note = (*earlier_steps, step), ""
+            self.show_step()
+
+    def report_activity(self, text: str) -> None:
+        """Record what the running step does, such as `12 MiB read`. Any thread may call this.
+
+        Compressed and plain bytes of one stream are reported in turns. Only the larger count is kept.
+        """
+        with self.lock:
+            now, count, previous = time.time(), parse_byte_count(text), self.activity
+            if not text or count == 0 or (previous and (count or 0) < (parse_byte_count(previous.text) or 0)):
+                return
+            rate = previous.rate if previous else 0.0
+            if now - self.rate_updated_at >= RATE_WINDOW_S:
+                rate, self.rate_updated_at = self.rates.update_rate(self.place, now, count), now
+            self.activity = PlaceActivity(self.place, text, attempt=1, silent_s=0.0, rate=rate)
+            self.show_activity()
+
+    def count_bytes(self, pieces: Iterator[bytes], verb: str) -> Iterator[bytes]:
+        """Pass the pieces on, and report how many bytes have passed."""
+        size_bytes = 0
+        for piece in pieces:
+            yield piece
+            size_bytes += len(piece)
+            self.report_activity(f"{size_bytes} bytes {verb}")
+
+    def show_note(self, note: str) -> None:
+        """Say why the running step waits."""
+        print_warning(note)
+
+    def show_step(self) -> None:
+        """Show that a step has begun or ended."""
+
+    def show_activity(self) -> None:
+        """Show that the running step has reported something."""
+
+    def build_progress(self) -> OperationProgress:
+        steps = self.steps
+        is_done = sum(step.state == "done" for step in steps) == len(self.titles)
+        phase = "failed" if any(step.state == "failed" for step in steps) else "done" if is_done else "running"
+        return OperationProgress("", phase, "", steps, dict(self.titles))
+
+
+@dataclass(slots=True)
+class LineProgress(LocalProgress):
+    """The display without a terminal: a line when a step begins or ends, and at intervals while it runs."""
+
+    printed_at: float = 0.0
+
+    def show_step(self) -> None:
+        step, activity = self.steps[-1], self.activity
+        line = format_step_line(self.build_progress(), step.id)
+        amount = f", {replace(activity, rate=0.0)}" if activity and parse_byte_count(activity.text) else ""
+        self.printed_at = time.monotonic()
+        print_progress_line(line + amount)
+
+    def show_activity(self) -> None:
+        if self.steps and self.steps[-1].state == "running" and time.monotonic() - self.printed_at >= REPEAT_S:
+            self.printed_at = time.monotonic()
+            title = name_step_and_hosts(self.build_progress(), self.steps[-1].id, [self.place])
+            print_progress_line(f"running  {title}: {self.activity}")
+
+
+def print_progress_line(line: str) -> None:
+    """Print a line. If nobody reads the output any more, the work and its clean-up still continue."""
+    with suppress(OSError):
+        print_text(line)
+
+
+@dataclass(slots=True)
+class TreeProgress(LocalProgress):
+    """The display on a terminal: the step tree, which a thread redraws in place."""
+
+    colours: TextColours = field(default_factory=get_colours)
+
+    def show_note(self, note: str) -> None:
+        self.note = note
+
+    def render_tree(self) -> "Text":
+        from rich.text import Text
+
+        now, activity = time.time(), self.activity
+        view = OperationView(
+            heading=self.heading,
+            progress=self.build_progress(),
+            activities=(activity,) if activity else (),
+            note=self.note,
+            elapsed_s=now - self.started_at,
+            now=now,
+        )
+        return Text.from_ansi(prepare_for_terminal(render_step_tree(view, self.colours)))
+
+
+@contextmanager
+def open_local_progress(
+    output: OutputForm, *, heading: str, titles: Mapping[str, str], place: str
+) -> Iterator[LocalProgress]:
+    """Choose the display as an operation does: none for JSON, lines without a terminal, and else the tree."""
+    if output is OutputForm.JSON:
+        yield LocalProgress(heading, titles, place)
+    elif not sys.stdout.isatty():
+        yield LineProgress(heading, titles, place)
+    else:
+        from rich.console import Console
+        from rich.live import Live
+
+        progress = TreeProgress(heading, titles, place)
+        with Live(console=Console(highlight=False), get_renderable=progress.render_tree):
+            yield progress

@@ -1,0 +1,47 @@
+"""The table of `quorate operations ls`."""
+
+import calendar
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from quorate.advice import AdviceFormat
+from quorate.text.quantities import format_seconds
+from worker.cli.views.format import format_table
+from worker.cli.views.open_operation import format_waiting
+from worker.service.json.open_operation import UTC_TIME
+from worker.service.json.operations import operation_rows_json
+from worker.service.open_operation import APPROVAL, CHOICE
+from worker.service.operations_list import OperationList
+
+HEADING = ("OPERATION", "CLUSTER", "STATE", "WHEN", "WHO", "TOOK")
+WAITING_STATES = {APPROVAL: "waits for approval", CHOICE: "held"}  # in JSON, `state` is the word that Temporal uses
+
+
+def format_operation_list(operations: OperationList, format_advice: AdviceFormat) -> Iterator[str]:
+    """Yield the table, what each open operation waits for, and what the list leaves out."""
+    rows = operation_rows_json(operations.records, operations.runs, operations.statuses, format_advice)
+    yield format_table([HEADING, *map(format_operation_cells, rows)]) if rows else "no operation is on record"
+    if operations.older_count:
+        yield f"{operations.older_count} older operations are not shown: add --all, or --kind KIND"
+    for status in operations.statuses:
+        yield from (f"\n{status.found.operation}: {line}" for line in format_waiting(status, format_advice))
+    if operations.server_error:
+        yield f"{operations.server_error}: running operations are unknown"
+
+
+def format_operation_cells(row: dict[str, Any]) -> list[str]:
+    """Format a row for people: start in the local time zone, and the duration, also of a running operation."""
+    started_at = calendar.timegm(time.strptime(row["began"], UTC_TIME)) if row.get("began") else 0
+    if row["state"] == "running" and started_at:
+        duration = f"{format_seconds(time.time() - started_at)} so far"
+    else:
+        duration = "-" if row.get("duration_s") is None else format_seconds(row["duration_s"])
+    return [
+        row["operation"],
+        row.get("cluster") or "-",
+        WAITING_STATES.get(row.get("waits_for") or "", row["state"]),
+        time.strftime("%m-%d %H:%M", time.localtime(started_at)) if started_at else "-",
+        row.get("actor") or "-",
+        duration,
+    ]
