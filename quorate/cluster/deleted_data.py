@@ -6,16 +6,16 @@ etcd exits by itself within half a minute, when it looks for old snapshots to re
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
 from quorate.node.probe import NodeState
-from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.supervised_processes import get_etcd_process, get_process
 
 
 def is_data_deleted(settings: Cluster, node: NodeState | None) -> bool:
     """Tell whether etcd runs on the inventory's data directory although that has no database."""
     if node is None:
         return False
-    process, data_dir = get_etcd_process(settings), settings.etcd.data_dir
-    state = process.seen(node)
-    return process.is_running(state) and state.data_dir == data_dir and not node.has_database(data_dir)
+    state, data_dir = get_etcd_process(settings).seen(node), settings.etcd.data_dir
+    is_running = get_process(state.unit).is_running(state)
+    return is_running and state.data_dir == data_dir and not node.has_database(data_dir)
 
 
 def find_ending_members(settings: Cluster, seen: ClusterState) -> frozenset[str]:

@@ -12,7 +12,7 @@ import pytest
 from deploy.lab.lab import Lab, digest, load, wreck
 from deploy.lab.pki import create_authority
 from deploy.lab.ready import await_ready
-from quorate.diagnosis.context import format_log_command
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.remote.command import format_root_shell
 from tests.support.e2e.next_commands import type_command
 from tests.support.e2e.pods import MANIFEST_DIR, list_containers, run_on_all_nodes, start_pod
@@ -142,7 +142,8 @@ def test_printed_command_reads_log_of_static_pod(kubeadm: QuorateCli) -> None:
     """A pipe, all of which has to run as root."""
     cluster = load_settings(kubeadm.config).cluster(kubeadm.cluster)
     typed = type_command(
-        kubeadm, f"{format_root_shell(cluster, cluster.members[0].name)} {format_log_command(cluster.etcd.process)}"
+        kubeadm,
+        f"{format_root_shell(cluster, cluster.members[0].name)} {get_etcd_process(cluster).format_log_command()}",
     )
     assert typed.exit_code == 0, typed
     assert '"caller":"' in typed.said

@@ -202,13 +202,13 @@ def test_no_advice_is_given_while_nodes_are_claimed(tmp_path: Path) -> None:
 
 def test_advice_names_existing_commands_and_pages(tmp_path: Path) -> None:
     found = [each for seen, _ in (*FLAGS, *VERSIONS, *SIZE, *CRON) for each in advice(seen, tmp_path).values()]
-    pages = {each.next for each in found if each.next.startswith("quorate page ")}
+    pages = {str(each.advice) for each in found if str(each.advice).startswith("quorate page ")}
     assert pages
-    pages |= {limit.page for limit in FLAG_LIMITS if limit.page}
+    pages |= {str(limit.page) for limit in FLAG_LIMITS if limit.page}
     names = {page.removeprefix("quorate page ").split()[0] for page in pages}
     assert names <= {path.stem for path in (ROOT / "runbooks").rglob("*.md")}
     assert all((ROOT / f"runbooks/alerts/{mark.alert}.md").exists() for mark in LATENCY_LIMITS)
-    assert all(re.match(r"(quorate|ssh)", each.next) for each in found)
+    assert all(re.match(r"(quorate|ssh)", str(each.advice)) for each in found)
     assert len(ADVICE_RULES) == len(set(ADVICE_RULES))
 
 

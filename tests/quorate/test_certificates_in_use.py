@@ -42,5 +42,5 @@ def test_pair_is_not_renewed_under_an_authority_that_ends_soon(authority_days, c
         "/ca.crt": (certificate("ca", "ca", authority_days),),
     }
     case = DiagnosisContext("demo", settings(), replace(observe(), certificates={"a": files}), BACKUP_TIME)
-    assert {each.next for each in diagnose_certificate_expiry(case)} == {command}
+    assert {str(each.advice) for each in diagnose_certificate_expiry(case)} == {command}
     assert [each.runbook for each in find_remedies(case)] == remedies

@@ -99,12 +99,15 @@ class TestKubelet:
     def test_stopped_kubelet_is_a_warning_in_healthy_cluster(self, cluster: Cluster) -> None:
         (finding,) = found(cluster, self.stopped)
         assert (finding.id, finding.level) == ("kubelet-stopped", "WARN")
-        assert finding.next.endswith("systemctl start kubelet.service")
+        assert str(finding.advice).endswith("systemctl start kubelet.service")
 
     def test_stopped_kubelet_is_outage_cause_when_etcd_is_down(self, cluster: Cluster) -> None:
         silent = {name: NoAnswer("refused") for name in "abc"}
         first = found(cluster, replace(self.stopped, etcd=silent, reads={}))[0]
-        assert (first.id, first.next.endswith("systemctl start kubelet.service")) == ("cause-not-removed", True)
+        assert (first.id, str(first.advice).endswith("systemctl start kubelet.service")) == (
+            "cause-not-removed",
+            True,
+        )
 
     def test_probe_reports_kubelet_only_when_stopped(self) -> None:
         """A loop that polls a node pays for no more than it needs."""
@@ -168,7 +171,7 @@ class TestCertificates:
         (finding,) = found(cluster, seen)
         assert (finding.id, finding.level) == ("control-plane-certificate", "FAIL")
         assert finding.message == f"b: {CLIENT} expired 1.0 days ago"
-        assert "kubeadm certs renew all" in finding.next
+        assert "kubeadm certs renew all" in str(finding.advice)
         assert shut(cluster, seen)["control-plane-certificate"] == finding.message
         assert "cause-not-removed" not in shut(cluster, seen)  # it keeps no etcd down
 
@@ -179,7 +182,7 @@ class TestCertificates:
         told = {"etcd-certfile": CLIENT, "etcd-keyfile": "/k/client.key"}
         units = {**node.units, api: replace(node.units[api], told=told, folder="/")}
         (finding,) = found(cluster, replace(seen, nodes={**seen.nodes, "b": replace(node, units=units)}))
-        assert finding.next == "quorate rotate-certificates demo"
+        assert str(finding.advice) == "quorate rotate-certificates demo"
 
     def test_control_plane_certificate_that_expires_soon_is_only_a_warning(self, cluster: Cluster) -> None:
         seen = self.certified(2)

@@ -30,4 +30,4 @@ def test_differing_members_are_a_finding_until_one_is_replaced(
     seen = replace(HEALTHY, manifests=(newest,))
     told = collect_findings(DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME))
     assert [each.id for each in told] == found
-    assert all(each.next == "quorate replace-member demo --odd-one-out" for each in told)
+    assert all(str(each.advice) == "quorate replace-member demo --odd-one-out" for each in told)

@@ -65,6 +65,6 @@ def test_member_with_deleted_data_is_replaced_unless_quorum_needs_it(
     nodes: dict[str, NodeState | NoAnswer] = {name: running_on(LIVE, data=name not in deleted) for name in "abc"}
     settings, seen = inventory(tmp_path).clusters["demo"], replace(HEALTHY, nodes=nodes)
     assert [
-        each.next for each in diagnose_deleted_data(DiagnosisContext("demo", settings, seen, BACKUP_TIME))
+        str(each.advice) for each in diagnose_deleted_data(DiagnosisContext("demo", settings, seen, BACKUP_TIME))
     ] == following
     assert (check_quorum_lost(settings, seen, manifest()) == "") is (len(deleted) > 1)

@@ -8,13 +8,14 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState
-from quorate.diagnosis.context import DiagnosisContext, format_log_command
+from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import Finding, collect_findings
 from quorate.etcd.members import ListedMember
 from quorate.inventory.backup_policy import Schedule
 from quorate.inventory.machines import Sandbox
 from quorate.inventory.people import Objectives
 from quorate.node.diagnostics import NodeDiagnostics
+from quorate.node.supervised_processes import get_process
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, WIPED_NODE, node_with_etcd
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
@@ -48,7 +49,7 @@ def test_single_corrupt_member_leads_to_its_replacement(
     rows = tuple(ListedMember(str(n), name, (), ()) for n, name in enumerate("abc", 1))
     etcd = {name: etcd_status(str(n), alarms=raised, members=rows) for n, name in enumerate("abc", 1)}
     findings = {
-        each.id: each.next for each in found(replace(HEALTHY, etcd=etcd, reads={}), tmp_path)
+        each.id: str(each.advice) for each in found(replace(HEALTHY, etcd=etcd, reads={}), tmp_path)
     }  # nobody reads then
     assert findings["corrupt"] == following
     assert ("quorum-lost" in findings) is (len(raised) > 1)
@@ -56,14 +57,14 @@ def test_single_corrupt_member_leads_to_its_replacement(
 
 def test_shrunken_cluster_finding_leaves_decision_to_a_person(tmp_path: Path) -> None:
     (suspect,) = found(replace(HEALTHY, manifests=(*HEALTHY.manifests, SUSPECT)), tmp_path)
-    command, _, question = suspect.next.partition("  # ")
+    command, _, question = str(suspect.advice).partition("  # ")
     assert command == "quorate snapshots ls demo"
     assert question.startswith("if the cluster shrank on purpose:")
 
 
 def test_lost_quorum_finding_names_lost_members_and_data_loss(tmp_path: Path) -> None:
     (lost,) = found(QUORUM_LOST, tmp_path)
-    assert (lost.id, lost.next) == ("quorum-lost", "quorate restore demo --from-member a")
+    assert (lost.id, str(lost.advice)) == ("quorum-lost", "quorate restore demo --from-member a")
     assert "b: etcd.service is inactive, no database" in lost.evidence
     assert lost.ways[-1].command == "quorate restore demo"
     assert lost.ways[-1].loses.startswith("every write after 2026-11-21 10:45:00Z")
@@ -72,13 +73,13 @@ def test_lost_quorum_finding_names_lost_members_and_data_loss(tmp_path: Path) ->
 def test_stopped_members_are_started_before_a_restore_is_advised(tmp_path: Path) -> None:
     stopped = replace(QUORUM_LOST, nodes={"a": node_with_etcd(), "b": node_with_etcd("inactive"), "c": WIPED_NODE})
     (lost,) = found(stopped, tmp_path)
-    assert lost.next == "ssh quorate@127.0.0.2 sudo systemctl start etcd.service"
+    assert str(lost.advice) == "ssh quorate@127.0.0.2 sudo systemctl start etcd.service"
     assert lost.ways[0].loses == "nothing"
 
 
 def test_unreachable_majority_leads_to_no_restore(tmp_path: Path) -> None:
     (lost,) = found(replace(QUORUM_LOST, nodes={"a": node_with_etcd(), "b": NO_ANSWER, "c": NO_ANSWER}), tmp_path)
-    assert (lost.id, lost.next) == ("majority-unreachable", "quorate doctor demo")
+    assert (lost.id, str(lost.advice)) == ("majority-unreachable", "quorate doctor demo")
     assert "do NOT restore" in lost.evidence
 
 
@@ -92,14 +93,14 @@ def test_single_lost_member_does_not_lead_to_restore(tmp_path: Path) -> None:
     (lost,) = found(seen, tmp_path)
     assert (lost.id, lost.message) == ("member-lost", "c is lost, the quorum holds")
     assert "do NOT restore" in lost.evidence
-    assert "restore" not in lost.next
+    assert "restore" not in str(lost.advice)
 
 
 def test_all_findings_point_to_operation_that_claims_nodes(tmp_path: Path) -> None:
     claimed = node_with_etcd("inactive", claim="restore-1 4 1")
     first, *others = found(replace(QUORUM_LOST, nodes=dict.fromkeys("abc", claimed), manifests=()), tmp_path)
     assert first.id == "claimed"
-    assert {finding.next for finding in (first, *others)} == {"quorate watch restore-1"}
+    assert {str(finding.advice) for finding in (first, *others)} == {"quorate watch restore-1"}
 
 
 @pytest.mark.parametrize(
@@ -122,7 +123,7 @@ def test_each_problem_has_its_own_finding_id(seen: ClusterState, wanted: list[st
 
 def test_late_backup_is_a_finding(tmp_path: Path) -> None:
     (late,) = found(HEALTHY, tmp_path, timedelta(hours=3))
-    assert (late.id, late.level, late.next) == ("backup-late", "WARN", "quorate backup demo")
+    assert (late.id, late.level, str(late.advice)) == ("backup-late", "WARN", "quorate backup demo")
 
 
 @pytest.mark.parametrize(("cron", "late_hours"), [("0 */6 * * *", 12), ("0 0,18 * * *", 36)])
@@ -159,12 +160,12 @@ def test_missing_restore_proof_is_a_finding_by_objective(
     seen = replace(HEALTHY, proved=now - timedelta(hours=proved_h) if proved_h else None)
     findings = collect_findings(DiagnosisContext("demo", settings, seen, now))
     assert [each.id for each in findings] == (["restore-unproved"] if evidence else [])
-    assert all(evidence in each.evidence and each.next.startswith(following) for each in findings)
+    assert all(evidence in each.evidence and str(each.advice).startswith(following) for each in findings)
 
 
 def test_every_finding_has_a_next_command(tmp_path: Path) -> None:
     for seen in (QUORUM_LOST, replace(QUORUM_LOST, manifests=()), replace(HEALTHY, manifests=(), store="no route")):
-        assert all(finding.evidence and finding.next for finding in found(seen, tmp_path))
+        assert all(finding.evidence and finding.advice for finding in found(seen, tmp_path))
 
 
 def test_failed_member_start_quotes_etcd_log(tmp_path: Path) -> None:
@@ -181,15 +182,15 @@ def test_failed_member_start_quotes_etcd_log(tmp_path: Path) -> None:
 def test_full_quota_leads_to_defrag_command(tmp_path: Path) -> None:
     full = etcd_status("1", quota_bytes=10**6, db_bytes=980_000, db_in_use_bytes=400_000)
     (quota,) = found(replace(HEALTHY, etcd={**HEALTHY.etcd, "a": full}), tmp_path)
-    assert (quota.level, quota.next) == ("FAIL", "quorate maintain demo")
+    assert (quota.level, str(quota.advice)) == ("FAIL", "quorate maintain demo")
     assert quota.evidence.startswith("0.9 of 1.0 MiB; 0.4 MiB hold data")
     alarm = replace(HEALTHY, etcd={**HEALTHY.etcd, "a": etcd_status("1", alarms=(("1", "NOSPACE"),))})
-    assert [each.next for each in found(alarm, tmp_path)] == ["quorate maintain demo"]
+    assert [str(each.advice) for each in found(alarm, tmp_path)] == ["quorate maintain demo"]
 
 
 def test_static_pod_log_command_runs_whole_pipe_as_root() -> None:
     """Ssh joins the words, and the far shell reads them again: what it is left with is one word for `sh -c`."""
-    sent = " ".join(shlex.split(format_log_command("/etc/kubernetes/manifests/etcd.yaml")))
+    sent = " ".join(shlex.split(get_process("/etc/kubernetes/manifests/etcd.yaml").format_log_command()))
     program, flag, text = shlex.split(sent)
     assert (program, flag) == ("sh", "-c")
     assert text.endswith(" | head -n 1 | xargs crictl logs --tail 50")

@@ -82,14 +82,16 @@ def shut(member: str, seen: ClusterState, settings: Cluster) -> list[str]:
 class TestEmptyClusterWithOldIds:
     def test_frozen_empty_cluster_leads_to_restore_from_survivor(self, settings: Cluster) -> None:
         findings = found(FROZEN, settings)
-        assert {each.next for each in findings.values()} == {"quorate restore demo --from-member c"}
+        assert {str(each.advice) for each in findings.values()} == {"quorate restore demo --from-member c"}
         assert "do not thaw it: a is at revision 25" in findings["frozen"].evidence
         assert offered(FROZEN, settings, "frozen") == [("from-member", "c"), ("backup", "")]
 
     def test_frozen_empty_cluster_does_not_lead_to_control_plane_start(self, settings: Cluster) -> None:
         component = Component(role="kube-apiserver", unit="kube-apiserver.service")
         whole = settings.model_copy(update={"control_plane": (component,)})
-        assert {each.next for each in found(FROZEN, whole).values()} == {"quorate restore demo --from-member c"}
+        assert {str(each.advice) for each in found(FROZEN, whole).values()} == {
+            "quorate restore demo --from-member c"
+        }
 
     def test_data_of_empty_cluster_is_refused_as_restore_source(self, settings: Cluster) -> None:
         assert {name: shut(name, FROZEN, settings) for name in "abc"} == {
@@ -116,10 +118,10 @@ class TestEmptyClusterWithOldIds:
             disks={"c": SURVIVOR},
         )
         findings = found(seen, settings)
-        assert (list(findings), findings["impostor"].next) == (["impostor"], "quorate freeze demo")
+        assert (list(findings), str(findings["impostor"].advice)) == (["impostor"], "quorate freeze demo")
         assert get_quorum_state(case(seen, settings)) == "impostor"
         stopped = replace(seen, nodes={**seen.nodes, "c": node("inactive", frozen=True)})
-        assert {each.next for each in found(stopped, settings).values()} == {"quorate freeze demo"}
+        assert {str(each.advice) for each in found(stopped, settings).values()} == {"quorate freeze demo"}
 
     def test_revision_clock_identifies_survivor_without_store(self, settings: Cluster) -> None:
         seen = replace(FROZEN, manifests=(), lineages=(), store="no route", clock={"c0": 25, "c1": FAR + 880})
@@ -138,7 +140,7 @@ class TestReplacedCluster:
     def test_replaced_cluster_data_is_not_preferred_to_restored_data(self, settings: Cluster) -> None:
         seen = replace(FROZEN, disks={"a": self.NEW, "b": self.OLD, "c": self.OLD})
         findings = found(seen, settings)
-        assert findings["frozen"].next == "quorate restore demo --from-member a"
+        assert str(findings["frozen"].advice) == "quorate restore demo --from-member a"
         assert "c0, which restore-1 has replaced; see a" in findings["frozen"].evidence
         assert {name: shut(name, seen, settings) for name in "abc"} == {
             "a": [],
@@ -155,7 +157,7 @@ class TestReplacedCluster:
             reads=dict.fromkeys("abc", 845),
             disks={},
         )
-        assert {each.next for each in found(seen, settings).values()} == {"quorate freeze demo"}
+        assert {str(each.advice) for each in found(seen, settings).values()} == {"quorate freeze demo"}
 
 
 def test_member_in_replaced_cluster_is_replaced_while_majority_serves(settings: Cluster) -> None:
@@ -169,7 +171,7 @@ def test_member_in_replaced_cluster_is_replaced_while_majority_serves(settings: 
         disks={"c": WIPED},
     )
     lost = found(seen, settings)["member-lost"]
-    assert lost.next == "quorate replace-member demo c"
+    assert str(lost.advice) == "quorate replace-member demo c"
     assert "another cluster, c0" in lost.ways[0].what
 
 
@@ -190,7 +192,7 @@ class TestUnreachableMembers:
         seen = self.unseen(kind)
         (finding,) = found(seen, settings).values()
         command = "rotate-certificates" if kind == TlsRefused.kind else "doctor"
-        assert (finding.id, finding.next, finding.ways) == ("unreadable", f"quorate {command} demo", ())
+        assert (finding.id, str(finding.advice), finding.ways) == ("unreadable", f"quorate {command} demo", ())
         assert get_quorum_state(case(seen, settings)) == "unknown"
         assert "a, b, c: it refuses the client certificate client.crt, which expired" in finding.message
         assert "do NOT restore" in finding.evidence
@@ -201,7 +203,7 @@ class TestUnreachableMembers:
     def test_wrong_local_clock_is_named_with_refused_certificate(self, settings: Cluster) -> None:
         finding = found(self.unseen(TlsRefused.kind, asked_at=7201.0), settings)["unreadable"]
         assert "this machine's clock is 7200 s ahead of the nodes'" in finding.message
-        assert finding.next == "quorate doctor demo"
+        assert str(finding.advice) == "quorate doctor demo"
 
     def test_stopped_members_count_as_down_despite_unusable_credentials(self, settings: Cluster) -> None:
         seen = self.unseen(CredentialUnreadable.kind, nodes=dict.fromkeys("abc", node("inactive")))

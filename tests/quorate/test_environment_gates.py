@@ -166,7 +166,7 @@ def test_inspect_warns_of_certificate_before_it_expires(tmp_path: Path) -> None:
     seen = replace(seen, etcd={name: etcd_status(name) for name in "abc"}, reads=dict.fromkeys("abc", 41))
     (found,) = collect_findings(DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME))
     assert (found.id, found.level, found.message) == ("certificate", "WARN", "b: /pki/peer.crt expires in 1.0 days")
-    assert found.next == "quorate rotate-certificates demo"
+    assert str(found.advice) == "quorate rotate-certificates demo"
 
 
 def test_certificate_valid_for_two_days_is_mentioned_in_restore_plan(tmp_path: Path) -> None:

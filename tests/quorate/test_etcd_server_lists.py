@@ -10,8 +10,9 @@ from quorate.inventory.machines import Component, Member
 from quorate.inventory.models import Cluster
 from quorate.node.etcd_servers_flag import EtcdServersEdit, find_listed_urls, list_url_searches
 from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.probe_script import build_mention_script
 from quorate.node.processes import PodManifest
-from quorate.node.text_search import TextSearch, build_search_script, parse_search_results
+from quorate.node.text_search import TextSearch, parse_search_results
 from quorate.runbooks.restore import add_node_steps, select_restore_steps
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import API_SERVER_UNIT_FILE, REMOVED_MEMBER_URL, plan, plan_without_c
@@ -66,14 +67,14 @@ def test_search_script_finds_files_with_lost_member_url(tmp_path: Path) -> None:
     has_not.write_text("nothing")
     wanted = [TextSearch(str(path), REMOVED_MEMBER_URL) for path in (has, has_not, tmp_path / "missing")]
     completed = subprocess.run(
-        ["sh", "-c", "\n".join(map(build_search_script, wanted))],
+        ["sh", "-c", "\n".join(map(build_mention_script, wanted))],
         capture_output=True,
         text=True,
         check=False,
         timeout=20,
     )
     assert parse_search_results([line.split("\t") for line in completed.stdout.splitlines()]) == {wanted[0]}
-    assert "systemctl show -p FragmentPath" in build_search_script(TextSearch(UNIT, REMOVED_MEMBER_URL))
+    assert "systemctl show -p FragmentPath" in build_mention_script(TextSearch(UNIT, REMOVED_MEMBER_URL))
 
 
 @pytest.mark.parametrize("line", LINES)

@@ -57,12 +57,15 @@ def test_left_out_nodes_are_findings_with_next_command(offline: OperationsOnFake
         f"{RESTORE} left out b, and it is not a member",
         f"{RESTORE} left out c, and it does not answer",
     }
-    assert [each.next for each in findings.values()] == ["quorate replace-member demo b", "quorate doctor demo"]
+    assert [str(each.advice) for each in findings.values()] == [
+        "quorate replace-member demo b",
+        "quorate doctor demo",
+    ]
 
 
 def test_running_left_out_node_is_a_failure_finding(offline: OperationsOnFakes) -> None:
     (finding,) = (each for each in found(offline, seen(offline, "c")).values() if each.level == "FAIL")
-    assert (finding.message, finding.next) == (
+    assert (finding.message, str(finding.advice)) == (
         f"{RESTORE} left out b, and its processes run again",
         "quorate up --detach",
     )

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from quorate.advice import Advice, advise
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
@@ -17,18 +18,20 @@ from tests.support.manifests import BACKUP_TIME, manifest
 
 def expired(member: str, days: str = "1.0") -> Finding:
     text = f"{member}: the certificate /pki/server.crt expired {days} days ago"
-    return Finding("cause-not-removed", "FAIL", text, "remove it first", f"ssh {member} renew  # then restart")
+    return Finding(
+        "cause-not-removed", "FAIL", text, "remove it first", Advice(f"ssh {member} renew", comment="then restart")
+    )
 
 
 def test_equal_findings_of_several_nodes_are_merged() -> None:
     (found,) = merge_findings([expired("a"), expired("b"), expired("c")])
     assert found.message == "a, b, c: the certificate /pki/server.crt expired 1.0 days ago"
-    assert found.next == "ssh a renew  # then restart; the same on b, c"
+    assert str(found.advice) == "ssh a renew  # then restart; the same on b, c"
 
 
 def test_different_findings_stay_separate_and_ordered() -> None:
-    disk = Finding("disk-low", "WARN", "b: 3 GiB free", "etcd needs more", "ssh b df -h")
-    quorum = Finding("quorum-lost", "FAIL", "quorum is lost: 0 of 3 members answer", "", "quorate restore demo")
+    disk = Finding("disk-low", "WARN", "b: 3 GiB free", "etcd needs more", Advice("ssh b df -h"))
+    quorum = Finding("quorum-lost", "FAIL", "quorum is lost: 0 of 3 members answer", "", advise("restore", "demo"))
     found = merge_findings([quorum, expired("a"), disk, expired("b", "2.0"), quorum])
     assert [each.message.partition(":")[0] for each in found] == ["quorum is lost", "a", "b", "b", "quorum is lost"]
 
@@ -42,7 +45,7 @@ def test_equal_recovery_options_of_several_nodes_are_merged() -> None:
     (cause, other) = merge_options([*ways, backup])
     assert (cause.what, cause.command) == ("remove the cause: a, b, c: its disk is full", "ssh a  # the same on b, c")
     assert other == backup
-    (lost,) = merge_findings([Finding("quorum-lost", "FAIL", "quorum is lost", "", cause.command, (*ways, backup))])
+    (lost,) = merge_findings([Finding("quorum-lost", "FAIL", "quorum is lost", "", cause.advice, (*ways, backup))])
     assert lost.ways == (cause, backup)
 
 

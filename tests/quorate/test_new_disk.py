@@ -96,24 +96,24 @@ class TestAdvice:
         dead = UnitState(KUBELET_UNIT, "loaded", "activating", "auto-restart")
         for node in (BARE, replace(BARE, units={**BARE.units, KUBELET_UNIT: dead})):
             finding = advised(cluster, seen(node))
-            assert (finding.id, finding.next) == ("member-lost", "quorate lay demo --node b")
+            assert (finding.id, str(finding.advice)) == ("member-lost", "quorate lay demo --node b")
             assert f"{ETCD}, {API} are missing" in finding.ways[0].what
 
     def test_advice_for_lost_etcd_certificates_is_lay(self, cluster: Cluster) -> None:
         node = replace(
             NODE, units={**RUNS, ETCD: replace(RUNS[ETCD], state="activating")}, signs=NodeDiagnostics(absent=(CERT,))
         )
-        assert advised(cluster, seen(node)).next == "quorate lay demo --node b"
-        assert f"ls -l {CERT}" in advised(cluster, seen(node, manifest())).next
+        assert str(advised(cluster, seen(node)).advice) == "quorate lay demo --node b"
+        assert f"ls -l {CERT}" in str(advised(cluster, seen(node, manifest())).advice)
 
     def test_advice_without_bundle_names_page_on_replacement(self, cluster: Cluster) -> None:
-        assert advised(cluster, seen(BARE, manifest())).next == "quorate page replace-member"
+        assert str(advised(cluster, seen(BARE, manifest())).advice) == "quorate page replace-member"
 
     def test_advice_for_lost_files_precedes_lost_quorum(self, cluster: Cluster) -> None:
         silent: dict[str, EtcdStatus | NoAnswer] = {name: NoAnswer("connection refused") for name in "abc"}
         stopped = replace(NODE, units={each: UnitState(each, "loaded", "inactive") for each in RUNS})
         whole = replace(seen(BARE), nodes={"a": stopped, "b": BARE, "c": stopped}, etcd=silent, reads={})
-        assert advised(cluster, whole).next == "quorate lay demo --node b"
+        assert str(advised(cluster, whole).advice) == "quorate lay demo --node b"
 
     def test_advice_for_lost_control_plane_keys_precedes_restore(self, cluster: Cluster) -> None:
         """Which would be refused: the nodes' keys differ."""
@@ -126,11 +126,11 @@ class TestAdvice:
         gone = replace(whole, nodes={**whole.nodes, "a": replace(NODE, units=down, paths={})}, etcd=silent, reads={})
         finding = advised(cluster, gone)
         assert [way.id for way in finding.ways] == ["lay", "from-member", "backup"]
-        assert finding.next == "quorate lay demo --node b"
+        assert str(finding.advice) == "quorate lay demo --node b"
 
     def test_advice_after_lay_is_replace_member_not_thaw(self, cluster: Cluster) -> None:
         findings = collect_findings(DiagnosisContext("demo", cluster, seen(LAID), BACKUP_TIME))
-        assert {each.next for each in findings} == {"quorate replace-member demo b"}
+        assert {str(each.advice) for each in findings} == {"quorate replace-member demo b"}
         with pytest.raises(Refusal, match="no node of demo is frozen"):
             thaw.plan_thaw(
                 OperationRequest("thaw-1", "demo", cluster, None, "ann", NO_OPTIONS),  # type: ignore[arg-type]
@@ -145,23 +145,23 @@ class TestAdvice:
             (finding,) = collect_findings(DiagnosisContext("demo", cluster, seen(node, answers=True), BACKUP_TIME))
             why = "its manifest was moved out of the kubelet's directory"
             assert finding.message == f"kube-apiserver on b cannot start: {why}"
-            assert finding.next.endswith(f"sudo mv {FENCED[API]} {API}")
+            assert str(finding.advice).endswith(f"sudo mv {FENCED[API]} {API}")
 
     def test_advice_for_lost_control_plane_manifest_is_lay(self, cluster: Cluster) -> None:
         node = replace(NODE, units={**RUNS, API: UnitState(API)})
         (finding,) = collect_findings(DiagnosisContext("demo", cluster, seen(node, answers=True), BACKUP_TIME))
-        assert (finding.id, finding.next) == ("control-plane", "quorate lay demo --node b")
+        assert (finding.id, str(finding.advice)) == ("control-plane", "quorate lay demo --node b")
 
     def test_advice_for_failing_api_server_without_keys_is_lay(self, cluster: Cluster) -> None:
         up = {**RUNS, API: UnitState(API, "loaded", "activating", "auto-restart")}
         node = replace(NODE, units=up, signs=NodeDiagnostics(keys=(SecretFile("service-account-key-file", CERT),)))
         (finding,) = collect_findings(DiagnosisContext("demo", cluster, seen(node, answers=True), BACKUP_TIME))
-        assert finding.next == "quorate lay demo --node b"
+        assert str(finding.advice) == "quorate lay demo --node b"
 
     def test_advice_for_lost_keys_of_running_api_server_is_lay(self, cluster: Cluster) -> None:
         node = replace(NODE, signs=NodeDiagnostics(keys=(SecretFile("service-account-key-file", CERT),)))
         (finding,) = collect_findings(DiagnosisContext("demo", cluster, seen(node, answers=True), BACKUP_TIME))
-        assert (finding.level, finding.next) == ("WARN", "quorate lay demo --node b")
+        assert (finding.level, str(finding.advice)) == ("WARN", "quorate lay demo --node b")
         assert finding.message == "b has lost files that its control plane needs"
         assert collect_findings(DiagnosisContext("demo", cluster, seen(NODE, answers=True), BACKUP_TIME)) == ()
 

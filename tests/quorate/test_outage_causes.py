@@ -171,11 +171,11 @@ def test_inspect_lists_outage_cause_first_with_its_removal(tmp_path: Path) -> No
     seen = certified(replace(GOOD, not_after=NOW - DAY))
     first, lost, *_ = collect_findings(DiagnosisContext("demo", settings, seen, BACKUP_TIME))
     assert (first.id, lost.id) == ("cause-not-removed", "quorum-lost")
-    assert first.next == lost.next == "quorate rotate-certificates demo"
+    assert str(first.advice) == str(lost.advice) == "quorate rotate-certificates demo"
     seen = certified(replace(GOOD, not_after=NOW - DAY, authority=True))
     first, *_ = collect_findings(DiagnosisContext("demo", settings, seen, BACKUP_TIME))
-    assert " quorate@127.0.0.2 sudo openssl x509 " in first.next  # an authority cannot be renewed by a command
-    assert " -in /pki/peer.crt  # issue a new one" in first.next
+    assert " quorate@127.0.0.2 sudo openssl x509 " in str(first.advice)  # an authority cannot be renewed by a command
+    assert " -in /pki/peer.crt  # issue a new one" in str(first.advice)
 
 
 def test_lost_member_finding_contains_outage_cause(tmp_path: Path) -> None:
@@ -185,9 +185,9 @@ def test_lost_member_finding_contains_outage_cause(tmp_path: Path) -> None:
     seen = replace(with_b(wrong), etcd=up, reads={"a": 41, "c": 41})
     (lost,) = collect_findings(DiagnosisContext("demo", settings, seen, BACKUP_TIME))
     assert lost.id == "member-lost"
-    assert lost.next.startswith("ssh ")
-    assert f" quorate@127.0.0.2 sudo sh -c \"'chown -R etcd:etcd {LIVE}; " in lost.next
-    assert "; systemctl reset-failed etcd" in lost.next
+    assert str(lost.advice).startswith("ssh ")
+    assert f" quorate@127.0.0.2 sudo sh -c \"'chown -R etcd:etcd {LIVE}; " in str(lost.advice)
+    assert "; systemctl reset-failed etcd" in str(lost.advice)
 
 
 @pytest.mark.parametrize(

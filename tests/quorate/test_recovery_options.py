@@ -157,7 +157,7 @@ def test_inspect_shows_all_recovery_options_and_advises_first(tmp_path: Path) ->
     case = DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], cluster_of("wss"), BACKUP_TIME)
     (lost,) = collect_findings(case)
     assert (lost.id, lost.ways) == ("quorum-lost", find_recovery_options(case))
-    assert lost.next == lost.ways[0].command
+    assert str(lost.advice) == lost.ways[0].command
 
 
 @pytest.mark.parametrize(

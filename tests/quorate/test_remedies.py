@@ -129,7 +129,7 @@ def test_page_names_every_fault_and_guard() -> None:
 @pytest.mark.parametrize(("new", "command"), [("de", "scale"), ("def", "migrate")])
 def test_new_members_of_the_inventory_are_not_reported_as_lost(new: str, command: str) -> None:
     found = collect_findings(case(observe(new=new), remedies=ACTING))
-    assert [(each.id, each.next) for each in found] == [("not-a-member", f"quorate {command} demo --dry-run")]
+    assert [(each.id, str(each.advice)) for each in found] == [("not-a-member", f"quorate {command} demo --dry-run")]
 
 
 def test_other_address_and_deciding_zone_are_advice() -> None:

@@ -80,7 +80,7 @@ def test_frozen_single_survivor_is_used_as_restore_source(tmp_path: Path) -> Non
         disks={"c": LogPosition("c0", "3", 2, 900, 900, 850)},
     )
     findings = collect_findings(DiagnosisContext("demo", cluster, seen, BACKUP_TIME))
-    assert {each.next for each in findings} == {"quorate restore demo --from-member c"}
+    assert {str(each.advice) for each in findings} == {"quorate restore demo --from-member c"}
     assert "a, b have no data, and the other members are no quorum" in findings[0].evidence
 
 
@@ -116,7 +116,7 @@ def test_restarting_majority_is_awaited_once_before_a_freeze(nodes, waited, comm
         disks={"a": LogPosition("c0", "3", 2, 900, 900, 850)},
     )
     case = DiagnosisContext("demo", inventory(tmp_path).clusters["demo"], seen, BACKUP_TIME, waited)
-    assert (collect_findings(case)[0].next, describe_awaited(case)) == (command, awaited)
+    assert (str(collect_findings(case)[0].advice), describe_awaited(case)) == (command, awaited)
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ UNDECIDED = {
 def test_timeouts_alone_lead_to_a_longer_look(seen: ClusterState) -> None:
     case = build_case(seen)
     (finding,) = collect_findings(case)
-    assert (finding.id, finding.level, finding.next) == ("timed-out", "FAIL", LONGER_LOOK)
+    assert (finding.id, finding.level, str(finding.advice)) == ("timed-out", "FAIL", LONGER_LOOK)
     assert get_quorum_state(case) == "unknown"
     assert [way.command for way in find_recovery_options(case)] == [LONGER_LOOK]
 
@@ -68,7 +68,7 @@ def test_timeouts_alone_lead_to_a_longer_look(seen: ClusterState) -> None:
 def test_longer_look_that_fails_too_advises_no_further_one(seen: ClusterState) -> None:
     finding = get_first_finding(replace(seen, timeout_s=LONGER_LOOK_S))
     assert finding.id in {"quorum-lost", "majority-unreachable", "unreadable"}
-    assert "--timeout" not in finding.next
+    assert "--timeout" not in str(finding.advice)
 
 
 def test_timeout_finding_names_what_did_answer() -> None:
@@ -93,7 +93,7 @@ def test_lost_quorum_with_evidence_is_told_at_the_first_look(seen: ClusterState)
 @pytest.mark.parametrize(("node", "command"), [(NO_ANSWER, "quorate doctor demo"), (LATE, LONGER_LOOK)])
 def test_silent_majority_is_awaited_longer_only_if_it_accepts_connections(node: NoAnswer, command: str) -> None:
     finding = get_first_finding(without_reads(dict.fromkeys("bc", node), a=LEADERLESS, b=LATE, c=LATE))
-    assert (finding.id, finding.next) == ("majority-unreachable", command)
+    assert (finding.id, str(finding.advice)) == ("majority-unreachable", command)
 
 
 @pytest.mark.parametrize("late", ["node", "etcd", "node and etcd"])
@@ -104,7 +104,7 @@ def test_one_slow_member_is_not_lost_and_has_no_remedy(late: str) -> None:
         etcd=HEALTHY.etcd | ({"c": LATE} if "etcd" in late else {}),
     )
     (finding,) = collect_findings(build_case(seen))
-    assert (finding.id, finding.level, finding.next) == ("timed-out", "WARN", LONGER_LOOK)
+    assert (finding.id, finding.level, str(finding.advice)) == ("timed-out", "WARN", LONGER_LOOK)
     assert find_remedies(build_case(seen)) == ()
     waited = build_case(replace(seen, timeout_s=LONGER_LOOK_S))
     assert collect_findings(waited)[0].id == ("member-lost" if "etcd" in late else "node-unreachable")
