@@ -42,6 +42,7 @@ from worker.cli import (
     snapshots,
     start_member,
     status,
+    thaw,
     tidy,
     up,
     update_member,
@@ -132,9 +133,8 @@ app.command()(backup.backup)
 app.command()(restore.restore)
 app.add_typer(plan.app, name="plan")
 app.command()(freeze.freeze)
-app.command()(freeze.thaw)
-app.command(replace_member.VERB)(replace_member.replace_member)
-plan.app.command(replace_member.VERB)(replace_member.show_replace_plan)
+app.command()(thaw.thaw)
+app.command()(replace_member.replace_member)
 app.command()(defrag.defrag)
 app.command()(tidy.tidy)
 app.command()(lay.lay)
