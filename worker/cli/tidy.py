@@ -1,33 +1,21 @@
 """`quorate tidy`: list the data that earlier operations kept on the nodes, and remove what is no longer needed."""
 
-from typing import TYPE_CHECKING, Annotated, Any
+import asyncio
+from typing import Annotated
 
 import typer
 
+from quorate.advice import advise
 from quorate.errors import BadInput
-from quorate.runbooks import get_runbook
 from worker.cli.common.context import cli_context, json_errors
-from worker.cli.common.dry_run import DryRunOption, end_dry_run, format_real_command
-from worker.cli.common.follow import HOUR, OperationFollower
-from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.dry_run import advise_real_command, end_dry_run
+from worker.cli.common.operation_options import OVERRIDE_PARAMETERS, SharedOptions, add_shared_options
+from worker.cli.common.options import ClusterName
 from worker.cli.common.output import OutputForm, print_json, print_text
-from worker.cli.common.planned_command import (
-    ConfirmOption,
-    approve_shown_plan,
-    build_cluster_request,
-    check_confirmed_name,
-    has_free_daemon,
-)
-from worker.cli.plan import plan_json
-from worker.cli.views.results import print_result
 from worker.service.inputs import parse_duration_option
+from worker.service.requester import check_confirmed_name
 
-if TYPE_CHECKING:
-    from quorate.engine.operation import OperationRequest
-    from quorate.runbooks.tidy import LeftoverDecision
-    from worker.inventory_file import Settings
-
-VERB = "tidy"
+RUNBOOK = "tidy"
 KeptOlderThanOption = Annotated[
     str,
     typer.Option(
@@ -38,101 +26,55 @@ KeptOlderThanOption = Annotated[
 ]
 
 
+@add_shared_options(without=OVERRIDE_PARAMETERS)
 def tidy(
-    ctx: typer.Context,
-    cluster: ClusterName,
-    *,
-    older_than: KeptOlderThanOption = "",
-    confirm: ConfirmOption = "",
-    dry_run: DryRunOption = False,
-    wait_timeout: WaitTimeoutOption = HOUR,
-    who: ActorOption = "",
-    output: OutputOption = OutputForm.TABLE,
+    ctx: typer.Context, cluster: ClusterName, *, older_than: KeptOlderThanOption = "", shared: SharedOptions
 ) -> int:
     """Remove old data that operations kept on the nodes.
 
     Without --confirm, the command only lists the data. With --confirm, it removes what is old enough and no longer
     needed.
     """
-    from worker.runtime.operations_client import build_no_daemon_error
+    from quorate.engine.options import TidyOptions
+    from quorate.runbooks import get_runbook
+    from worker.cli.common.planned_command import follow_planned_operation
+    from worker.cli.views.kept_data import render_kept_data
+    from worker.service import operations
+    from worker.service.json.plans import kept_data_json, plan_json
+    from worker.service.requests import build_request
 
-    here = cli_context(ctx)
-    with json_errors(
-        here,
-        output,
-        {**get_runbook(VERB).empty_result(), "kept": [], "frees_bytes": None, "unseen": {}},
-        after_refusal=f"quorate page {VERB}",
-    ) as fields:
-        check_confirmed_name(cluster, confirm)
-        wiring = here.wiring(begins_operation=bool(confirm) and not dry_run)
-        request = build_tidy_request(wiring.settings, cluster, older_than, who)
-        left = wiring.planning.tidy(request)
-        plan, rows = left.plan, left.rows
-        fields["kept"] = [kept_data_json(row) for row in rows]
-        fields["frees_bytes"] = sum_freed_bytes(rows)
-        fields["unseen"] = dict(left.unseen)
+    here, output = cli_context(ctx), shared.output
+    fields = {**get_runbook(RUNBOOK).empty_result(), "kept": [], "frees_bytes": None, "unseen": {}}
+    with json_errors(here, output, fields, after_refusal=advise("page", RUNBOOK)):
+        check_confirmed_name(cluster, shared.confirm)
+        wiring = here.wiring(begins_operation=bool(shared.confirm) and not shared.dry_run)
+        settings = wiring.settings
+        request = build_request(settings, RUNBOOK, cluster, shared.requester, TidyOptions(parse_age_s(older_than)))
+        survey = operations.survey_kept_data(wiring, request)
+        fields |= kept_data_json(survey)
         if output is OutputForm.TABLE:
-            print_text(render_kept_data(rows))
-            for name, reason in left.unseen.items():
+            print_text(render_kept_data(survey.rows))
+            for name, reason in survey.unseen.items():
                 print_text(f"{name} could not be inspected: {reason}")
-        following = format_real_command(here, "--confirm", cluster, without=("confirm",))
-        if dry_run and plan:
-            return end_dry_run(here, output, fields, plan_json(plan, here), following=following)
-        if not confirm or plan is None:
+        plan, removal = survey.plan, advise_real_command(here, "--confirm", cluster, without=("confirm",))
+        if shared.dry_run and plan:
+            return end_dry_run(here, output, fields, plan_json(plan, here.format_advice), advice=removal)
+        if not shared.confirm or plan is None:
             if output is OutputForm.JSON:
                 print_json({**fields, "error": None})
             elif plan:
-                print_text(f"\nnext: {following}")
+                print_text(f"\nnext: {here.format_advice(removal)}")
             return 0
-        if not has_free_daemon(wiring.settings, cluster):
-            raise build_no_daemon_error(wiring.settings)
-        waiting = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-        result = waiting.begin(wiring.settings, VERB, approve_shown_plan(request, plan, here.timeout_s))
+        has_daemon = asyncio.run(operations.has_free_daemon(settings, cluster))
+        operations.check_daemon_runs(settings, has_daemon=has_daemon)
+        planned = operations.PlannedOperation(request, plan, has_daemon, wiring.timeout_s)
+        result = follow_planned_operation(here, settings, planned, shared, fields)
     return print_result(result, here, output)
 
 
-def build_tidy_request(settings: "Settings", cluster: str, older_than: str, who: str) -> "OperationRequest":
-    from dataclasses import replace
-
-    older_than_s = parse_duration_option(older_than) if older_than else 0.0
-    if older_than and older_than_s <= 0:
+def parse_age_s(older_than: str) -> float:
+    """Parse `--older-than`; without it, 0 stands for the inventory's value."""
+    age_s = parse_duration_option(older_than) if older_than else 0.0
+    if older_than and age_s <= 0:
         raise BadInput(f"--older-than {older_than}: expected more than zero")
-    return replace(build_cluster_request(settings, VERB, cluster, who), older_than_s=older_than_s)
-
-
-def sum_freed_bytes(rows: "tuple[LeftoverDecision, ...]") -> int:
-    return sum(row.kept.size_bytes for row in rows if not row.stays)
-
-
-def kept_data_json(row: "LeftoverDecision") -> dict[str, Any]:
-    kept = row.kept
-    return {
-        "host": kept.node,
-        "path": kept.path,
-        "operation": kept.operation,
-        "size_bytes": kept.size_bytes,
-        "age_s": round(row.age_s),
-        "remove": not row.stays,
-        "reason": row.stays,
-    }
-
-
-def render_kept_data(rows: "tuple[LeftoverDecision, ...]") -> str:
-    from quorate.text.quantities import format_seconds, format_size
-    from worker.cli.views.format import format_table
-
-    if not rows:
-        return "the nodes that answer have no kept data"
-    cells = [
-        [
-            row.kept.node,
-            row.kept.path,
-            format_size(row.kept.size_bytes),
-            format_seconds(row.age_s),
-            row.stays or "can be removed",
-        ]
-        for row in rows
-    ]
-    goes = sum(not row.stays for row in rows)
-    freed = f"{goes} of {len(rows)} can be removed, which frees {format_size(sum_freed_bytes(rows))}"
-    return "\n".join([format_table([["HOST", "PATH", "SIZE", "AGE", ""], *cells]), "", freed])
+    return age_s

@@ -2,35 +2,17 @@
 
 import typer
 
-from worker.cli.common.dry_run import DryRunOption
-from worker.cli.common.follow import HOUR
-from worker.cli.common.options import ActorOption, ClusterName, MemberName, OutputOption, WaitTimeoutOption
-from worker.cli.common.output import OutputForm
-from worker.cli.common.planned_command import BreakGlassOption, ConfirmOption, IncidentOption
-from worker.cli.common.rolling_command import RollingCommand, name_member
-from worker.cli.plan import OverrideGateOption, ReasonOption
+from worker.cli.common.operation_options import SharedOptions, add_shared_options
+from worker.cli.common.options import ClusterName, MemberName
 
 
-def update_member(
-    ctx: typer.Context,
-    cluster: ClusterName,
-    member: MemberName,
-    *,
-    confirm: ConfirmOption = "",
-    dry_run: DryRunOption = False,
-    override_gate: OverrideGateOption = None,
-    reason: ReasonOption = "",
-    break_glass: BreakGlassOption = False,
-    incident: IncidentOption = "",
-    wait_timeout: WaitTimeoutOption = HOUR,
-    who: ActorOption = "",
-    output: OutputOption = OutputForm.TABLE,
-) -> int:
+@add_shared_options()
+def update_member(ctx: typer.Context, cluster: ClusterName, member: MemberName, *, shared: SharedOptions) -> int:
     """Change the addresses of a member.
 
     The member gets the URLs that the inventory has for it. It keeps its id and its data.
     """
-    typed = RollingCommand(
-        ctx, cluster, confirm, dry_run, override_gate, reason, break_glass, incident, wait_timeout, who, output
-    )
-    return typed.run("update-member", lambda request: name_member(request, member))
+    from quorate.engine.options import MemberOptions
+    from worker.cli.common.planned_command import run_planned_command
+
+    return run_planned_command(ctx, "update-member", cluster, shared, lambda: MemberOptions(member))

@@ -9,13 +9,7 @@ from temporalio import activity
 from temporalio.common import RawValue
 
 from activities.streams.pipeline import run_with_heartbeat
-from quorate.admission.requests import (
-    AnyRequest,
-    admit_adoption,
-    admit_request,
-    admit_restore,
-    check_request_names,
-)
+from quorate.admission.requests import AnyRequest, admit_adoption, admit_request, admit_restore, check_request_names
 from quorate.engine.operation import OperationRequest
 from quorate.errors import OtherInventory, Refusal
 from quorate.inventory.models import Cluster
@@ -39,9 +33,9 @@ class AdmissionActivity:
     read_traces: Callable[[str, Cluster], NodeTraces]
 
     @activity.defn(name=ADMIT_ACTIVITY)
-    def admit(self, type_name: str, encoded: RawValue) -> Any:
+    def admit(self, type_name: str, raw_request: RawValue) -> Any:
         """Return the request to work with."""
-        request = activity.payload_converter().from_payload(encoded.payload, REQUEST_TYPES[type_name])
+        request = activity.payload_converter().from_payload(raw_request.payload, REQUEST_TYPES[type_name])
         workflow_id, kind = str(activity.info().workflow_id), str(activity.info().workflow_type)
         try:
             if isinstance(request, DueRun):
@@ -74,32 +68,32 @@ class AdmissionActivity:
     def admit_adoption(self, kind: str, request: OperationRequest, settings: Settings) -> OperationRequest:
         """Take the plan from the nodes, not from the request, since an adopted plan is not approved again."""
         traces = self.read_traces(request.cluster, settings.cluster(request.cluster))
-        found = find_adoption_point(traces, request.cluster)
-        if found.plan.chosen.runbook != kind:
-            raise Refusal(f"{found.plan.operation} is a {found.plan.chosen.runbook}; nothing was started")
-        return admit_adoption(request, found, settings.inventory)
+        adopted = find_adoption_point(traces, request.cluster)
+        if adopted.plan.chosen.runbook != kind:
+            raise Refusal(f"{adopted.plan.operation} is a {adopted.plan.chosen.runbook}; nothing was started")
+        return admit_adoption(request, adopted, settings.inventory)
 
     def explain_difference(self, error: OtherInventory) -> OtherInventory:
-        path = self.inventory.settings.path
+        settings = self.inventory.settings
         if problem := self.inventory.status.problem:
-            return OtherInventory(f"{error}; {problem}; nothing was started", next=f"quorate --config {path} reload")
+            return OtherInventory(f"{error}; {problem}; nothing was started", next=settings.advise("reload"))
         return OtherInventory(
-            f"{error}; the daemon uses {path}; nothing was started",
-            next=f"quorate --config {path} config show  # on the daemon's machine; use that file, or edit it",
+            f"{error}; the daemon uses {settings.path}; nothing was started",
+            next=settings.advise("config show", comment="on the daemon's machine; use that file, or edit it"),
         )
 
 
 def find_due_run(settings: Settings, due: DueRun, workflow_id: str) -> DueRun:
     """Build a scheduled run from the inventory. The server appends the time to the workflow id of a schedule."""
     name, inventory = due.request.cluster, settings.inventory
-    only = inventory.model_copy(
+    one_cluster = inventory.model_copy(
         update={"clusters": {key: each for key, each in inventory.clusters.items() if key == name}}
     )
-    matching = [
+    schedules = [
         each
-        for each in list_wanted_schedules(replace(settings, inventory=only)).values()
+        for each in list_wanted_schedules(replace(settings, inventory=one_cluster)).values()
         if type(each.due) is type(due) and workflow_id.startswith(get_run_workflow_id(each.id))
     ]
-    if not matching:
+    if not schedules:
         raise Refusal(f"the daemon's inventory has no schedule for {workflow_id}; nothing was started")
-    return max(matching, key=lambda each: len(each.id)).due
+    return max(schedules, key=lambda each: len(each.id)).due

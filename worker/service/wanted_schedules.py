@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import structlog
 from pydantic import TypeAdapter
-from temporalio.client import Schedule as Laid
+from temporalio import client as temporal
 from temporalio.client import (
     ScheduleActionStartWorkflow,
     ScheduleCalendarSpec,
@@ -90,32 +90,32 @@ class WantedSchedule:
     @property
     def digest(self) -> str:
         """Return a digest of the definition. Digests are compared because the server rewrites cron expressions."""
-        said = {
+        definition = {
             "timing": self.timing,
             "offset_s": self.offset_s,
             "catchup_s": self.catchup_s,
             "overlap": OVERLAP_POLICY.name,
             "longest": str(CATCHUP_MAX),
         }
-        text = canonical_json({**said, "due": DUE_ADAPTER.dump_python(self.due, mode="json")})
+        text = canonical_json({**definition, "due": DUE_ADAPTER.dump_python(self.due, mode="json")})
         return hashlib.sha256(text.encode()).hexdigest()
 
     @property
     def timing(self) -> str:
         """`every 1h`, or the cron expression and its zone."""
         schedule = self.schedule
-        when = (
+        period = (
             f"{schedule.cron} {schedule.time_zone}"
             if schedule.cron
             else f"every {format_setting_duration(self.expected_s)}"
         )
-        return f"{when}, up to {format_setting_duration(schedule.jitter)} later" if schedule.jitter else when
+        return f"{period}, up to {format_setting_duration(schedule.jitter)} later" if schedule.jitter else period
 
     @property
     def offset_s(self) -> int:
         """Return the offset of an interval schedule; a cron expression needs none, because it names its minute."""
-        part = MAINTAIN_TASK if self.is_maintenance else parse_schedule_scenario(self.id)
-        name = f"{self.cluster}/{part}".rstrip("/")
+        task = MAINTAIN_TASK if self.is_maintenance else parse_schedule_scenario(self.id)
+        name = f"{self.cluster}/{task}".rstrip("/")
         return 0 if self.schedule.cron else compute_schedule_offset_s(name, self.expected_s)
 
     @property
@@ -131,9 +131,9 @@ class WantedSchedule:
         """
         return min(self.expected_s, MAINTENANCE_LATE_S) if self.is_maintenance else self.expected_s
 
-    def laid(self, state: ScheduleState, promised: float | None = None) -> Laid:
-        """Build Temporal's schedule. `promised` is the next run of the schedule that it replaces."""
-        return Laid(
+    def laid(self, state: ScheduleState, next_run_at: float | None = None) -> temporal.Schedule:
+        """Build Temporal's schedule. `next_run_at` is the next run of the schedule that it replaces."""
+        return temporal.Schedule(
             action=ScheduleActionStartWorkflow(
                 self.workflow,
                 self.due,
@@ -151,82 +151,86 @@ class WantedSchedule:
                 },
                 static_summary=f"{self.what} that is due",
             ),
-            spec=self.spec(promised),
+            spec=self._build_spec(next_run_at),
             policy=SchedulePolicy(overlap=OVERLAP_POLICY, catchup_window=timedelta(seconds=self.catchup_s)),
             state=state,
         )
 
-    def spec(self, promised: float | None) -> ScheduleSpec:
+    def _build_spec(self, next_run_at: float | None) -> ScheduleSpec:
         schedule = self.schedule
         jitter = timedelta(seconds=schedule.jitter) or None
         if schedule.cron:
             return ScheduleSpec(cron_expressions=[schedule.cron], jitter=jitter, time_zone_name=schedule.time_zone)
         every_s, offset_s = self.expected_s, self.offset_s
-        once = find_bridging_run(promised, time.time(), every_s=every_s, offset_s=offset_s, jitter_s=schedule.jitter)
+        bridging_run = find_bridging_run(
+            next_run_at, time.time(), every_s=every_s, offset_s=offset_s, jitter_s=schedule.jitter
+        )
         return ScheduleSpec(
             intervals=[ScheduleIntervalSpec(every=timedelta(seconds=every_s), offset=timedelta(seconds=offset_s))],
-            calendars=[build_calendar_spec(once)] if once else [],
+            calendars=[build_calendar_spec(bridging_run)] if bridging_run else [],
             jitter=jitter,
         )
 
 
 def build_calendar_spec(moment: int) -> ScheduleCalendarSpec:
     """Return a calendar entry for a single second."""
-    at = datetime.fromtimestamp(moment, UTC)
+    date = datetime.fromtimestamp(moment, UTC)
     second, minute, hour, day, month, year = (
-        [ScheduleRange(each)] for each in (at.second, at.minute, at.hour, at.day, at.month, at.year)
+        [ScheduleRange(each)] for each in (date.second, date.minute, date.hour, date.day, date.month, date.year)
     )
     return ScheduleCalendarSpec(second, minute, hour, day, month, year)
 
 
-def list_wanted_schedules(settings: Settings, ours: NamespaceOwnership | None = None) -> dict[str, WantedSchedule]:
+def list_wanted_schedules(
+    settings: Settings, ownership: NamespaceOwnership | None = None
+) -> dict[str, WantedSchedule]:
     """List the wanted schedules of every cluster, by id. The inventory's warnings name those that cannot run."""
-    ours = ours or read_ownership(settings)
-    found = [
+    ownership = ownership or read_ownership(settings)
+    schedules = [
         WantedSchedule(
-            ours.names.schedule(name),
+            ownership.names.schedule(name),
             DUE_BACKUP_WORKFLOW,
             build_due_backup(settings.inventory, name, get_version()),
             cluster.backup.schedule,
             cluster.backup.expected_s,
-            ours.owner,
+            ownership.owner,
         )
         for name, cluster in settings.inventory.clusters.items()
         if cluster.backup.schedule
     ]
-    found += [
+    schedules += [
         WantedSchedule(
-            ours.names.schedule(name, MAINTAIN_TASK),
+            ownership.names.schedule(name, MAINTAIN_TASK),
             DUE_MAINTENANCE_WORKFLOW,
             build_due_maintenance(settings.inventory, name, get_version()),
             cluster.maintenance.schedule,
             cluster.maintenance.schedule.longest_s,
-            ours.owner,
+            ownership.owner,
         )
         for name, cluster in settings.inventory.clusters.items()
         if cluster.maintenance
     ]
-    found += list_drill_schedules(settings, ours)
-    return {each.id: each for each in found if each.schedule.is_usable(each.expected_s)}
+    schedules += list_drill_schedules(settings, ownership)
+    return {each.id: each for each in schedules if each.schedule.is_usable(each.expected_s)}
 
 
-def list_drill_schedules(settings: Settings, ours: NamespaceOwnership) -> Iterator[WantedSchedule]:
+def list_drill_schedules(settings: Settings, ownership: NamespaceOwnership) -> Iterator[WantedSchedule]:
     """Yield the schedules of drills. Log a drill that is not permitted; it does not prevent backups."""
     for name, cluster in settings.inventory.clusters.items():
         for scenario, policy in (cluster.drills.scenarios if cluster.drills else {}).items():
             if policy.schedule is None:
                 continue
             try:
-                held = find_scenario(policy.file or scenario)
-                asked = build_drill_request(settings.inventory, name, held, "", SCHEDULE_ACTOR)
+                definition = find_scenario(policy.file or scenario)
+                request = build_drill_request(settings.inventory, name, definition, "", SCHEDULE_ACTOR)
             except QuorateError as error:
                 log.error("a drill is not scheduled", cluster=name, scenario=scenario, error=str(error))  # noqa: TRY400
                 continue
             yield WantedSchedule(
-                ours.names.schedule(name, format_drill_task(scenario)),
+                ownership.names.schedule(name, format_drill_task(scenario)),
                 DUE_DRILL_WORKFLOW,
-                DueDrill(asked, get_version()),
+                DueDrill(request, get_version()),
                 policy.schedule,
                 policy.schedule.longest_s,
-                ours.owner,
+                ownership.owner,
             )

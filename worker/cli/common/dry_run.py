@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.advice import NO_ADVICE, Advice
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import OutputForm, print_json, print_text
 
@@ -15,18 +16,18 @@ DryRunOption = Annotated[
 ]
 
 
-def format_real_command(here: CliContext, *add: str, without: Collection[str] = ()) -> str:
+def advise_real_command(here: CliContext, *add: str, without: Collection[str] = ()) -> Advice:
     """Return the typed command without `--dry-run`."""
-    return here.format_advice(here.typed(*add, without=("dry_run", "output", *without)))
+    return here.typed(*add, without=("dry_run", "output", *without))
 
 
 def end_dry_run(
-    here: CliContext, output: OutputForm, fields: dict[str, Any], plan: dict[str, Any], *, following: str = ""
+    here: CliContext, output: OutputForm, fields: dict[str, Any], plan: dict[str, Any], *, advice: Advice = NO_ADVICE
 ) -> int:
     """End a dry run whose plan no gate refuses. For people, the command has printed the plan already."""
-    following = following or format_real_command(here)
+    next_line = here.format_advice(advice or advise_real_command(here))
     if output is OutputForm.JSON:
-        print_json({**fields, "outcome": PLANNED, "plan": plan, "next": following, "error": None})
+        print_json({**fields, "outcome": PLANNED, "plan": plan, "next": next_line, "error": None})
     else:
-        print_text(f"\nThis was a dry run: nothing was changed.\nnext: {following}")
+        print_text(f"\nThis was a dry run: nothing was changed.\nnext: {next_line}")
     return 0

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.errors import BadInput
 from worker.cli.common import completion
 from worker.cli.common.dry_run import DryRunOption
 from worker.cli.common.follow import HOUR
@@ -137,6 +138,13 @@ AuthorityKeyOption = Annotated[
         help="Sign with this key of the authority. Write file:/PATH or env:NAME. Only the daemon reads the key.",
     ),
 ]
+
+
+def select_replaced_member(member: str, *, odd_one_out: bool) -> str:
+    """Return the name of the member; "" with --odd-one-out. BadInput unless exactly one of the two is given."""
+    if bool(member) == odd_one_out:
+        raise BadInput("select the member with its name or with --odd-one-out, not both")
+    return member
 
 
 @dataclass(frozen=True, slots=True)
