@@ -30,8 +30,7 @@ from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.signing import SIGNING_KEY
 from worker.__main__ import answer
-from worker.cli.plan import FIELDS as PLAN_FIELDS
-from worker.cli.replace_member import PLAN_FIELDS as REPLACE_PLAN_FIELDS
+from worker.cli.plan import REPLACEMENT_FIELDS, RESTORE_FIELDS
 from worker.cli.schedule import HISTORY_FIELDS, RUN_FIELDS, SWITCH_FIELDS
 from worker.runtime.operations_client import OperationRun
 from worker.service.cluster_health import choose_shown_operations
@@ -443,7 +442,7 @@ class TestReplaceMember:
         assert {each["id"] for each in output["refusals"]} >= {"no-quorum", "node-unreachable"}
         code, output = cli.json("plan", "replace-member", "demo", "a")
         assert code == 4
-        assert set(REPLACE_PLAN_FIELDS) <= set(output)
+        assert set(REPLACEMENT_FIELDS) <= set(output)
 
     def test_replace_member_plan_shows_quorum_per_step(self, cli: InProcessCli) -> None:
         code, out, _ = cli("plan", "replace-member", "demo", "a")
@@ -470,7 +469,7 @@ class TestRestore:
         cli.keep_snapshot()
         (code, first), (_, second) = cli.json("plan", "restore", "demo"), cli.json("plan", "restore", "demo")
         assert (code, first["digest"]) == (4, second["digest"])
-        assert set(PLAN_FIELDS) <= set(first)
+        assert set(RESTORE_FIELDS) <= set(first)
         assert [refusal["id"] for refusal in first["refusals"]] == ["majority-unreachable"]
 
     def test_restore_plan_text_shows_losses_and_closed_gates(self, cli: InProcessCli) -> None:
