@@ -52,12 +52,12 @@ from tests.support.demo_cluster import INVENTORY, SSH
 from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
 from tests.support.signing import SIGNING_KEY
-from worker.cli.common.output import OutputForm
-from worker.cli.common.rolling_command import RollingCommand
 from worker.daemon.schedules import ORPHANED_NOTE, reconcile_schedule, reconcile_schedules
 from worker.inventory_file import Settings
 from worker.runtime.temporal_connection import read_search_attributes
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
+from worker.service.requester import Requester
+from worker.service.requests import build_request
 from worker.service.schedule_status import (
     ScheduleRun,
     ScheduleStatus,
@@ -402,8 +402,7 @@ class TestMaintenance:
         want = self.one(tmp_path)
         assert (want.id, want.workflow, want.timing) == (MAINTENANCE_ID, "maintain.due", "0 4 * * 0 UTC")
         assert want.what == "the maintenance of demo"
-        command = RollingCommand(None, "demo", "", False, None, "", False, "", "", "schedule", OutputForm.JSON)
-        typed = command.build_request(maintained_settings(tmp_path), "maintain")
+        typed = build_request(maintained_settings(tmp_path), "maintain", "demo", Requester("schedule"))
         assert want.due.request == replace(typed, operation="", confirmed=True)
 
     def test_schedules_of_clusters_without_maintenance_keep_their_digest(self, tmp_path: Path) -> None:
