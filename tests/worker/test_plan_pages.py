@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.operations_on_fakes import OperationsOnFakes
-from worker.cli.common.context import CliContext
+from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan import render_plan
 
 STOPPED_FOR_GOOD = "cannot start until `quorate thaw`"
@@ -25,7 +25,7 @@ STOPPED_FOR_GOOD = "cannot start until `quorate thaw`"
 def test_plan_page_names_kind_digest_and_losses(tmp_path: Path, kind: str, head: str) -> None:
     offline = OperationsOnFakes(None, tmp_path)  # type: ignore[arg-type]
     plan = offline.planned(kind, offline.request(kind))
-    page = render_plan(plan, CliContext())
+    page = render_plan(plan, ViewStyle())
     assert page.startswith(head), page
     assert plan.chosen.digest() in page
     assert all(lost in page for lost in plan.losses if kind in {"restore", "tidy"})
@@ -34,7 +34,7 @@ def test_plan_page_names_kind_digest_and_losses(tmp_path: Path, kind: str, head:
 
 def test_refused_freeze_plan_names_override(tmp_path: Path) -> None:
     offline = OperationsOnFakes(None, tmp_path)  # type: ignore[arg-type]
-    page = render_plan(offline.planned("freeze", offline.request("freeze", overrides=())), CliContext())
+    page = render_plan(offline.planned("freeze", offline.request("freeze", overrides=())), ViewStyle())
     assert "REFUSED quorum-healthy: " in page
     assert page.endswith("with your reason: --override-gate quorum-healthy --reason TEXT")
     assert "next:" not in page
