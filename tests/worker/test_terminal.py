@@ -73,7 +73,7 @@ def test_key_and_decision_add_no_line_to_a_result() -> None:
 
 def test_remark_and_evidence_add_no_line_to_a_plan() -> None:
     hostile = replace(plan(), seen=(HOSTILE,), losses=(HOSTILE,), refusals=(Gate("version", HOSTILE),))
-    lines = render_plan(hostile, CliContext()).split("\n")
+    lines = render_plan(hostile, CliContext().style).split("\n")
     assert [SHOWN in line for line in lines if "nothing was lost" in line] == [True, True, True]
 
 
