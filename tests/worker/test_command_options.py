@@ -10,7 +10,7 @@ import pytest
 from quorate.errors import Detached
 from tests.support.in_process_cli import Capture, InProcessCli
 from worker.__main__ import answer
-from worker.cli.common.planned_command import ask_for_name
+from worker.cli.common.confirmation import ask_for_name
 
 pytestmark = pytest.mark.slow
 
