@@ -14,7 +14,7 @@ from quorate.rolling.membership_context import MembershipContext
 from quorate.runbooks.scale import plan_scale
 from tests.support.rolling_states import observe, request, settings
 from worker.cli.common.context import CliContext
-from worker.service.changed_members import complete_watched_change
+from worker.service.changed_members import complete_member_change
 
 
 @pytest.fixture
@@ -34,7 +34,7 @@ def here(tmp_path: Path) -> CliContext:
 def watch(here: CliContext, outcome: str = "scaled") -> tuple[str, str]:
     """Return the members that the inventory has afterwards, and the next command."""
     ended = OperationResult("scale-1", outcome, "", 0, steps=(StepRecord("release", "a", "done", time.time(), 1.0),))
-    following = complete_watched_change(ended, here).next
+    following = complete_member_change(ended, here.read()).next
     return "".join(each.name for each in here.read().cluster("demo").members), following
 
 
