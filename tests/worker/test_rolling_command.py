@@ -4,8 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from worker.cli.common.context import CliContext
-from worker.cli.common.rolling_command import advise_after_refusal
+from worker.service.plans import advise_after_rolling_refusal
 
 
 @pytest.mark.parametrize(
@@ -20,4 +19,4 @@ def test_refusal_leads_to_diagnosis_or_to_page_of_its_gates(gates: list[str], co
     plan = SimpleNamespace(
         refusals=[SimpleNamespace(id=gate) for gate in gates], chosen=SimpleNamespace(cluster="demo")
     )
-    assert advise_after_refusal(plan, CliContext()) == command
+    assert str(advise_after_rolling_refusal(plan).advice) == command
