@@ -2,7 +2,7 @@
 
 from quorate.node.leftovers import Leftover
 from quorate.runbooks.tidy import LeftoverDecision
-from worker.cli.tidy import render_kept_data
+from worker.cli.views.kept_data import render_kept_data
 
 MIB = 1 << 20
 
