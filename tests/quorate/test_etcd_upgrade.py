@@ -19,7 +19,7 @@ from quorate.node.probe import NodeState
 from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.runbooks.upgrade import plan_upgrade
 from tests.support.rolling_states import etcd_node, first_commit, observe, refused, request, settings, step_keys
-from worker.cli.upgrade import add_target
+from worker.service.requests import check_upgrade_target
 
 WITH_SANDBOX = settings(sandbox={"host": "10.0.2.1"})
 
@@ -143,7 +143,7 @@ def test_upgrade_to_the_present_version_is_refused() -> None:
 )
 def test_options_that_do_not_fit_are_bad_input(version, release, image, error) -> None:
     with pytest.raises(BadInput, match=error):
-        add_target(request(settings()), version, release=release, image=image, soak="")
+        check_upgrade_target(UpgradeTarget(version, release, image), "demo", settings())
 
 
 @pytest.mark.parametrize(
