@@ -9,8 +9,8 @@ import pytest
 from quorate.admission.requests import AnyRequest, admit_adoption, admit_request, admit_restore
 from quorate.backup.request import build_backup_request
 from quorate.drill.authorization import build_drill_request
-from quorate.engine.operation import AdoptedOperation, OperationRequest
-from quorate.engine.options import MembershipOptions, RestoreOptions
+from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority
+from quorate.engine.options import CertificateOptions, MembershipOptions, RestoreOptions
 from quorate.errors import Refusal
 from quorate.inventory.models import Inventory
 from quorate.restore.removed_members import RemovedMember
@@ -23,8 +23,8 @@ from tests.support.demo_plans import plan
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, build_inventory
 from tests.support.request_changes import change_request
 from tests.support.rolling_states import entry, observe, url
-from worker.cli.rotate_certificates import add_authority
 from worker.scenarios import find_scenario
+from worker.service.requests import parse_authority
 
 OWN = build_inventory()
 OTHER_REFERENCES: dict[str, Any] = {
@@ -113,7 +113,8 @@ def test_restore_from_a_copy_without_a_removed_member_is_admitted() -> None:
 
 
 def test_authority_that_a_person_names_is_kept_and_that_of_a_copy_is_not() -> None:
-    typed = add_authority(request_restore(OWN), "file:/safe/ca.crt", "file:/safe/ca.key")
+    options = CertificateOptions(parse_authority("file:/safe/ca.crt", "file:/safe/ca.key"))
+    typed = apply_authority(replace(request_restore(OWN), options=options))
     assert admit_request(typed, OWN) == typed != request_restore(OWN)
     copy = build_inventory(etcd={"authority": {"cert": "file:/safe/ca.crt", "key": "file:/safe/ca.key"}})
     assert admit_request(request_restore(copy), OWN).settings.etcd.authority is None
