@@ -17,9 +17,10 @@ from tests.support.demo_cluster import SSH
 from tests.support.in_process_cli import Capture
 from tests.support.visited_nodes import visited_node
 from worker.__main__ import answer
-from worker.cli.common.init_questions import ask_about_host_keys
+from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.discovery import InitOptions, build_draft_input, format_content
 from worker.service.setup.files import create_file
+from worker.service.setup.host_keys import ask_about_host_keys
 
 pytestmark = pytest.mark.slow
 
@@ -130,7 +131,7 @@ def test_ctrl_c_during_init_states_that_nothing_was_written(monkeypatch: pytest.
 
     monkeypatch.setattr("builtins.input", interrupted)
     with pytest.raises(Detached, match="^nothing was written$"):
-        ask_about_host_keys("10.0.0.1", (HostKey(KEY.get_name(), KEY.get_base64()),))
+        ask_about_host_keys("10.0.0.1", (HostKey(KEY.get_name(), KEY.get_base64()),), TerminalDialog(may_ask=True))
     assert "10.0.0.1 has the host key" in capsys.readouterr().err
 
 

@@ -11,6 +11,7 @@ from quorate.discovery.node_survey import ADMIN_KUBECONFIG
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
 from tests.support.in_process_cli import Capture
 from tests.support.visited_nodes import KeptProgram, etcd_flags, visited_node
+from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.kubeconfig import ask_for_kubeconfig
 
 OURS, THEIRS = (
@@ -47,7 +48,7 @@ def write_kubeconfig(path: Path, authority: str, user: dict[str, str]) -> None:
 def answer_questions(monkeypatch: pytest.MonkeyPatch, *answers: str) -> bytes:
     waiting = list(answers)
     monkeypatch.setattr("builtins.input", lambda _: waiting.pop(0))
-    copy = ask_for_kubeconfig(OURS.replace("\n", "\r\n").encode())
+    copy = ask_for_kubeconfig(OURS.replace("\n", "\r\n").encode(), TerminalDialog(may_ask=True))
     assert not waiting
     return copy
 

@@ -20,8 +20,9 @@ from tests.support.manifests import STORED_BYTES, prod_manifest
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
 from tests.support.terminal_session import run_on_terminal
 from worker.__main__ import answer
-from worker.cli.views.init import describe_newer_backups
+from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.files import replace_inventory, write_secret_files
+from worker.service.setup.findings import describe_newer_backups
 from worker.service.setup.keys import AgeKey, make_age_key, read_age_key, record_signer
 from worker.service.setup.protection import ProtectionPlan, ProtectionQuestions
 from worker.service.setup.store import ChosenStore, StoreFlags, build_store
@@ -84,7 +85,9 @@ def store_backup(minutes: int, signing: Ed25519SigningKey | None, key: AgeKey | 
 
 def settle(*, age_keys: tuple[str, ...] = (), trust: tuple[str, ...] = (), cluster: str = "prod") -> ProtectionPlan:
     store = build_store(StoreFlags("./store"), {})
-    return ProtectionQuestions(store, Path.cwd(), Path("state"), (), may_ask=False).settle(cluster, age_keys, trust)
+    return ProtectionQuestions(store, Path.cwd(), Path("state"), (), TerminalDialog(may_ask=False)).settle_plan(
+        cluster, age_keys, trust
+    )
 
 
 def list_files(home: Path) -> dict[Path, bytes]:
@@ -265,7 +268,11 @@ def test_unusable_bucket_is_named_before_anything_is_written(
 ) -> None:
     def settle_bucket(bucket: str) -> ChosenStore:
         store = build_store(StoreFlags(f"s3://{bucket}/etcd", s3.endpoint, lab_s3.REGION), {})
-        return ProtectionQuestions(store, home, home / "state", (), may_ask=False).settle("", (), ()).store
+        return (
+            ProtectionQuestions(store, home, home / "state", (), TerminalDialog(may_ask=False))
+            .settle_plan("", (), ())
+            .store
+        )
 
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", s3.access_key)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", s3.secret_key)

@@ -1,28 +1,24 @@
 """`quorate init`: write the inventory of a cluster by reading its nodes."""
 
-import shlex
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from quorate.advice import decode_advice
-from quorate.errors import BadInput, HostKeyChanged, QuorateError, Unreachable
+from quorate.advice import Advice
+from quorate.errors import BadInput, QuorateError
 from worker.cli.common.command_line import is_given
 from worker.cli.common.context import CliContext, cli_context
+from worker.cli.common.init_questions import TerminalDialog
 from worker.cli.common.options import ActorOption, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, make_operation_id
-
-if TYPE_CHECKING:
-    from worker.service.setup.destinations import Destinations
-    from worker.service.setup.discovery import InitOptions
+from worker.service.setup.dialog import REPEAT
 
 AGENT_IDENTITY = "agent"
-REPEAT = "quorate init …"  # stands for the typed command in the `next` of an error
-PARAMETER_BY_FLAG = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "where"}
+PARAMETER_BY_WORD = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "where"}
 
 MemberAddress = Annotated[
     str, typer.Argument(metavar="[USER@]HOST", help="Name any member of the cluster, as you would type it for ssh.")
@@ -219,10 +215,12 @@ def init(
     With --store, backups are scheduled, encrypted, signed and pruned as soon as the daemon runs. Nothing is changed
     on the nodes. The exit code is 0, or 3 with findings.
     """
-    from worker.cli.views.init import init_result_json, list_findings, render_init_result
-    from worker.service.setup.destinations import Destinations, SshFlags
-    from worker.service.setup.discovery import create_inventory
-    from worker.service.setup.options import InitFlags, settle_options
+    from worker.cli.views.init import render_init_result
+    from worker.service.json.init import init_result_json
+    from worker.service.setup.cluster_setup import set_up_cluster
+    from worker.service.setup.destinations import SshFlags
+    from worker.service.setup.findings import list_findings
+    from worker.service.setup.options import InitFlags
     from worker.service.setup.store import StoreFlags
 
     here, operation, actor = cli_context(ctx), make_operation_id("init"), get_actor(who)
@@ -248,22 +246,17 @@ def init(
         known_hosts=known_hosts,
         fetch_pki=fetch_pki,
         fingerprints=frozenset(fingerprint or ()),
-        elsewhere=dict(parse_host_option(each) for each in host or ()),
+        addresses_by_member=dict(parse_host_option(each) for each in host or ()),
         own_tls=check_own_tls(ca, cert, key),
         own_kubeconfig=build_file_reference(kubeconfig) if kubeconfig else "",
         etcd=etcd,
     )
-    destinations, options = Destinations(ssh), None
+    # The questions go to stderr. If that is a file, nobody sees them.
+    dialog = TerminalDialog(may_ask=sys.stdin.isatty() and sys.stderr.isatty() and output is OutputForm.TABLE)
     try:
-        destinations.check()
-        # The questions go to stderr. If that is a file, nobody sees them.
-        may_ask = sys.stdin.isatty() and sys.stderr.isatty() and output is OutputForm.TABLE
-        options = settle_options(flags, may_ask=may_ask)
-        result = create_inventory(options, destinations, operation, actor)
+        options, result = set_up_cluster(flags, ssh, dialog, operation, actor)
     except QuorateError as error:
-        if options:
-            error.advice = decode_advice(advise_on_node_error(error, destinations, options))
-        error.advice = decode_advice(complete_init_command(error.next, here))
+        error.advice = complete_repeat(error.advice, here)
         raise
     if output is OutputForm.JSON:
         print_json(init_result_json(options, result))
@@ -272,24 +265,12 @@ def init(
     return FINDINGS if any(list_findings(options, result)) else 0
 
 
-def advise_on_node_error(error: QuorateError, destinations: "Destinations", options: "InitOptions") -> str:
-    from quorate.remote.known_hosts import format_known_host_name
-
-    first = destinations.first
-    if isinstance(error, HostKeyChanged):  # `quorate hosts trust` needs an inventory that has this cluster
-        name = shlex.quote(first.host_key_alias or format_known_host_name(first.host_name, first.port))
-        file = shlex.quote(str(options.known_hosts))
-        return f"ssh-keygen -R {name} -f {file}  # if the console of the host shows the new key too"
-    if type(error) is Unreachable and not error.next:
-        return f"{REPEAT} {first.user}@HOST  # another member"
-    return error.next
-
-
-def complete_init_command(advice: str, here: CliContext) -> str:
-    """Put the typed command into the advice of an error, without the values that the advice replaces."""
-    added = advice.partition("  # ")[0]
-    typed = here.typed(without=[name for flag, name in PARAMETER_BY_FLAG.items() if flag in added])
-    return advice.replace(REPEAT, str(typed), 1)
+def complete_repeat(advice: Advice, here: CliContext) -> Advice:
+    """Put the typed command into advice to repeat it, without the values that the advice replaces."""
+    if advice.command != REPEAT.command:
+        return advice
+    replaced = [name for end, name in PARAMETER_BY_WORD.items() if any(w.endswith(end) for w in advice.arguments)]
+    return here.typed(*advice.arguments, without=replaced).with_comment(advice.comment)
 
 
 def build_identity_reference(identity: str) -> str:

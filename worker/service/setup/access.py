@@ -16,7 +16,7 @@ from quorate.remote.ssh_destination import (
     build_ssh_settings,
     select_identities,
 )
-from worker.service.setup.destinations import Destinations, choose_inventory_host, rename
+from worker.service.setup.destinations import Destinations, choose_inventory_host, rename_host
 from worker.service.setup.host_keys import HostKeyPins, ShownKeys
 
 LOCK_DIR = "/var/lib/quorate"
@@ -30,7 +30,7 @@ class NodeAccess:
     pins: HostKeyPins
     cluster: str
     routes: dict[str, SshDestination] = field(default_factory=dict)
-    named: dict[str, str] = field(default_factory=dict)  # the address of `--host`, by `host`
+    addresses_by_host: dict[str, str] = field(default_factory=dict)  # of `--host`
 
     @property
     def first_host(self) -> str:
@@ -62,7 +62,7 @@ class NodeAccess:
             member: choose_inventory_host(self.destinations.resolve_named(address, first))
             for member, address in addresses.items()
         }
-        self.named = {hosts[member]: address for member, address in addresses.items()}
+        self.addresses_by_host = {hosts[member]: address for member, address in addresses.items()}
         return hosts
 
     def build_node(self, host: str) -> Node:
@@ -71,47 +71,47 @@ class NodeAccess:
     def open_hosts(self, members_by_host: Mapping[str, str]) -> None:
         """Prepare the login to these nodes. Only the first node must be usable; the survey reports the others."""
         is_first = not self.routes
-        waiting = {
-            host: (rename(self.destinations.first, host),) if is_first else self._list_routes(host, member)
+        candidates = {
+            host: (rename_host(self.destinations.first, host),) if is_first else self._list_routes(host, member)
             for host, member in members_by_host.items()
             if host not in self.routes
         }
-        shown = self._choose_routes(waiting, is_first=is_first)
-        self.pins.confirm(list(shown.values()))
-        for host in waiting:
-            if len(self.routes[host].identities) > 1 and (is_first or host in shown):
+        keys_by_host = self._choose_routes(candidates, is_first=is_first)
+        self.pins.confirm_keys(list(keys_by_host.values()))
+        for host in candidates:
+            if len(self.routes[host].identities) > 1 and (is_first or host in keys_by_host):
                 with suppress(*(() if is_first else (Unreachable,))):
                     self.routes[host] = select_identities(self.routes[host], self._log_in, str(self.pins.file))
 
     def _list_routes(self, host: str, member: str) -> tuple[SshDestination, ...]:
-        like = self.routes[self.first_host]
+        first_route = self.routes[self.first_host]
         # The proxy command of the first node may name its alias, which must not lead the others there.
-        like = replace(like, proxy_command=self.destinations.first.proxy_command)
-        if host in self.named:
-            return (rename(self.destinations.resolve_named(self.named[host], like), host),)
-        return self.destinations.list_routes(host, member, like)
+        first_route = replace(first_route, proxy_command=self.destinations.first.proxy_command)
+        if host in self.addresses_by_host:
+            return (rename_host(self.destinations.resolve_named(self.addresses_by_host[host], first_route), host),)
+        return self.destinations.list_routes(host, member, first_route)
 
     def _choose_routes(
-        self, waiting: Mapping[str, tuple[SshDestination, ...]], *, is_first: bool
+        self, candidates: Mapping[str, tuple[SshDestination, ...]], *, is_first: bool
     ) -> dict[str, ShownKeys]:
         """Keep for each node the first route on which it shows a host key, else its most likely route."""
-        shown: dict[str, ShownKeys] = {}
-        self.routes |= {host: routes[0] for host, routes in waiting.items()}
-        for attempt in range(max(map(len, waiting.values()), default=0)):
+        keys_by_host: dict[str, ShownKeys] = {}
+        self.routes |= {host: routes[0] for host, routes in candidates.items()}
+        for attempt in range(max(map(len, candidates.values()), default=0)):
             passable: dict[str, SshDestination] = {}
-            for host, routes in waiting.items():
-                if host not in shown and attempt < len(routes):
+            for host, routes in candidates.items():
+                if host not in keys_by_host and attempt < len(routes):
                     with suppress(*(() if is_first else (Unreachable,))):
                         passable[host] = self._pass_jump_hosts(routes[attempt])
             with ThreadPoolExecutor(PARALLEL) as pool:
-                is_only_route = [len(waiting[host]) == 1 for host in passable]
-                answers = list(pool.map(self._scan, passable.values(), is_only_route))
+                is_only_route = [len(candidates[host]) == 1 for host in passable]
+                answers = list(pool.map(self._scan_keys, passable.values(), is_only_route))
             for (host, route), answer in zip(passable.items(), answers, strict=True):
                 if answer or attempt == 0:
                     self.routes[host] = route
                 if answer:
-                    shown[host] = answer
-        return shown
+                    keys_by_host[host] = answer
+        return keys_by_host
 
     def _pass_jump_hosts(self, route: SshDestination) -> SshDestination:
         """Pin each jump host and choose its key. Without them the node cannot even be identified."""
@@ -120,17 +120,17 @@ class NodeAccess:
         def log_in_to_jump_host(node: Node) -> None:
             if not node.name.startswith(JUMP_HOST_PREFIX):
                 return
-            if not self.pins.is_pinned(node) and (keys := self.pins.scan(node, user_files)):
-                self.pins.confirm([keys])
+            if not self.pins.is_pinned(node) and (keys := self.pins.scan_keys(node, user_files)):
+                self.pins.confirm_keys([keys])
             self._log_in(node)
 
         return replace(route, hops=select_identities(route, log_in_to_jump_host, str(self.pins.file)).hops)
 
-    def _scan(self, route: SshDestination, is_only_route: bool) -> ShownKeys | None:
+    def _scan_keys(self, route: SshDestination, is_only_route: bool) -> ShownKeys | None:  # noqa: FBT001
         node = self._build_node(route)
         if self.pins.is_pinned(node) and is_only_route:
             return ShownKeys(node, (), ())  # there is nothing to ask or to choose
-        return self.pins.scan(node, route.known_hosts_files)
+        return self.pins.scan_keys(node, route.known_hosts_files)
 
     def _log_in(self, node: Node) -> None:
         self.pins.wiring.hosts.reach(node)

@@ -14,6 +14,7 @@ from activities.cluster.queries import PARALLEL
 from quorate.errors import BadInput
 from quorate.inventory.same_cluster import is_loopback
 from quorate.remote.ssh_destination import SshDestination, SshIdentity, build_ssh_settings
+from worker.service.setup.dialog import advise_repeat
 
 IDENTITY_FILES = ("id_ed25519", "id_ecdsa", "id_rsa")
 
@@ -44,17 +45,17 @@ class Destinations:
     @cached_property
     def first(self) -> SshDestination:
         """The node that the person has named."""
-        found = self.resolve(self.flags.destination)
-        if not found.identities:
-            tried = ", ".join(found.identity_files)
-            files = f"init found none at {tried}" if tried else "the SSH configuration names no key file"
+        machine = self.resolve(self.flags.destination)
+        if not machine.identities:
+            file_list = ", ".join(machine.identity_files)
+            files = f"init found none at {file_list}" if file_list else "the SSH configuration names no key file"
             raise BadInput(
-                f"there is no private key to log in to {found.host} with: {files}, and no SSH agent offers one",
-                next="quorate init … --identity FILE",
+                f"there is no private key to log in to {machine.host} with: {files}, and no SSH agent offers one",
+                next=advise_repeat("--identity", "FILE"),
             )
-        return found
+        return machine
 
-    def check(self) -> None:
+    def check_first(self) -> None:
         """Raise BadInput if an inventory cannot hold the way to the first node. No machine is contacted."""
         build_ssh_settings(self.first)
 
@@ -62,32 +63,36 @@ class Destinations:
         typed = parse_address(self.flags.destination)
         user = parse_address(destination).user or typed.user
         port = self.flags.port if destination == self.flags.destination else parse_address(destination).port
-        found = self.config.resolve(destination, user=user, port=port or self.flags.port, jump=self.flags.jump)
-        found = self._complete(found)
+        machine = self.config.resolve(destination, user=user, port=port or self.flags.port, jump=self.flags.jump)
+        machine = self._add_home_files(machine)
         if self.flags.identity:
-            found = replace(found, identities=(SshIdentity(self.flags.identity),))
+            machine = replace(machine, identities=(SshIdentity(self.flags.identity),))
         if certificate := self.flags.certificate:
-            keys = dict.fromkeys(each.key for each in found.identities)
-            found = replace(found, identities=tuple(SshIdentity(key, certificate) for key in keys))
-        return replace(found, hops=tuple(self._complete_hop(hop, found) for hop in found.hops))
+            keys = dict.fromkeys(each.key for each in machine.identities)
+            machine = replace(machine, identities=tuple(SshIdentity(key, certificate) for key in keys))
+        return replace(machine, hops=tuple(self._complete_hop(hop, machine) for hop in machine.hops))
 
-    def list_routes(self, host: str, member: str, like: SshDestination) -> tuple[SshDestination, ...]:
-        """List the ways to a further member, the most likely first. `like` is how the first node was reached."""
-        same_way = redirect(like, host)
+    def list_routes(self, host: str, member: str, first_route: SshDestination) -> tuple[SshDestination, ...]:
+        """List the routes to a further member, the most likely first."""
+        same_way = reuse_route(first_route, host)
         names = [*self._find_aliases(host), *filter(self._has_settings, dict.fromkeys((host, member)))]
-        configured = [rename(self.resolve(name), host) for name in dict.fromkeys(names)]
+        configured = [rename_host(self.resolve(name), host) for name in dict.fromkeys(names)]
         usable = [each for each in configured if each.identities]
         is_typed_out = not self._has_settings(self.first.host)
         return tuple(dict.fromkeys((same_way, *usable) if is_typed_out else (*usable, same_way)))
 
-    def resolve_named(self, address: str, like: SshDestination) -> SshDestination:
+    def resolve_named(self, address: str, first_route: SshDestination) -> SshDestination:
         """Resolve the address that `--host` gives for a member."""
         typed = parse_address(address)
         if self._has_settings(typed.host):
             return self.resolve(address)
-        return replace(redirect(like, typed.host), user=typed.user or like.user, port=typed.port or like.port)
+        return replace(
+            reuse_route(first_route, typed.host),
+            user=typed.user or first_route.user,
+            port=typed.port or first_route.port,
+        )
 
-    def _complete(self, machine: SshDestination) -> SshDestination:
+    def _add_home_files(self, machine: SshDestination) -> SshDestination:
         """Add the usual files below $HOME, which ssh ignores if the account has another home directory."""
         folder = Path.home() / ".ssh"
         usual = [SshIdentity(f"file:{folder / name}") for name in IDENTITY_FILES if os.access(folder / name, os.R_OK)]
@@ -100,7 +105,7 @@ class Destinations:
 
     def _complete_hop(self, hop: SshDestination, node: SshDestination) -> SshDestination:
         """Give a jump host the node's account and keys, unless the flag or the configuration names its own."""
-        hop = self._complete(hop)
+        hop = self._add_home_files(hop)
         if not self.flags.jump or self._has_settings(hop.host):
             return replace(hop, identities=tuple(dict.fromkeys((*hop.identities, *node.identities))))
         typed_users = {each.host: each.user for each in map(parse_address, self.flags.jump.split(","))}
@@ -149,7 +154,7 @@ def has_fixed_proxy(machine: SshDestination) -> bool:
     return bool(machine.proxy_command) and not machine.hops and not tokens & {"%h", "%n", "%k"}
 
 
-def redirect(machine: SshDestination, host: str) -> SshDestination:
+def reuse_route(machine: SshDestination, host: str) -> SshDestination:
     """Use the settings of one node for another one, without those that lead only to the first."""
     command = None if has_fixed_proxy(machine) else machine.proxy_command
     return replace(machine, host=host, host_name=host, host_key_alias=None, proxy_command=command, warnings=())
@@ -161,7 +166,7 @@ def choose_inventory_host(machine: SshDestination) -> str:
     return machine.host_name if is_alias and not is_loopback(machine.host_name) else machine.host
 
 
-def rename(machine: SshDestination, host: str) -> SshDestination:
+def rename_host(machine: SshDestination, host: str) -> SshDestination:
     """Give a machine another `host`. Its proxy command keeps the alias where it has a token for that."""
     command = machine.proxy_command
     if command and not machine.hops and host != machine.host:

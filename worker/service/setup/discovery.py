@@ -36,6 +36,7 @@ from worker.inventory_file import Settings
 from worker.runtime.wiring import InitWiring
 from worker.service.setup.access import NodeAccess
 from worker.service.setup.destinations import Destinations
+from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import SecretFiles, create_file, replace_inventory, write_secret_files
 from worker.service.setup.host_keys import HostKeyPins
 from worker.service.setup.keys import create_signing_key, record_signer
@@ -48,19 +49,18 @@ class InitOptions:
     """The options of `quorate init` and the answers to its questions. Every path is absolute."""
 
     cluster: DraftValue
-    out: Path
+    inventory_path: Path
     state_dir: Path
     pki: Path
     known_hosts: Path
-    fetch: bool = False
+    copies_from_node: bool = False
     fingerprints: frozenset[str] = frozenset()
-    elsewhere: Mapping[str, str] = field(default_factory=dict)
+    addresses_by_member: Mapping[str, str] = field(default_factory=dict)
     own_tls: tuple[str, str, str] | None = None
     own_kubeconfig: str = ""
     etcd: str = ""  # systemd unit or manifest of etcd, if nodes run several
     existing: bytes | None = None  # the inventory to which the cluster is added
     plan: ProtectionPlan | None = None  # None without a store
-    may_ask: bool = False
 
     @property
     def kubeconfig_copy(self) -> Path:
@@ -70,8 +70,8 @@ class InitOptions:
 @dataclass(frozen=True, slots=True)
 class InitResult:
     content: InventoryContent
-    met: tuple[VisitedNode, ...]
-    copied: tuple[Path, ...]  # from a node
+    nodes: tuple[VisitedNode, ...]
+    copied_paths: tuple[Path, ...]  # from a node
     findings: tuple[str, ...]
     ssh_notes: tuple[str, ...] = ()
     protection: Protection | None = None
@@ -79,21 +79,23 @@ class InitResult:
     key_advice: str = ""  # what to do so that the copy of the age key names the signer of this machine
 
 
-def check_new_files(out: Path | None, fetch_pki: Path | None) -> None:
+def check_new_files(inventory_path: Path | None, fetch_pki: Path | None) -> None:
     """Check the paths before any question is asked. An existing file is never overwritten."""
-    if out and out.exists():
+    if inventory_path and inventory_path.exists():
         raise BadInput(
-            f"{out} already exists, and init does not overwrite files; nothing was done",
-            next="quorate init … --add  # to add a cluster to that inventory",
+            f"{inventory_path} already exists, and init does not overwrite files; nothing was done",
+            next=advise_repeat("--add", comment="to add a cluster to that inventory"),
         )
     for path in (fetch_pki / name for name in (*TLS_FILES, KUBECONFIG_FILE)) if fetch_pki else ():
         if path.exists():
             raise BadInput(f"{path} already exists, and init does not overwrite files; nothing was done")
-    if out and not out.parent.is_dir():
-        raise BadInput(f"{out.parent} is not a directory; nothing was done")
+    if inventory_path and not inventory_path.parent.is_dir():
+        raise BadInput(f"{inventory_path.parent} is not a directory; nothing was done")
 
 
-def create_inventory(options: InitOptions, destinations: Destinations, operation: str, actor: str) -> InitResult:
+def create_inventory(
+    options: InitOptions, destinations: Destinations, dialog: SetupDialog, operation: str, actor: str
+) -> InitResult:
     """Write the inventory. After an error there are at most pinned host keys, a record and the signing key."""
 
     def build_node(host: str) -> Node:
@@ -101,40 +103,42 @@ def create_inventory(options: InitOptions, destinations: Destinations, operation
 
     wiring = InitWiring(options.state_dir / "operations", operation, actor, build_node, options.own_tls)
     access: NodeAccess = NodeAccess(
-        destinations, HostKeyPins(wiring, options.known_hosts, options.fingerprints), options.cluster.value
+        destinations, HostKeyPins(wiring, options.known_hosts, options.fingerprints, dialog), options.cluster.value
     )
     with record_init(wiring, options), write_secret_files() as files:
-        elsewhere = access.locate_named_hosts(options.elsewhere)
-        met = wiring.discovery.walk(access.first_host, elsewhere, access.open_hosts, options.etcd)
-        given = replace(
-            build_draft_input(options, access.shared_ssh, met),
+        hosts_by_member = access.locate_named_hosts(options.addresses_by_member)
+        nodes = wiring.discovery.walk(access.first_host, hosts_by_member, access.open_hosts, options.etcd)
+        draft_input = replace(
+            build_draft_input(options, access.shared_ssh, nodes),
             own_ssh=access.list_own_ssh(),
-            api_url=find_api_url(options, wiring, met),
+            api_url=find_api_url(options, wiring, nodes),
         )
-        draft = draft_inventory(given, met)
+        draft = draft_inventory(draft_input, nodes)
         content = format_content(draft, options)  # what an inventory cannot hold is refused before a key is made
-        is_lacking = lacks_kubeconfig(met) and not options.own_kubeconfig and not options.kubeconfig_copy.exists()
-        if is_lacking and options.may_ask and copy_own_kubeconfig(options, wiring, met, files):
-            copy = DraftValue(given.kubeconfig.value, "Copied from the current context of your kubeconfig.")
-            given, is_lacking = replace(given, kubeconfig=copy), False
-            content = format_content(draft_inventory(given, met), options)
-        if options.plan and given.protection:
-            signing_key = create_signing_key(Settings(options.out, content.inventory))
+        is_lacking = lacks_kubeconfig(nodes) and not options.own_kubeconfig and not options.kubeconfig_copy.exists()
+        if is_lacking and dialog.may_ask and copy_own_kubeconfig(options, wiring, nodes, files, dialog):
+            copy = DraftValue(draft_input.kubeconfig.value, "Copied from the current context of your kubeconfig.")
+            draft_input, is_lacking = replace(draft_input, kubeconfig=copy), False
+            content = format_content(draft_inventory(draft_input, nodes), options)
+        if options.plan and draft_input.protection:
+            signing_key = create_signing_key(Settings(options.inventory_path, content.inventory))
             write_keys(options, options.plan, signing_key, files)
-            trust = tuple(dict.fromkeys((signing_key, *given.protection.trust)))
-            given = replace(given, protection=replace(given.protection, trust=trust))
-            content = format_content(draft_inventory(given, met), options)
+            trust = tuple(dict.fromkeys((signing_key, *draft_input.protection.trust)))
+            draft_input = replace(draft_input, protection=replace(draft_input.protection, trust=trust))
+            content = format_content(draft_inventory(draft_input, nodes), options)
             if options.plan.store.settings.directory:
                 options.plan.store.objects.check()  # creates it
-        copied = copy_node_files(options, wiring, met, files) if options.fetch else ()
-        files.keep_with(options.out, content.data)
+        copied_paths = copy_node_files(options, wiring, nodes, files) if options.copies_from_node else ()
+        files.keep_with(options.inventory_path, content.data)
         if options.existing is None:
-            create_file(options.out, content.data, 0o644)
+            create_file(options.inventory_path, content.data, 0o644)
         else:
-            replace_inventory(options.out, options.existing, content.data)
-    result = InitResult(content, met, copied, draft.findings, access.list_notes(), given.protection, is_lacking)
-    if options.plan and given.protection:  # last, so that an init that fails leaves the key file as it was
-        return replace(result, key_advice=record_signer(options.plan.keys[0], given.protection.trust[0]))
+            replace_inventory(options.inventory_path, options.existing, content.data)
+    result = InitResult(
+        content, nodes, copied_paths, draft.findings, access.list_notes(), draft_input.protection, is_lacking
+    )
+    if options.plan and draft_input.protection:  # last, so that an init that fails leaves the key file as it was
+        return replace(result, key_advice=record_signer(options.plan.keys[0], draft_input.protection.trust[0]))
     return result
 
 
@@ -153,31 +157,31 @@ def record_init(wiring: InitWiring, options: InitOptions) -> Iterator[None]:
             wiring.journals.at(wiring.operation).seal()
 
 
-def find_api_url(options: InitOptions, wiring: InitWiring, met: tuple[VisitedNode, ...]) -> str:
+def find_api_url(options: InitOptions, wiring: InitWiring, nodes: tuple[VisitedNode, ...]) -> str:
     """Return the API server URL of our own kubeconfig, if no API server runs on the nodes."""
-    if not options.own_kubeconfig or any(find_supervisor(each, API_SERVER_PROGRAM) for each in met):
+    if not options.own_kubeconfig or any(find_supervisor(each, API_SERVER_PROGRAM) for each in nodes):
         return ""
     return find_server_url(wiring.borrowed.resolve(options.own_kubeconfig))
 
 
-def build_draft_input(options: InitOptions, ssh: Ssh, met: tuple[VisitedNode, ...]) -> DraftInput:
+def build_draft_input(options: InitOptions, ssh: Ssh, nodes: tuple[VisitedNode, ...]) -> DraftInput:
     folder, own = str(options.pki), options.own_tls
-    kubeconfig = build_kubeconfig_value(met, folder, fetched=options.fetch)
+    kubeconfig = build_kubeconfig_value(nodes, folder, fetched=options.copies_from_node)
     return DraftInput(
         cluster=options.cluster,
         state_dir=str(options.state_dir),
-        store=str(options.out.parent / "backups"),
+        store=str(options.inventory_path.parent / "backups"),
         ssh=ssh,
         tls=(DraftValue(own[0]), DraftValue(own[1]), DraftValue(own[2]))
         if own
-        else build_tls_values(met, folder, fetched=options.fetch),
+        else build_tls_values(nodes, folder, fetched=options.copies_from_node),
         kubeconfig=DraftValue(options.own_kubeconfig) if options.own_kubeconfig else kubeconfig,
         id=f"{options.cluster.value[:50]}-{secrets.token_hex(3)}",
-        protection=build_protection(options.plan, options.pki, met) if options.plan else None,
+        protection=build_protection(options.plan, options.pki, nodes) if options.plan else None,
     )
 
 
-def build_protection(plan: ProtectionPlan, pki: Path, met: tuple[VisitedNode, ...]) -> Protection:
+def build_protection(plan: ProtectionPlan, pki: Path, nodes: tuple[VisitedNode, ...]) -> Protection:
     """Build the protection without the signing key of this machine, which may not exist yet."""
     newest = plan.newest or find_newest_backup(plan.earlier.manifests, ())
     return Protection(
@@ -185,10 +189,12 @@ def build_protection(plan: ProtectionPlan, pki: Path, met: tuple[VisitedNode, ..
         store=plan.store.refer_to_key_files(pki)[0],
         recipient=plan.keys[0].recipients[0],
         identities=tuple(key.reference for key in plan.keys),
-        trust=tuple(each.key for each in plan.trusted if each.key),
+        trust=tuple(each.key for each in plan.trusted_signers if each.key),
         checks_signatures=plan.checks_signatures,
         has_backups=plan.has_backups,
-        why_unscheduled=explain_lost_data(newest, met, plan.store.list_restored_ids(plan.cluster)) if newest else "",
+        why_unscheduled=explain_lost_data(newest, nodes, plan.store.list_restored_ids(plan.cluster))
+        if newest
+        else "",
     )
 
 
@@ -196,13 +202,13 @@ def format_content(draft: InventoryDraft, options: InitOptions) -> InventoryCont
     """Format the file, and validate it by the rules of every inventory."""
     text = format_inventory(draft.entries)
     try:
-        inventory = parse_inventory(text, options.out.name)
+        inventory = parse_inventory(text, options.inventory_path.name)
     except BadInput as error:
         raise Refusal(f"the nodes cannot be described in an inventory, so none was written:\n{error}") from error
     if options.existing is None:
         return InventoryContent(text.encode(), inventory, list_decisions(draft.entries))
     store = draft.get_only_entry("stores") if options.plan and options.plan.store.is_new else None
-    return add_cluster(options.existing, str(options.out), draft.get_only_entry("clusters"), store)
+    return add_cluster(options.existing, str(options.inventory_path), draft.get_only_entry("clusters"), store)
 
 
 def write_keys(options: InitOptions, plan: ProtectionPlan, signing_key: str, files: SecretFiles) -> None:
@@ -214,20 +220,20 @@ def write_keys(options: InitOptions, plan: ProtectionPlan, signing_key: str, fil
 
 
 def copy_own_kubeconfig(
-    options: InitOptions, wiring: InitWiring, met: tuple[VisitedNode, ...], files: SecretFiles
+    options: InitOptions, wiring: InitWiring, nodes: tuple[VisitedNode, ...], files: SecretFiles, dialog: SetupDialog
 ) -> bool:
     """Ask for a kubeconfig and copy it. False if the person names none."""
-    if content := ask_for_kubeconfig(read_cluster_authority(met, wiring.borrowed)):
+    if content := ask_for_kubeconfig(read_cluster_authority(nodes, wiring.borrowed), dialog):
         files.write(options.kubeconfig_copy, content)
     return bool(content)
 
 
 def copy_node_files(
-    options: InitOptions, wiring: InitWiring, met: tuple[VisitedNode, ...], files: SecretFiles
+    options: InitOptions, wiring: InitWiring, nodes: tuple[VisitedNode, ...], files: SecretFiles
 ) -> tuple[Path, ...]:
     """Copy files from a node. They include private keys, so only the owner may read them."""
-    tls = () if options.own_tls else list_tls_copies(met)
-    kubeconfig = () if options.own_kubeconfig else list_kubeconfig_copies(met)
+    tls = () if options.own_tls else list_tls_copies(nodes)
+    kubeconfig = () if options.own_kubeconfig else list_kubeconfig_copies(nodes)
     paths = {options.pki / each.name: each for each in (*tls, *kubeconfig)}
     for path, each in paths.items():
         content = wiring.borrowed.resolve(format_node_reference(each.host, each.path))

@@ -9,6 +9,7 @@ from pathlib import Path
 from activities.adapters.known_hosts_files import lock_folder, sync_folder
 from activities.private_directory import make_private_directory
 from quorate.errors import BadInput
+from worker.service.setup.dialog import advise_repeat
 
 SECRET_MODE = 0o600
 
@@ -17,7 +18,7 @@ SECRET_MODE = 0o600
 class SecretFiles:
     """Writes files that only their owner can read, and remembers which of them are new."""
 
-    created: list[Path] = field(default_factory=list)
+    new_paths: list[Path] = field(default_factory=list)
     inventory: tuple[Path, bytes] | None = None  # the path and the content of the file that will refer to them
 
     def write(self, path: Path, content: bytes) -> None:
@@ -28,11 +29,11 @@ class SecretFiles:
             if path.exists():
                 raise BadInput(
                     f"{path} exists with other content, and init does not overwrite files; no inventory was written",
-                    next="quorate init …  # after you moved that file away",
+                    next=advise_repeat(comment="after you moved that file away"),
                 )
             make_private_directory(path.parent)
         create_file(path, content, SECRET_MODE)
-        self.created.append(path)
+        self.new_paths.append(path)
 
     def keep_with(self, path: Path, content: bytes) -> None:
         """Keep the files once this inventory is in place, even if an error or Ctrl-C follows."""
@@ -42,7 +43,7 @@ class SecretFiles:
         with suppress(OSError):
             if self.inventory and self.inventory[0].read_bytes() == self.inventory[1]:
                 return
-        for path in self.created:
+        for path in self.new_paths:
             with suppress(OSError):
                 path.unlink()
 
@@ -100,7 +101,7 @@ def replace_inventory(path: Path, before: bytes, after: bytes) -> None:
     """Replace the file and keep its mode and owner, unless somebody has changed it in the meantime."""
     with write_part(path, after, SECRET_MODE) as part, lock_folder(path.parent):
         if path.read_bytes() != before:
-            raise BadInput(f"{path} was changed while init ran, so the cluster was not added", next="quorate init …")
+            raise BadInput(f"{path} was changed while init ran, so the cluster was not added", next=advise_repeat())
         old, new = path.stat(), part.stat()
         if (old.st_uid, old.st_gid) != (new.st_uid, new.st_gid):
             os.chown(part, old.st_uid, old.st_gid)

@@ -11,9 +11,8 @@ from activities.adapters.signing_key import load_signing_key
 from activities.private_directory import make_private_directory
 from quorate.errors import BadInput, Denied
 from quorate.ssh_signatures import format_fingerprint
-from worker.cli.keys import can_open
 from worker.inventory_file import Settings
-from worker.key_checks import SAMPLE
+from worker.key_checks import SAMPLE, can_decrypt_sample
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE, prepare_ownership
 from worker.service.setup.files import append_line, map_file_errors
 
@@ -83,7 +82,7 @@ def read_age_key(path: Path, used_recipients: Collection[str]) -> AgeKey:
 
     def is_decrypted(recipient: str) -> bool:
         try:
-            return can_open(cipher, b"".join(cipher.encrypted((SAMPLE,), (recipient,))), reference)
+            return can_decrypt_sample(cipher, b"".join(cipher.encrypted((SAMPLE,), (recipient,))), reference)
         except BadInput:
             return False
 

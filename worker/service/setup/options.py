@@ -12,6 +12,7 @@ from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
 from quorate.text.encoding import decode_file_text
 from worker.inventory_file import find_inventory_path
+from worker.service.setup.dialog import SetupDialog
 from worker.service.setup.discovery import InitOptions, check_new_files
 from worker.service.setup.files import map_file_errors
 from worker.service.setup.protection import DEFAULT_NAME, ProtectionQuestions, check_cluster_name
@@ -36,47 +37,46 @@ class InitFlags:
     known_hosts: Path | None
     fetch_pki: Path | None
     fingerprints: frozenset[str]
-    elsewhere: Mapping[str, str]
+    addresses_by_member: Mapping[str, str]
     own_tls: tuple[str, str, str] | None
     own_kubeconfig: str
     etcd: str
 
 
-def settle_options(flags: InitFlags, *, may_ask: bool) -> InitOptions:
+def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
     """Check the flags, ask for what is missing, and try the store."""
-    out = find_target(flags)
-    check_new_files(None if flags.add else out, flags.fetch_pki)
-    existing, inventory = read_existing_inventory(out) if flags.add else (None, None)
+    inventory_path = find_target(flags)
+    check_new_files(None if flags.add else inventory_path, flags.fetch_pki)
+    existing, inventory = read_existing_inventory(inventory_path) if flags.add else (None, None)
     taken_names = tuple(inventory.clusters) if inventory else ()
     if flags.cluster:
         check_cluster_name(flags.cluster, taken_names)
-    state_dir = choose_state_dir(flags, out, inventory)
-    store = choose_store(flags.store, inventory.stores if inventory else {}, may_ask=may_ask)
+    state_dir = choose_state_dir(flags, inventory_path, inventory)
+    store = choose_store(flags.store, inventory.stores if inventory else {}, dialog)
     if store is None and (flags.age_keys or flags.trust):
         raise BadInput("--age-key and --trust need --store; nothing was done")
     if existing and store and store.is_new:
-        check_extensible(existing, str(out), "stores")
+        check_extensible(existing, str(inventory_path), "stores")
     plan = None
     if store:
-        enter_state_directory(state_dir, out)
-        questions = ProtectionQuestions(store, out.parent, state_dir, taken_names, may_ask)
-        plan = questions.settle(flags.cluster, flags.age_keys, flags.trust)
+        enter_state_directory(state_dir, inventory_path)
+        questions = ProtectionQuestions(store, inventory_path.parent, state_dir, taken_names, dialog)
+        plan = questions.settle_plan(flags.cluster, flags.age_keys, flags.trust)
     name = plan.cluster if plan else flags.cluster
     return InitOptions(
         cluster=DraftValue(name) if name else DraftValue(DEFAULT_NAME, decide=NAME_DECISION),
-        out=out,
+        inventory_path=inventory_path,
         state_dir=state_dir,
-        pki=(flags.fetch_pki or out.parent / "pki" / (name if flags.add else "")).resolve(),
-        known_hosts=(flags.known_hosts or out.parent / "known_hosts").resolve(),
-        fetch=flags.fetch_pki is not None or plan is not None,
+        pki=(flags.fetch_pki or inventory_path.parent / "pki" / (name if flags.add else "")).resolve(),
+        known_hosts=(flags.known_hosts or inventory_path.parent / "known_hosts").resolve(),
+        copies_from_node=flags.fetch_pki is not None or plan is not None,
         fingerprints=flags.fingerprints,
-        elsewhere=flags.elsewhere,
+        addresses_by_member=flags.addresses_by_member,
         own_tls=flags.own_tls,
         own_kubeconfig=flags.own_kubeconfig,
         etcd=flags.etcd,
         existing=existing,
         plan=plan,
-        may_ask=may_ask,
     )
 
 
@@ -99,9 +99,11 @@ def read_existing_inventory(path: Path) -> tuple[bytes, Inventory]:
     return data, inventory
 
 
-def choose_state_dir(flags: InitFlags, out: Path, inventory: Inventory | None) -> Path:
+def choose_state_dir(flags: InitFlags, inventory_path: Path, inventory: Inventory | None) -> Path:
     if inventory is None:
-        return (flags.state_dir or out.parent / "state").resolve()
+        return (flags.state_dir or inventory_path.parent / "state").resolve()
     if flags.state_dir and flags.state_dir.resolve() != Path(inventory.state_dir).resolve():
-        raise BadInput(f"--state-dir differs from {inventory.state_dir}, which {out} names; nothing was done")
+        raise BadInput(
+            f"--state-dir differs from {inventory.state_dir}, which {inventory_path} names; nothing was done"
+        )
     return Path(inventory.state_dir)

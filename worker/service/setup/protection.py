@@ -3,6 +3,7 @@
 import time
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
@@ -14,9 +15,8 @@ from quorate.discovery.earlier_backups import Signer, list_signers
 from quorate.errors import BadInput, QuorateError
 from quorate.inventory.fields import ResourceName
 from quorate.ssh_signatures import format_fingerprint
-from worker.cli.common.init_questions import ask_value, ask_yes
-from worker.cli.common.options import print_warning
 from worker.runtime.wiring import build_signatures
+from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import expand_path
 from worker.service.setup.keys import AgeKey, make_age_key, read_age_key, read_signing_key
 from worker.service.setup.store import ChosenStore
@@ -36,7 +36,7 @@ class ProtectionPlan:
     keys: tuple[AgeKey, ...]
     earlier: BackupIndex
     signers: tuple[Signer, ...]
-    trusted: tuple[Signer, ...]
+    trusted_signers: tuple[Signer, ...]
 
     @property
     def has_backups(self) -> bool:
@@ -44,19 +44,21 @@ class ProtectionPlan:
 
     @property
     def checks_signatures(self) -> bool:
-        return all(each.key for each in self.trusted)
+        return all(each.key for each in self.trusted_signers)
 
     @property
-    def counted(self) -> tuple[Manifest, ...]:
+    def trusted_backups(self) -> tuple[Manifest, ...]:
         """The earlier backups whose signatures are accepted."""
         if not self.checks_signatures:
             return self.earlier.manifests
-        return tuple(backup for signer in self.trusted for backup in signer.backups)
+        return tuple(backup for signer in self.trusted_signers for backup in signer.backups)
 
     @property
     def newest(self) -> Manifest | None:
         """The backup that a restore would choose."""
-        return find_newest_backup((each for each in self.counted if each.id not in self.earlier.quarantined), ())
+        return find_newest_backup(
+            (each for each in self.trusted_backups if each.id not in self.earlier.quarantined), ()
+        )
 
 
 @dataclass(slots=True)
@@ -67,10 +69,10 @@ class ProtectionQuestions:
     folder: Path  # of the inventory
     state_dir: Path
     taken_names: Collection[str]  # of the clusters that the inventory has
-    may_ask: bool
-    missing: list[tuple[str, str]] = field(default_factory=list)  # each with its explanation and its flags
+    dialog: SetupDialog
+    missing_answers: list[tuple[str, list[str]]] = field(default_factory=list)  # explanation and flags
 
-    def settle(self, cluster: str, age_keys: tuple[str, ...], trust: tuple[str, ...]) -> ProtectionPlan:
+    def settle_plan(self, cluster: str, age_keys: tuple[str, ...], trust: tuple[str, ...]) -> ProtectionPlan:
         try:
             stored_names = [name for name in self.store.list_cluster_names() if name not in self.taken_names]
         except QuorateError as error:
@@ -84,11 +86,11 @@ class ProtectionQuestions:
         keys = self._choose_keys(cluster, earlier, age_keys)
         signers = list_signers(earlier.manifests, build_signatures())
         trusted = self._choose_signers(cluster, signers, keys, trust)
-        if self.missing:
-            explanations, flags = zip(*self.missing, strict=True)
+        if self.missing_answers:
+            explanations, flags = zip(*self.missing_answers, strict=True)
             raise BadInput(
                 "\n".join(("the store has backups, and there is no terminal to ask about them on", *explanations)),
-                next=f"quorate init … {' '.join(flags)}  # after you checked these values",
+                next=advise_repeat(*chain(*flags), comment="after you checked these values"),
             )
         plan = ProtectionPlan(cluster, self.store, keys, earlier, signers, trusted)
         if plan.newest:
@@ -102,73 +104,80 @@ class ProtectionQuestions:
             f"The store has backups of: {', '.join(stored_names)}. To restore or continue them, use the same name. "
             "Give any other cluster a new name."
         )
-        if self.may_ask:
+        if self.dialog.may_ask:
             if stored_names:
-                print_warning(explanation)
+                self.dialog.show_notice(explanation)
             default = "" if default in self.taken_names else default
             question = f"Name of the cluster [{default}]:" if default else "Name of the cluster:"
-            return ask_value(question, lambda answer: check_cluster_name(answer or default, self.taken_names))
+            return self.dialog.ask_value(
+                question, lambda answer: check_cluster_name(answer or default, self.taken_names)
+            )
         if not default:
-            raise BadInput(f"name the cluster with --cluster\n{explanation}", next="quorate init … --cluster NAME")
+            raise BadInput(f"name the cluster with --cluster\n{explanation}", next=advise_repeat("--cluster", "NAME"))
         if stored_names:
-            self.missing.append((explanation, f"--cluster {default}"))
+            self.missing_answers.append((explanation, ["--cluster", default]))
         return check_cluster_name(default, self.taken_names)
 
-    def _choose_keys(self, cluster: str, earlier: BackupIndex, given: tuple[str, ...]) -> tuple[AgeKey, ...]:
-        usual = self.folder / f"{cluster}-age.key"
-        used = dict.fromkeys(recipient for each in earlier.manifests for recipient in each.recipients)
+    def _choose_keys(self, cluster: str, earlier: BackupIndex, flag_values: tuple[str, ...]) -> tuple[AgeKey, ...]:
+        default_path = self.folder / f"{cluster}-age.key"
+        used_recipients = dict.fromkeys(recipient for each in earlier.manifests for recipient in each.recipients)
         newest = next((each for each in reversed(earlier.manifests) if each.encryption), None)
 
         def read_keys(words: tuple[str, ...]) -> tuple[AgeKey, ...]:
-            if NEW_KEY in words and usual.exists():
-                raise BadInput(f"{usual} exists, and init does not overwrite a key: move it away; nothing was done")
+            if NEW_KEY in words and default_path.exists():
+                raise BadInput(
+                    f"{default_path} exists, and init does not overwrite a key: move it away; nothing was done"
+                )
             keys = tuple(
-                make_age_key(usual) if each == NEW_KEY else read_age_key(expand_path(each), used) for each in words
+                make_age_key(default_path) if each == NEW_KEY else read_age_key(expand_path(each), used_recipients)
+                for each in words
             )
             # The newest backup may be a stranger's, so a key for any backup is enough until the signers are chosen.
-            if newest and not any(recipient in used for key in keys for recipient in key.recipients):
+            if newest and not any(recipient in used_recipients for key in keys for recipient in key.recipients):
                 check_decryptable(newest, keys)
             return keys
 
-        if given:
-            return read_keys(tuple(dict.fromkeys(given)))
-        if usual.exists():
-            return read_keys((str(usual),))
+        if flag_values:
+            return read_keys(tuple(dict.fromkeys(flag_values)))
+        if default_path.exists():
+            return read_keys((str(default_path),))
         if newest is None:
-            return (make_age_key(usual),)
+            return (make_age_key(default_path),)
         explanation = f"The backups of {cluster} are encrypted for {', '.join(newest.recipients)}."
-        if not self.may_ask:
-            advice = "Name your copy of the key with --age-key FILE. With --age-key new, they cannot be restored."
-            self.missing.append((f"{explanation} {advice}", "--age-key FILE"))
+        if not self.dialog.may_ask:
+            instruction = (
+                "Name your copy of the key with --age-key FILE. With --age-key new, they cannot be restored."
+            )
+            self.missing_answers.append((f"{explanation} {instruction}", ["--age-key", "FILE"]))
             return ()
-        print_warning(f"{explanation} If the key is lost, type `new`; then they cannot be restored.")
-        return ask_value("Path of your copy of the key:", lambda answer: read_keys((answer,)))
+        self.dialog.show_notice(f"{explanation} If the key is lost, type `new`; then they cannot be restored.")
+        return self.dialog.ask_value("Path of your copy of the key:", lambda answer: read_keys((answer,)))
 
     def _choose_signers(
-        self, cluster: str, signers: tuple[Signer, ...], keys: tuple[AgeKey, ...], given: tuple[str, ...]
+        self, cluster: str, signers: tuple[Signer, ...], keys: tuple[AgeKey, ...], flag_values: tuple[str, ...]
     ) -> tuple[Signer, ...]:
         own_key = read_signing_key(self.state_dir)
         own = tuple(each for each in signers if own_key and each.key == own_key)
         others = tuple(each for each in signers if each not in own)
-        listed = "\n".join(describe_signers(cluster, others, keys))
-        if given:
-            check_trust_flags(given, signers, cluster)
-            return (*own, *(each for each in others if each.name in given))
+        signer_list = "\n".join(describe_signers(cluster, others, keys))
+        if flag_values:
+            check_trust_flags(flag_values, signers, cluster)
+            return (*own, *(each for each in others if each.name in flag_values))
         if not others:
             return own
-        if self.may_ask:
-            print_warning(listed)
-            return (*own, *(each for each in others if ask_yes(format_trust_question(each))))
+        if self.dialog.may_ask:
+            self.dialog.show_notice(signer_list)
+            return (*own, *(each for each in others if self.dialog.ask_yes(format_trust_question(each))))
         # Whoever can write to the store can add a signer, so only the key file can put one into the command.
         names = [each.name for each in others if is_named_by_key_file(each, keys)]
         names = names or [TRUST_NOBODY if own else SIGNER_PLACEHOLDER]
-        advice = (
+        instruction = (
             "Name each key of your own machines with --trust, or use --trust none. With --trust unsigned, no "
             "signature is checked."
         )
         suggested = [backup for each in signers if each in own or each.name in names for backup in each.backups]
         if suggested:
-            advice += "".join(
+            instruction += "".join(
                 f"\nThe command below leaves out a NEWER backup: {each.describe(time.time())}."
                 + (
                     f" If this was your machine, add --trust {format_fingerprint(each.signer_key)}"
@@ -177,18 +186,22 @@ class ProtectionQuestions:
                 )
                 for each in list_newer_backups(others, suggested)
             )
-        self.missing.append((f"{listed}\n{advice}", " ".join(f"--trust {name}" for name in names)))
+        self.missing_answers.append(
+            (f"{signer_list}\n{instruction}", [word for name in names for word in ("--trust", name)])
+        )
         return own
 
 
-def list_newer_backups(signers: tuple[Signer, ...], counted: Collection[Manifest]) -> tuple[UntrustedBackup, ...]:
+def list_newer_backups(
+    signers: tuple[Signer, ...], trusted_backups: Collection[Manifest]
+) -> tuple[UntrustedBackup, ...]:
     """List the backups of these signers that are newer than all that count."""
     reasons = {
         backup.id: f"its manifest {describe_unlisted_signer(each.key) if each.key else 'is not signed'}"
         for each in signers
         for backup in each.backups
     }
-    return list_untrusted_backups((backup for each in signers for backup in each.backups), reasons, counted)
+    return list_untrusted_backups((backup for each in signers for backup in each.backups), reasons, trusted_backups)
 
 
 def check_cluster_name(name: str, taken_names: Collection[str]) -> str:
@@ -201,18 +214,18 @@ def check_cluster_name(name: str, taken_names: Collection[str]) -> str:
         ) from None
     if name in taken_names:
         raise BadInput(
-            f"the inventory has a cluster {name} already; nothing was done", next="quorate init … --cluster NAME"
+            f"the inventory has a cluster {name} already; nothing was done", next=advise_repeat("--cluster", "NAME")
         )
     return name
 
 
-def check_trust_flags(given: tuple[str, ...], signers: tuple[Signer, ...], cluster: str) -> None:
-    if TRUST_NOBODY in given and len(set(given)) > 1:
+def check_trust_flags(flag_values: tuple[str, ...], signers: tuple[Signer, ...], cluster: str) -> None:
+    if TRUST_NOBODY in flag_values and len(set(flag_values)) > 1:
         raise BadInput("--trust none cannot be combined with another --trust; nothing was done")
-    if unknown := sorted(set(given) - {TRUST_NOBODY, *(each.name for each in signers)}):
-        known = "".join(f"\n  {each}" for each in signers) or " none"
+    if unknown := sorted(set(flag_values) - {TRUST_NOBODY, *(each.name for each in signers)}):
+        signer_list = "".join(f"\n  {each}" for each in signers) or " none"
         raise BadInput(
-            f"--trust {unknown[0]} matches no backup of {cluster}; nothing was done. The store has:{known}"
+            f"--trust {unknown[0]} matches no backup of {cluster}; nothing was done. The store has:{signer_list}"
         )
 
 
@@ -238,7 +251,7 @@ def check_decryptable(backup: Manifest, keys: tuple[AgeKey, ...]) -> None:
         raise BadInput(
             f"{', '.join(str(key.path) for key in keys)} does not decrypt {backup.id}, which is encrypted for "
             f"{', '.join(backup.recipients)}; nothing was done",
-            next="quorate init … --age-key FILE  # with the right key; if it is lost: --age-key new",
+            next=advise_repeat("--age-key", "FILE", comment="with the right key; if it is lost: --age-key new"),
         )
 
 

@@ -22,9 +22,8 @@ from quorate.engine.operation_records import load_lineages
 from quorate.errors import BadInput, Denied, QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
-from worker.cli.common.init_questions import ask_value
-from worker.cli.common.options import print_warning
 from worker.service.doctor.store import check_store
+from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import expand_path
 
 KEY_VARIABLES = {"access_key": "AWS_ACCESS_KEY_ID", "secret_key": "AWS_SECRET_ACCESS_KEY"}
@@ -77,8 +76,8 @@ class ChosenStore:
 
     def read_backups(self, cluster: str) -> BackupIndex:
         listing = [each for each in self.listing if each.key.startswith(f"{cluster}/")]
-        found = read_manifests(self.objects, select_manifests(listing))
-        return build_backup_index(listing, {each.stored.key: each.manifest for each in found if each.manifest})
+        entries = read_manifests(self.objects, select_manifests(listing))
+        return build_backup_index(listing, {each.stored.key: each.manifest for each in entries if each.manifest})
 
     def list_restored_ids(self, cluster: str) -> frozenset[str]:
         """List the cluster ids that restores have made."""
@@ -104,66 +103,66 @@ class ChosenStore:
 
     def explain_error(self, error: QuorateError) -> QuorateError:
         """Name the store in an error of its first use, and say what to change."""
-        remedy = "quorate init …  # after you corrected the store"
+        condition = "after you corrected the store"
         if self.settings.s3 and self.is_new:
-            remedy = (
-                "quorate init …  # after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or "
+            condition = (
+                "after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or "
                 "AWS_PROFILE, --s3-region and --s3-endpoint"
             )
         message = f"the store {self.settings.place} cannot be used, so nothing was written: {error}"
-        return type(error)(message, next=error.next or remedy)
+        return type(error)(message, next=error.advice or advise_repeat(comment=condition))
 
 
-def choose_store(flags: StoreFlags, known: Mapping[str, Store], *, may_ask: bool) -> ChosenStore | None:
-    """Choose the store by the flag, or ask. `known` are the stores of the inventory to which a cluster is added."""
+def choose_store(flags: StoreFlags, stores: Mapping[str, Store], dialog: SetupDialog) -> ChosenStore | None:
+    """Choose the store by the flag, or ask. `stores` are the stores of the inventory to which a cluster is added."""
     if flags.address:
-        return build_store(flags, known)
-    if len(known) == 1 and not (flags.endpoint or flags.region):
-        return build_store(StoreFlags(next(iter(known))), known)
-    if may_ask:
-        return ask_for_store(flags, known)
-    if known:
+        return build_store(flags, stores)
+    if len(stores) == 1 and not (flags.endpoint or flags.region):
+        return build_store(StoreFlags(next(iter(stores))), stores)
+    if dialog.may_ask:
+        return ask_for_store(flags, stores, dialog)
+    if stores:
         raise BadInput(
-            f"name the store with --store; the inventory has: {', '.join(known)}; nothing was done",
-            next=f"quorate init … --store {next(iter(known))}  # or another one",
+            f"name the store with --store; the inventory has: {', '.join(stores)}; nothing was done",
+            next=advise_repeat("--store", next(iter(stores)), comment="or another one"),
         )
     if flags.endpoint or flags.region:
         raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
     return None
 
 
-def ask_for_store(flags: StoreFlags, known: Mapping[str, Store]) -> ChosenStore | None:
+def ask_for_store(flags: StoreFlags, stores: Mapping[str, Store], dialog: SetupDialog) -> ChosenStore | None:
     def parse_answer(answer: str) -> ChosenStore | None:
-        if not answer and not known:
+        if not answer and not stores:
             return None
-        if answer not in known and not set(answer) & set("/:"):  # a stray word must not become a directory
+        if answer not in stores and not set(answer) & set("/:"):  # a stray word must not become a directory
             raise BadInput("type s3://BUCKET/PREFIX, or the path of a directory such as /mnt/backups")
-        return build_store(StoreFlags(answer, flags.endpoint, flags.region), known)
+        return build_store(StoreFlags(answer, flags.endpoint, flags.region), stores)
 
-    otherwise = f"The inventory has these stores: {', '.join(known)}." if known else "Press Enter to decide later."
-    print_warning(f"Where do the backups go? Type s3://BUCKET/PREFIX or the path of a directory. {otherwise}")
-    return ask_value("Store:", parse_answer)
+    otherwise = f"The inventory has these stores: {', '.join(stores)}." if stores else "Press Enter to decide later."
+    dialog.show_notice(f"Where do the backups go? Type s3://BUCKET/PREFIX or the path of a directory. {otherwise}")
+    return dialog.ask_value("Store:", parse_answer)
 
 
-def build_store(flags: StoreFlags, known: Mapping[str, Store]) -> ChosenStore:
+def build_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
     if (flags.endpoint or flags.region) and not is_s3_address(flags.address):
         raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
-    if flags.address in known:
-        return ChosenStore(flags.address, known[flags.address], is_new=False)
-    if known and not set(flags.address) & set("/:"):
-        raise BadInput(f"the inventory has no store {flags.address!r}; it has: {', '.join(known)}; nothing was done")
+    if flags.address in stores:
+        return ChosenStore(flags.address, stores[flags.address], is_new=False)
+    if stores and not set(flags.address) & set("/:"):
+        raise BadInput(f"the inventory has no store {flags.address!r}; it has: {', '.join(stores)}; nothing was done")
     settings = build_s3_settings(flags) if is_s3_address(flags.address) else build_directory_settings(flags.address)
-    if name := find_same_store(settings, known):
-        return ChosenStore(name, known[name], is_new=False)
+    if name := find_same_store(settings, stores):
+        return ChosenStore(name, stores[name], is_new=False)
     if settings.s3 is None:
         note = "If this directory is on a disk of this machine, the backups are lost together with the machine."
-        return ChosenStore(choose_store_name(known), settings, is_new=True, note=note)
+        return ChosenStore(choose_store_name(stores), settings, is_new=True, note=note)
     if finding := explain_expiring_credentials():
-        return ChosenStore(choose_store_name(known), settings, is_new=True, finding=finding)
+        return ChosenStore(choose_store_name(stores), settings, is_new=True, finding=finding)
     keys = {name: os.environ.get(variable, "") for name, variable in KEY_VARIABLES.items()}
     if all(keys.values()):
-        return ChosenStore(choose_store_name(known), settings, is_new=True, keys=keys)
-    return ChosenStore(choose_store_name(known), settings, is_new=True, note=describe_credentials(os.environ))
+        return ChosenStore(choose_store_name(stores), settings, is_new=True, keys=keys)
+    return ChosenStore(choose_store_name(stores), settings, is_new=True, note=describe_credentials(os.environ))
 
 
 def build_directory_settings(address: str) -> Store:
@@ -176,13 +175,13 @@ def build_s3_settings(flags: StoreFlags) -> Store:
 
     defaults = read_aws_defaults(os.environ)
     endpoint = flags.endpoint or defaults.endpoint
-    found = {
+    values = {
         "endpoint": endpoint,
         "path_style": bool(endpoint),
         "region": flags.region or defaults.region,
         "ca": defaults.ca and str(expand_path(defaults.ca)),
     }
-    return parse_s3_address(flags.address, {name: value for name, value in found.items() if value})
+    return parse_s3_address(flags.address, {name: value for name, value in values.items() if value})
 
 
 def explain_expiring_credentials() -> str:
@@ -198,6 +197,6 @@ def explain_expiring_credentials() -> str:
 
 def describe_credentials(environment: Mapping[str, str]) -> str:
     """Say what the daemon needs to find the same credentials as this command."""
-    if named := [f"{name}={environment[name]}" for name in CREDENTIAL_VARIABLES if environment.get(name)]:
-        return f"To find the S3 credentials, the daemon needs this in its environment: {' '.join(named)}"
+    if assignments := [f"{name}={environment[name]}" for name in CREDENTIAL_VARIABLES if environment.get(name)]:
+        return f"To find the S3 credentials, the daemon needs this in its environment: {' '.join(assignments)}"
     return "The S3 credentials come from ~/.aws or from the role of this machine. Run the daemon under this account."

@@ -1,0 +1,99 @@
+"""What a person has to know after `quorate init`: findings, notes, and the next command."""
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.advice import Advice, advise
+from quorate.discovery.earlier_backups import has_leader
+from quorate.errors import BadInput
+from worker.inventory_file import Settings, find_inventory_path
+from worker.key_checks import advise_chmod, describe_readable_key
+from worker.runtime.daemon_status import is_daemon_running
+from worker.service.setup.discovery import InitOptions, InitResult
+from worker.service.setup.protection import ProtectionPlan, is_decryptable, list_newer_backups
+
+
+def list_findings(options: InitOptions, result: InitResult) -> Iterator[str]:
+    """List what keeps the cluster from being protected. Any finding gives exit code 3."""
+    yield from result.findings
+    if result.protection and result.protection.why_unscheduled:
+        yield (
+            f"{result.protection.why_unscheduled}. It may have lost its data, so the schedule is off. Write "
+            "`schedule: on` after the restore, or if the cluster has the right data. If the backups belong to a "
+            "different cluster, give this one another name."
+        )
+    if options.plan and options.plan.store.finding:
+        yield options.plan.store.finding
+    if options.plan and result.lacks_kubeconfig:
+        yield describe_missing_kubeconfig(options)
+
+
+def list_notes(options: InitOptions, result: InitResult) -> Iterator[str]:
+    if plan := options.plan:
+        yield from filter(None, (*describe_earlier_backups(plan), plan.store.note))
+        yield from describe_newer_backups(plan, result.protection.trust if result.protection else ())
+        for key in plan.keys:
+            if problem := describe_readable_key(key.path):
+                yield f"Run `{advise_chmod(key.path)}`: {problem}."
+    elif result.lacks_kubeconfig:  # a draft is not meant to be complete, so this is no finding there
+        yield describe_missing_kubeconfig(options)
+    yield from result.ssh_notes
+
+
+def describe_missing_kubeconfig(options: InitOptions) -> str:
+    return (
+        "The nodes have no kubeconfig that can be copied. A restore is refused until you put the kubeconfig of an "
+        f"administrator at {options.kubeconfig_copy}. For a new inventory, you can name it with --kubeconfig FILE."
+    )
+
+
+def describe_earlier_backups(plan: ProtectionPlan) -> Iterator[str]:
+    earlier = plan.earlier
+    if uncounted := len(earlier.manifests) - len(plan.trusted_backups):
+        yield (
+            f"Backups without a trusted signature: {uncounted}. They stay in the store, and a restore uses one only "
+            "by its name and with a reason."
+        )
+    if undecryptable := sum(not is_decryptable(each, plan.keys) for each in earlier.manifests):
+        yield f"Backups for another age key: {undecryptable}. To restore one, add its key to `backup.identities`."
+    if unread := len(earlier.damaged) + len(earlier.archived):
+        yield f"Damaged or archived records in the store: {unread}. See `quorate snapshots ls {plan.cluster}`."
+    if plan.newest and plan.keys and len(plan.newest.recipients) > 1:
+        yield "Earlier backups have several recipients, but new ones have one. Add the others to `backup.recipients`."
+
+
+def describe_newer_backups(plan: ProtectionPlan, trust: tuple[str, ...]) -> Iterator[str]:
+    for each in list_newer_backups(plan.signers, plan.trusted_backups):
+        subject = "The NEWER backup" if plan.trusted_backups else "The backup"
+        yield f"{subject} {each.describe(time.time())}. {each.format_trust_advice(trust)}".rstrip()
+
+
+def advise_after_init(options: InitOptions, result: InitResult) -> Advice:
+    plan, name, path = options.plan, options.cluster.value, options.inventory_path
+    if plan is None or result.protection is None:
+        return advise("--config", str(path), "doctor")
+
+    def advise_on_inventory(*words: str) -> Advice:
+        return advise(*words) if is_default_inventory(path) else advise("--config", str(path), *words)
+
+    is_running = is_daemon_running(Settings(path, result.content.inventory))
+    start = advise_on_inventory("reload") if is_running else advise_on_inventory("up", "--detach")
+    if plan.newest and result.protection.why_unscheduled:
+        restore = advise_on_inventory("restore", name, "--snapshot", plan.newest.id)
+        return start.with_comment("then, to bring the data back", restore)
+    if plan.newest and not has_leader(result.nodes):
+        return start.with_comment("then, to bring the data back", advise_on_inventory("restore", name))
+    if not has_leader(result.nodes):
+        return start.with_comment("then, to see why etcd is down", advise_on_inventory("inspect", name))
+    if plan.has_backups:
+        return start.with_comment("then, to see the backups", advise_on_inventory("snapshots", "ls", name))
+    return start
+
+
+def is_default_inventory(path: Path) -> bool:
+    """Whether a command that is typed here finds this file without `--config`."""
+    try:
+        return find_inventory_path(None).resolve() == path
+    except BadInput:
+        return False
