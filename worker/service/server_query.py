@@ -97,11 +97,3 @@ async def check_daemon_polls(client: "OperationsClient") -> None:
     address = client.settings.inventory.temporal.address
     if address and not daemon_status.is_daemon_ready(client.settings) and not await client.pollers(client.names):
         raise NoDaemon(f"no daemon is connected to Temporal at {address}", next=advise("up", "--detach"))
-
-
-def ask_server(settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]") -> T:
-    return asyncio.run(query_server(settings, query))
-
-
-def ask_server_or_none(settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]") -> T | None:
-    return asyncio.run(query_server_or_none(settings, query))
