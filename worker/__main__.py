@@ -8,6 +8,7 @@ import traceback
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from quorate.advice import Advice, advise
 from quorate.errors import BadInput, Detached, QuorateError, Unreachable
 
 if TYPE_CHECKING:
@@ -64,7 +65,7 @@ def answer(words: list[str]) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return DEFECT_EXIT
     except Exception as error:  # noqa: BLE001 - whatever else is raised is a defect, and said to be one
-        if refusal := refusal_of_temporal(error):
+        if refusal := convert_temporal_refusal(error):
             report_error(refusal, here, json=wants_json(words))
             return refusal.exit_code
         return report_defect(error, here, json=wants_json(words))
@@ -82,9 +83,11 @@ def run_app(words: list[str], here: "CliContext") -> int:
         context, message = getattr(error, "ctx", None), error.format_message()
         # A group that is given no command raises its help as the error.
         if context is None or message != context.get_help():
-            raise BadInput(message, next=f"{context.command_path if context else 'quorate'} --help") from None
+            raise BadInput(
+                message, next=Advice(context.command_path if context else "quorate", ("--help",))
+            ) from None
         if wants_json(words):
-            raise BadInput("a command is missing", next="quorate --help") from None
+            raise BadInput("a command is missing", next=advise("--help")) from None
         print_warning(message)
         return BadInput.exit_code
     except typer.Abort:
@@ -106,24 +109,24 @@ def report_error(error: QuorateError, here: "CliContext", *, json: bool) -> None
     if json:
         print_json({"error": error_json(error, here.format_advice)})
         return
-    lines = format_error_lines(str(error), here.format_advice(error.next) if error.next else "")
+    lines = format_error_lines(str(error), here.format_advice(error.advice))
     print_warning(lines.removeprefix("error: ") if isinstance(error, Detached) else lines)
 
 
-def refusal_of_temporal(error: Exception) -> Unreachable | None:
+def convert_temporal_refusal(error: Exception) -> Unreachable | None:
     """Return the server's refusal, which is no defect of Quorate. Most commands never load Temporal's client."""
     service = sys.modules.get("temporalio.service")
     if service is None or not isinstance(error, service.RPCError):
         return None
-    return Unreachable(f"Temporal server: {error.message or error.status.name}", next="quorate doctor")
+    return Unreachable(f"Temporal server: {error.message or error.status.name}", next=advise("doctor"))
 
 
 def report_defect(error: Exception, here: "CliContext", *, json: bool) -> int:
     if os.environ.get("QUORATE_DEBUG") == "1":
         traceback.print_exception(error)
-    said = f"internal error: {type(error).__name__}: {error}".splitlines()[0]
-    again = "QUORATE_DEBUG=1 quorate …  # shows the stack trace; please report it"
-    report_error(QuorateError(said, next=again), here, json=json)
+    message = f"internal error: {type(error).__name__}: {error}".splitlines()[0]
+    advice = Advice("QUORATE_DEBUG=1 quorate …", comment="shows the stack trace; please report it")
+    report_error(QuorateError(message, next=advice), here, json=json)
     return DEFECT_EXIT
 
 

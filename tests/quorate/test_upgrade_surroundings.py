@@ -198,7 +198,7 @@ def test_v2_keys_are_looked_for_with_the_present_image() -> None:
 def test_pinned_tag_is_left_to_a_person_and_noted_by_doctor(kubernetes: str, effect: str) -> None:
     (followup,) = list_followups(build_kubeadm_case(format_record(kubernetes), "3.5.33"))
     (check,) = judge_etcd_pin("demo", format_record(kubernetes, imageTag="3.5.33-0"))
-    assert (check.state, effect in check.said, followup.startswith(check.said)) == ("NOTE", True, True)
+    assert (check.state, effect in check.evidence, followup.startswith(check.evidence)) == ("NOTE", True, True)
 
 
 def test_doctor_fails_only_for_a_pin_that_kubeadm_cannot_start() -> None:

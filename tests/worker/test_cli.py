@@ -33,8 +33,8 @@ from worker.__main__ import answer
 from worker.cli.plan import REPLACEMENT_FIELDS, RESTORE_FIELDS
 from worker.cli.schedule import HISTORY_FIELDS, RUN_FIELDS, SWITCH_FIELDS
 from worker.runtime.operations_client import OperationRun
-from worker.service.cluster_health import choose_shown_operations
 from worker.service.inputs import make_operation_id
+from worker.service.overview import choose_shown_operations
 
 pytestmark = pytest.mark.slow
 

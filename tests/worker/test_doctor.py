@@ -8,6 +8,7 @@ from typing import cast
 
 import pytest
 
+from quorate.advice import NO_ADVICE, Advice
 from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer
 from quorate.node.probe import NodeState, UnitState
@@ -15,12 +16,12 @@ from quorate.node.processes import PodManifest
 from quorate.node.static_pod_state import PodState
 from quorate.remote.command import Command, Node
 from tests.support.demo_cluster import LIVE, etcd_status, inventory, node
-from worker.cli.doctor import check_backups
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck
-from worker.service.doctor.credentials import name_rotation
+from worker.service.doctor.credentials import advise_rotation
 from worker.service.doctor.node import check_node as checks
+from worker.service.doctor.run import check_backups
 
 ETCD, IMAGE = "/etc/kubernetes/manifests/etcd.yaml", "registry.k8s.io/etcd:3.6.14-0"
 
@@ -31,7 +32,7 @@ def test_doctor_skips_tool_and_space_checks_for_distributions(
 ) -> None:
     cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"distribution": distribution})
     seen = ClusterState(nodes={"a": NodeState(spaces={LIVE: 10**12})}, etcd={"a": etcd_status("1")})
-    asked = {each.id for each in checks(cast(Wiring, None), node("a"), cluster, seen, "")}
+    asked = {each.id for each in checks(cast(Wiring, None), node("a"), cluster, seen, NO_ADVICE)}
     assert {"ssh", "sudo", "clock"} <= asked
     assert ({"restore-tool", "space"} <= asked, "restore-tool" in asked) == (restores, restores)
 
@@ -42,9 +43,9 @@ def test_slow_survey_is_not_taken_for_a_wrong_clock(off_s: int, ok: bool, tmp_pa
     seen = ClusterState(
         nodes={"a": NodeState(now=time.time() + off_s)}, etcd={"a": etcd_status("1")}, asked_at=time.time() - 100
     )
-    assert [each.ok for each in checks(cast(Wiring, None), node("a"), cluster, seen, "") if each.id == "clock"] == [
-        ok
-    ]
+    assert [
+        each.ok for each in checks(cast(Wiring, None), node("a"), cluster, seen, NO_ADVICE) if each.id == "clock"
+    ] == [ok]
 
 
 class Hosts:
@@ -70,13 +71,13 @@ def checked(tmp_path: Path, there: NodeState, said: str = "etcdutl version: 3.6.
     cluster = cluster.model_copy(update={"etcd": cluster.etcd.model_copy(update={"unit": None, "manifest": ETCD})})
     seen = ClusterState(nodes={"a": there}, etcd={"a": etcd_status("1")})
     wiring = cast(Wiring, SimpleNamespace(hosts=Hosts(said)))
-    return {each.id: each for each in checks(wiring, node("a"), cluster, seen, "")}
+    return {each.id: each for each in checks(wiring, node("a"), cluster, seen, NO_ADVICE)}
 
 
 def test_doctor_requires_crictl_on_nodes_with_static_pods(tmp_path: Path) -> None:
     assert checked(tmp_path, pods())["crictl"].ok
     missing = checked(tmp_path, pods(crictl=False))["crictl"]
-    assert (missing.ok, missing.next.endswith("# install cri-tools there")) == (False, True)
+    assert (missing.ok, str(missing.advice).endswith("# install cri-tools there")) == (False, True)
 
 
 @pytest.mark.parametrize(
@@ -88,15 +89,15 @@ def test_doctor_requires_crictl_on_nodes_with_static_pods(tmp_path: Path) -> Non
 )
 def test_doctor_distinguishes_broken_shell_from_sudo_password(tmp_path: Path, why: str, id_: str) -> None:
     seen = ClusterState(nodes={"a": NoAnswer(why, "command-failed")}, etcd={"a": etcd_status("1")})
-    found = list(checks(cast(Wiring, None), node("a"), inventory(tmp_path).clusters["demo"], seen, ""))
+    found = list(checks(cast(Wiring, None), node("a"), inventory(tmp_path).clusters["demo"], seen, NO_ADVICE))
     assert [(each.id, each.ok) for each in found] == [("ssh", True), (id_, False)]
 
 
 def test_doctor_runs_restore_tool_of_image_once(tmp_path: Path) -> None:
     tool = checked(tmp_path, pods())["restore-tool"]
-    assert (tool.ok, tool.said) == (True, f"etcdutl 3.6.14 from {IMAGE} runs, and a restore copies it")
+    assert (tool.ok, tool.evidence) == (True, f"etcdutl 3.6.14 from {IMAGE} runs, and a restore copies it")
     other = checked(tmp_path, pods(), "exec format error")["restore-tool"]
-    assert (other.ok, "reports 'exec format error'" in other.said, bool(other.next)) == (False, True, True)
+    assert (other.ok, "reports 'exec format error'" in other.evidence, bool(other.advice)) == (False, True, True)
 
 
 @pytest.mark.parametrize(
@@ -110,8 +111,8 @@ def test_doctor_runs_restore_tool_of_image_once(tmp_path: Path) -> None:
 def test_doctor_names_rotation_for_certificate_in_file_that_ends_soon(
     message: str, reference: str, following: str
 ) -> None:
-    check = DoctorCheck("certificate", "demo cert", ok=False, said=message, next="by hand")
-    assert name_rotation(check, reference, "demo").next == following
+    check = DoctorCheck("certificate", "demo cert", ok=False, evidence=message, advice=Advice("by hand"))
+    assert str(advise_rotation(check, reference, "demo").advice) == following
 
 
 def test_doctor_shows_protections_that_are_off_without_failing(tmp_path: Path) -> None:

@@ -17,11 +17,11 @@ from worker.service.doctor.keys import check_key_files
 from worker.service.kit_wheels import list_pages
 from worker.service.page_index import read_page_index
 
-CHECK_ID = re.compile(r'(?:DoctorCheck|run_check|build_warning)\(\s*"([\w-]+)"')
+CHECK_ID = re.compile(r'(?:DoctorCheck|run_check|build_warning|build_failure)\(\s*"([\w-]+)"')
 
 
 def test_page_explains_every_check() -> None:
-    ids = {id_ for path in ROOT.glob("worker/cli/doctor*.py") for id_ in CHECK_ID.findall(path.read_text())}
+    ids = {id_ for path in ROOT.glob("worker/service/doctor/*.py") for id_ in CHECK_ID.findall(path.read_text())}
     index = read_page_index(list_pages())
     assert {"offsite", "proof", "lock"} <= ids <= set(index.sections["checks"])
     for id_, section in index.sections["checks"].items():
@@ -35,7 +35,7 @@ def test_age_key_that_others_can_read_is_a_warning(tmp_path: Path, mode: int, co
     path.chmod(mode)
     backup = cluster.backup.model_copy(update={"identities": (f"file:{path}", "env:KEY", "file:/missing")})
     checks = check_key_files("demo", cluster.model_copy(update={"backup": backup}))
-    assert [(each.state, each.next) for each in checks] == [("WARN", f"chmod 600 {path}")] * count
+    assert [(each.state, str(each.advice)) for each in checks] == [("WARN", f"chmod 600 {path}")] * count
 
 
 @pytest.mark.parametrize(

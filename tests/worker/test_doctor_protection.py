@@ -1,5 +1,6 @@
 """`quorate doctor` warns until backups are protected, and each warning ends when its lines are pasted."""
 
+import asyncio
 import shlex
 import subprocess
 from collections.abc import Iterable
@@ -14,7 +15,6 @@ from quorate.cluster.state import ClusterState
 from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY, etcd_status, inventory, node
 from tests.support.signing import SIGNING_KEY
-from worker.cli.doctor import check_backups, get_doctor_exit_code
 from worker.cli.views.doctor_junit import render_junit
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
@@ -22,6 +22,7 @@ from worker.service.doctor.check import DoctorCheck, InventoryLine
 from worker.service.doctor.machine import check_daemon
 from worker.service.doctor.node import check_etcd
 from worker.service.doctor.protection import check_protection
+from worker.service.doctor.run import check_backups, get_doctor_exit_code
 from worker.service.doctor.store_location import locate_directory, locate_endpoint
 
 OWN_VALUES = {"BUCKET": "backups", "REGION": "eu-west-1", "SANDBOX_ADDRESS": "127.0.0.9"}
@@ -38,7 +39,7 @@ class Installation:
     def check(self) -> dict[str, DoctorCheck]:
         settings = Settings(self.path, parse_inventory(yaml.safe_dump(self.document), "quorate.yaml"))
         keys = check_backups(Wiring(settings, "cli"), "demo", settings.cluster("demo"))
-        return {each.id: each for each in (*keys, *check_protection(settings, "demo"))}
+        return {each.id: each for each in (*keys, *asyncio.run(check_protection(settings, "demo")))}
 
     def paste(self, lines: Iterable[InventoryLine]) -> None:
         for each in lines:
@@ -51,7 +52,7 @@ class Installation:
 
     def create_key(self) -> None:
         """Run the command that the warning names."""
-        command = self.check()["encryption"].add[0].line.rpartition("PUBLIC_KEY: ")[2]
+        command = self.check()["encryption"].additions[0].line.rpartition("PUBLIC_KEY: ")[2]
         subprocess.run(shlex.split(command), check=True)
 
 
@@ -72,20 +73,20 @@ def test_warning_ends_when_its_lines_are_pasted(tmp_path: Path, check: str, back
         installation.create_key()
     warning = installation.check()[check]
     assert warning.state == "WARN"
-    installation.paste(warning.add)
+    installation.paste(warning.additions)
     assert installation.check()[check].state == "OK"
 
 
 def test_all_suggested_lines_fit_into_one_inventory(tmp_path: Path) -> None:
     installation = Installation(tmp_path)
     installation.create_key()
-    installation.paste([line for each in installation.check().values() for line in each.add])
+    installation.paste([line for each in installation.check().values() for line in each.additions])
     assert {installation.check()[each].state for each in PROTECTIONS} == {"OK"}
 
 
 def test_warnings_fail_neither_exit_code_nor_junit(tmp_path: Path) -> None:
     checks = list(Installation(tmp_path).check().values())
-    assert {each.id for each in checks if each.warning} == set(PROTECTIONS)
+    assert {each.id for each in checks if each.is_warning} == set(PROTECTIONS)
     assert get_doctor_exit_code(checks) == 0
     report = render_junit(checks, str)
     assert ('failures="0"' in report, "<failure" in report, "schedule: on" in report) == (True, False, True)
@@ -96,7 +97,7 @@ def test_line_for_untrusted_key_keeps_other_keys(tmp_path: Path) -> None:
     installation.document["clusters"]["demo"]["trust"] = [SIGNING_KEY.public_key]
     failure = installation.check()["signing"]
     assert failure.state == "FAIL"
-    installation.paste(failure.add)
+    installation.paste(failure.additions)
     assert installation.check()["signing"].state == "OK"
     assert SIGNING_KEY.public_key in installation.document["clusters"]["demo"]["trust"]
 
@@ -141,5 +142,5 @@ def test_member_that_answers_but_cannot_write_is_a_warning(tmp_path: Path, troub
 
 
 def test_missing_daemon_is_a_warning(tmp_path: Path) -> None:
-    check = check_daemon(Wiring(Settings(tmp_path / "quorate.yaml", inventory(tmp_path)), "cli"))
-    assert (check.state, check.next) == ("WARN", "quorate up --detach")
+    check = asyncio.run(check_daemon(Settings(tmp_path / "quorate.yaml", inventory(tmp_path))))
+    assert (check.state, str(check.advice)) == ("WARN", "quorate up --detach")

@@ -28,8 +28,8 @@ from worker.cli import (
     snapshots_protect,
     snapshots_verify,
 )
-from worker.cli import report as reports
 from worker.cli.views import results
+from worker.service.json import reports
 from worker.service.kit_wheels import list_pages
 from worker.service.page_index import read_page_index
 

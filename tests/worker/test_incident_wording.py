@@ -24,10 +24,12 @@ from worker.__main__ import answer
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import print_result
 from worker.cli.common.output import OutputForm
-from worker.cli.status import render_overview, render_recovery_options
-from worker.cli.views.format import TextColours
+from worker.cli.views.findings import render_recovery_options
+from worker.cli.views.format import ViewStyle
 from worker.cli.views.results import render_operation_result
-from worker.service.cluster_health import ClusterHealth, ServerState
+from worker.cli.views.status import render_overview
+from worker.service.cluster_health import ClusterHealth
+from worker.service.overview import Overview, ServerState
 from worker.service.page_index import BACKUP_OUTCOMES
 
 HERE = CliContext()
@@ -66,10 +68,12 @@ def test_result_of_restore_from_member_ends_with_the_backup_command(capsys: pyte
 
 def test_overview_explains_degraded_backup_and_offers_a_new_one_if_nothing_runs(tmp_path: Path) -> None:
     health = ClusterHealth(build_case(tmp_path, replace(SERVING, manifests=(DEGRADED,))), ())
-    text = render_overview((health,), {}, HERE, TextColours())
+    text = render_overview(Overview((health,), ServerState({})), ViewStyle(HERE.format_advice))
     assert "reason: taken from a alone by restore-1" in text
     assert text.endswith("next: quorate backup demo")
-    assert "next:" not in render_overview((health,), {"demo": "restore-1"}, HERE, TextColours())
+    assert "next:" not in render_overview(
+        Overview((health,), ServerState({"demo": "restore-1"})), ViewStyle(HERE.format_advice)
+    )
 
 
 def test_offer_of_degraded_backup_says_so_and_gives_one_time_for_age_and_loss(tmp_path: Path) -> None:
@@ -87,7 +91,7 @@ def test_plan_for_serving_cluster_says_that_later_writes_are_lost_too() -> None:
 
 def test_each_loss_of_a_way_to_recover_is_a_statement_of_its_own() -> None:
     way = RecoveryOption("from-member", "restore", "every write; the last entry", "quorate restore demo")
-    lines = render_recovery_options((way,), HERE, "").splitlines()
+    lines = render_recovery_options((way,), HERE.format_advice, "").splitlines()
     assert lines[1:3] == ["  loses every write", "  loses the last entry"]
 
 
@@ -103,7 +107,7 @@ def test_adoption_is_not_offered_for_an_operation_that_runs(
     tmp_path: Path, runs: dict[str, str] | None, offered: bool
 ) -> None:
     case = build_case(tmp_path, replace(SERVING, nodes=dict.fromkeys("abc", NodeState(claim="restore-1 4 1"))))
-    health = ServerState(runs).told(ClusterHealth(case, collect_findings(case)))
+    health = ServerState(runs).add_findings(ClusterHealth(case, collect_findings(case)))
     (claimed,) = (each for each in health.findings if each.id == "claimed")
     assert ("quorate adopt demo" in claimed.evidence, claimed.next) == (offered, "quorate watch restore-1")
 

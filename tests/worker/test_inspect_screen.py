@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from quorate.advice import advise
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_advice, collect_findings
@@ -20,11 +21,13 @@ from tests.support.command_lines import API_SERVER_UNIT, cluster_with_api_server
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from worker.cli.common.context import CliContext
-from worker.cli.status import render_overview
-from worker.cli.views.format import TextColours, wrap_text
-from worker.cli.views.inspect import cluster_health_json, render_cluster
+from worker.cli.views.format import TextColours, ViewStyle, wrap_text
+from worker.cli.views.inspect import render_cluster
+from worker.cli.views.status import render_overview
 from worker.cli.views.terminal import measure_text, prepare_for_terminal
 from worker.service.cluster_health import ClusterHealth
+from worker.service.json.health import cluster_health_json
+from worker.service.overview import Overview, ServerState
 
 GIB, MIB = 2**30, 2**20
 HERE = CliContext()
@@ -116,20 +119,20 @@ advice, not urgent: machine-small. To read it: quorate inspect production-eu -o 
 
 
 def test_inspect_screen_of_five_members_fits_120_columns(tmp_path: Path) -> None:
-    text = render_cluster(looked(tmp_path, seen()), HERE, TextColours(), 120)
+    text = render_cluster(looked(tmp_path, seen()), ViewStyle(HERE.format_advice, TextColours(), 120))
     assert text == GOLDEN
 
 
 @pytest.mark.parametrize("columns", [80, 100, 120])
 def test_inspect_screen_exceeds_width_only_for_commands(tmp_path: Path, columns: int) -> None:
     """Names of twelve letters, as many members as anybody has."""
-    text = render_cluster(looked(tmp_path, seen()), HERE, TextColours(on=True), columns)
+    text = render_cluster(looked(tmp_path, seen()), ViewStyle(HERE.format_advice, TextColours(on=True), columns))
     wide = [line for line in text.splitlines() if measure_text(line) > columns and "next: " not in line]
     assert wide == []
 
 
 def test_inspect_screen_without_colours_is_plain_text(tmp_path: Path) -> None:
-    plain = render_cluster(looked(tmp_path, seen()), HERE, TextColours())
+    plain = render_cluster(looked(tmp_path, seen()), ViewStyle(HERE.format_advice, TextColours()))
     assert "\x1b" not in prepare_for_terminal(plain)
     assert (
         max(measure_text(line) for line in plain.splitlines()) > 120
@@ -144,7 +147,7 @@ def test_inspect_screen_shows_silent_members_as_unknown(tmp_path: Path) -> None:
         reads={},
         vitals=ClusterVitals(),
     )
-    text = render_cluster(looked(tmp_path, nobody), HERE, TextColours(), 120)
+    text = render_cluster(looked(tmp_path, nobody), ViewStyle(HERE.format_advice, TextColours(), 120))
     assert "quorum unknown, 0 of 5 answer" in text
     assert "etcd unknown · Kubernetes unknown" in text
     assert text.count("silent  ") >= 10
@@ -152,12 +155,12 @@ def test_inspect_screen_shows_silent_members_as_unknown(tmp_path: Path) -> None:
 
 def test_inspect_screen_heading_lists_different_etcd_versions(tmp_path: Path) -> None:
     mixed = replace(seen(), etcd={**seen().etcd, "etcd-eu-5": member(5, version="3.5.30")})
-    text = render_cluster(looked(tmp_path, mixed), HERE, TextColours(), 120)
+    text = render_cluster(looked(tmp_path, mixed), ViewStyle(HERE.format_advice, TextColours(), 120))
     assert "etcd 3.6.14 (etcd-eu-1, etcd-eu-2, etcd-eu-4), 3.5.30 (etcd-eu-5)" in text
 
 
 def test_inspect_json_agrees_with_screen(tmp_path: Path) -> None:
-    said = cluster_health_json(looked(tmp_path, seen()), HERE)
+    said = cluster_health_json(looked(tmp_path, seen()), HERE.format_advice)
     first, second, silent, *_ = said["members"]
     assert (first["behind"], second["behind"], silent.get("behind")) == (0, 8, None)
     assert first["fsync_p99_s"] == pytest.approx(0.002)
@@ -183,8 +186,10 @@ def test_advice_does_not_change_cluster_state(tmp_path: Path) -> None:
     )
     found = looked(tmp_path, well)
     assert (found.findings, found.state) == ((), "OK")
-    assert [each.id for each in found.advice] == ["machine-small"]
-    shown = render_cluster(found, HERE, TextColours(), 100).partition("no problems found\n\n")[2]
+    assert [each.id for each in found.notes] == ["machine-small"]
+    shown = render_cluster(found, ViewStyle(HERE.format_advice, TextColours(), 100)).partition(
+        "no problems found\n\n"
+    )[2]
     *said, following = shown.splitlines()
     assert said == [
         "what a finding means and what to do: quorate page machine-small",
@@ -221,7 +226,8 @@ def test_long_lines_are_wrapped_between_words_and_indented(text: str, columns: i
 def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
     """But for commands, which are pasted whole."""
     text = render_overview(
-        (looked(tmp_path, seen()),), {"production-eu": "restore-1"}, HERE, TextColours(on=True), 80
+        Overview((looked(tmp_path, seen()),), ServerState({"production-eu": "restore-1"})),
+        ViewStyle(HERE.format_advice, TextColours(on=True), 80),
     )
     wide = [line for line in text.splitlines() if measure_text(line) > 80 and "next: " not in line]
     assert wide == []
@@ -230,7 +236,9 @@ def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
 
 def test_findings_of_several_clusters_are_numbered_in_one_sequence(tmp_path: Path) -> None:
     cluster = looked(tmp_path, replace(seen(), manifests=()))
-    text = render_overview((cluster, cluster), {}, HERE, TextColours())
+    text = render_overview(
+        Overview((cluster, cluster), ServerState({})), ViewStyle(HERE.format_advice, TextColours())
+    )
     numbers = [int(line.partition(".")[0]) for line in text.splitlines() if line[:1].isdigit()]
     assert numbers == list(range(1, 2 * len(cluster.findings) + 1)) != []
 
@@ -238,28 +246,31 @@ def test_findings_of_several_clusters_are_numbered_in_one_sequence(tmp_path: Pat
 @pytest.mark.parametrize("screen", ["quorate", "quorate inspect"])
 def test_status_screen_ends_with_command_of_most_urgent_finding(tmp_path: Path, screen: str) -> None:
     silent = looked(tmp_path, replace(seen(), manifests=()))
-    later = replace(silent.findings[0], id="later", level="WARN", next="quorate doctor")
+    later = replace(silent.findings[0], id="later", level="WARN", advice=advise("doctor"))
     found = replace(silent, findings=(*silent.findings, later))
     text = (
-        render_overview((found,), {}, HERE, TextColours())
+        render_overview(Overview((found,), ServerState({})), ViewStyle(HERE.format_advice, TextColours()))
         if screen == "quorate"
-        else render_cluster(found, HERE, TextColours())
+        else render_cluster(found, ViewStyle(HERE.format_advice, TextColours()))
     )
     urgent = found.findings[0]
     assert urgent.level == "FAIL"
-    assert text.splitlines()[-2:] == [f"start with {urgent.id}:", f"  next: {urgent.next}"]
+    assert text.splitlines()[-2:] == [f"start with {urgent.id}:", f"  next: {urgent.advice}"]
 
 
 @pytest.mark.parametrize(
     ("trouble", "last"),
     [
-        (NoDaemon("no daemon", next="quorate up --detach"), "  next: quorate up --detach"),
-        (Unreachable("Temporal at far:7233 does not answer", next="quorate doctor"), "  next: quorate doctor"),
-        (StillRunning("the daemon runs, but is slow", next="quorate watch"), "the daemon runs, but is slow"),
+        (NoDaemon("no daemon", next=advise("up --detach")), "  next: quorate up --detach"),
+        (Unreachable("Temporal at far:7233 does not answer", next=advise("doctor")), "  next: quorate doctor"),
+        (StillRunning("the daemon runs, but is slow", next=advise("watch")), "the daemon runs, but is slow"),
     ],
     ids=["no daemon", "a silent server", "a slow daemon"],
 )
 def test_status_screen_ends_with_obstacle_to_backups(tmp_path: Path, trouble: QuorateError, last: str) -> None:
-    lines = render_overview((looked(tmp_path, seen()),), None, HERE, TextColours(), trouble=trouble).splitlines()
+    lines = render_overview(
+        Overview((looked(tmp_path, seen()),), ServerState(error=trouble)),
+        ViewStyle(HERE.format_advice, TextColours()),
+    ).splitlines()
     assert lines[-1] == last
     assert any(line.startswith(str(trouble)) for line in lines[-2:])

@@ -2,14 +2,18 @@
 
 from xml.etree import ElementTree as ET
 
+from quorate.advice import Advice
 from worker.cli.views.doctor_junit import render_junit
 from worker.service.doctor.check import DoctorCheck
 
 
 def test_junit_output_replaces_characters_invalid_in_xml() -> None:
     said = 'it said "<no>" & \x00\x1b[31mred\ud800'
-    checks = (DoctorCheck("ssh", "a", False, said, "ssh a 'x && y'", True), DoctorCheck("clock", "a", True, "0 s"))
-    root = ET.fromstring(render_junit(checks, lambda text: text).encode())
+    checks = (
+        DoctorCheck("ssh", "a", False, said, Advice("ssh a 'x && y'"), True),
+        DoctorCheck("clock", "a", True, "0 s"),
+    )
+    root = ET.fromstring(render_junit(checks, str).encode())
     first, second = root.iter("testcase")
     failure = first.find("failure")
     assert failure is not None

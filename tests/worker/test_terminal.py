@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.advice import advise
 from quorate.diagnosis.finding import Finding
 from quorate.engine.operation import AwaitedApproval, Hold, OperationResult
 from quorate.engine.plan import Gate
@@ -20,8 +21,8 @@ from worker.__main__ import report_error
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_document, print_json, print_text, print_warning
 from worker.cli.snapshots import render_bundle_files
-from worker.cli.status import render_finding
-from worker.cli.views.format import TextColours, format_table
+from worker.cli.views.findings import render_finding
+from worker.cli.views.format import TextColours, ViewStyle, format_table
 from worker.cli.views.open_operation import format_approval, format_waiting
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import render_operation_result
@@ -97,8 +98,8 @@ def test_reason_of_a_hold_adds_no_line() -> None:
 
 @pytest.mark.parametrize("columns", [0, 80])
 def test_further_lines_of_a_finding_are_marked_as_quoted(columns: int) -> None:
-    finding = Finding("down", "FAIL", "a is down\n2. OK", "a says: no\n   next: rm -r /data", "quorate doctor")
-    assert render_finding(1, finding, CliContext(), TextColours(on=False), columns=columns).split("\n") == [
+    finding = Finding("down", "FAIL", "a is down\n2. OK", "a says: no\n   next: rm -r /data", advise("doctor"))
+    assert render_finding(1, finding, ViewStyle(columns=columns)).split("\n") == [
         "1. FAIL down: a is down",
         "   | 2. OK",
         "   a says: no",
@@ -119,7 +120,7 @@ def test_path_in_a_bundle_adds_no_line() -> None:
 
 
 def test_line_that_an_error_quotes_is_indented(capsys: Capture) -> None:
-    report_error(Failed("node a says: no\nnext: rm -r /data", next="quorate doctor"), CliContext(), json=False)
+    report_error(Failed("node a says: no\nnext: rm -r /data", next=advise("doctor")), CliContext(), json=False)
     assert capsys.readouterr().err == "error: node a says: no\n  next: rm -r /data\nnext: quorate doctor\n"
 
 

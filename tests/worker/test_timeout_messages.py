@@ -26,9 +26,10 @@ from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import etcd_node, observe, settings
 from worker.cli.common.context import CliContext
 from worker.cli.schedule import format_schedule_notes
-from worker.cli.status import render_remedy
+from worker.cli.views.findings import render_remedy
+from worker.cli.views.format import ViewStyle
 from worker.runtime.activity_status import read_activity
-from worker.service.doctor.node import format_reach_command
+from worker.service.doctor.node import advise_on_silent_node
 from worker.state.remedy_waits import FRESH_S, read_remedy_waits, write_remedy_waits
 from workflows.child_operations import format_error
 
@@ -47,7 +48,7 @@ def test_next_commands_wait_as_long_as_this_one(command: str) -> None:
 )
 def test_doctor_does_not_ask_whether_a_running_machine_is_on(late: bool, timeout_s: float, advice: str) -> None:
     seen, cluster = replace(observe(nodes={"a": NoAnswer("silent", late=late)}), timeout_s=timeout_s), settings()
-    assert advice in format_reach_command(build_node("demo", cluster, cluster.members[0]), seen)
+    assert advice in str(advise_on_silent_node(build_node("demo", cluster, cluster.members[0]), seen))
 
 
 async def test_failure_that_the_server_has_shortened_shows_its_own_message() -> None:
@@ -100,4 +101,4 @@ def test_remedy_says_when_the_daemon_starts_it(tmp_path: Path, age_s: float, end
     wait = RemedyWait(FaultKind.DATA_LOST, "c", now, now + 1800, "budget: it has run within the hour")
     write_remedy_waits(tmp_path, "demo", [wait])
     finding = add_remedy_wait(lost, read_remedy_waits(tmp_path, "demo", now + age_s))
-    assert render_remedy(finding, CliContext(), 0)[0].endswith(ending)
+    assert render_remedy(finding, ViewStyle())[0].endswith(ending)

@@ -80,7 +80,7 @@ def test_plan_names_newer_backup_and_keeps_its_digest(case: DiagnosisContext, tm
 def test_finding_and_doctor_give_the_line_to_paste(case: DiagnosisContext) -> None:
     (finding,) = (each for each in diagnose_backups(case) if each.id == "manifest-unsigned")
     (check,) = check_other_signers("demo", case.settings, case.seen)
-    assert read_trust_line(finding.evidence) == read_trust_line(check.said) == BOTH_KEYS
+    assert read_trust_line(finding.evidence) == read_trust_line(check.evidence) == BOTH_KEYS
     assert (check.state, check.add) == ("WARN", ())
 
 

@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from worker.cli.views.daemon_obstacles import add_daemon_obstacles
 
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
@@ -23,6 +22,7 @@ from worker.inventory_file import Settings, load_settings
 from worker.runtime.daemon_status import lock_state_directory
 from worker.runtime.health_file import open_health_file, read_daemon_obstacles
 from worker.service.cluster_health import ClusterHealth
+from worker.service.overview import add_daemon_obstacles
 
 
 @pytest.fixture

@@ -11,13 +11,12 @@ import typer
 from quorate.errors import BadInput
 from worker.cli.common.context import CliContext, cli_context
 from worker.cli.common.options import ClusterName, OutputOption
-from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.terminal import CLEAR_SCREEN
 from worker.service.exit_codes import FINDINGS
 
 if TYPE_CHECKING:
     from worker.runtime.wiring import Wiring
-    from worker.service.cluster_health import ClusterHealth
 
 EVERY_S = 5.0
 EVERY_S_MIN = 1.0  # every survey queries all nodes and members
@@ -60,24 +59,24 @@ def inspect(
 
 def watch_cluster(here: CliContext, wiring: "Wiring", cluster: str, every_s: float, output: OutputForm) -> int:
     """Repeat until Ctrl-C; return the exit code of the last survey."""
-    code, began, interrupted = 0, True, False
+    exit_code, is_first, is_interrupted = 0, True, False
 
     def interrupt(_number: int, _frame: FrameType | None) -> None:
-        nonlocal interrupted
-        interrupted = True  # Python drops an exception that is raised within a destructor
+        nonlocal is_interrupted
+        is_interrupted = True  # Python drops an exception that is raised within a destructor
         raise KeyboardInterrupt
 
-    before = signal.signal(signal.SIGINT, interrupt)
+    previous_handler = signal.signal(signal.SIGINT, interrupt)
     try:
-        while not interrupted:
-            code = show_cluster(here, wiring, cluster, output, between="" if began else "-" * 40)
-            began = False
-            time.sleep(0.0 if interrupted else every_s)
+        while not is_interrupted:
+            exit_code = show_cluster(here, wiring, cluster, output, separator="" if is_first else "-" * 40)
+            is_first = False
+            time.sleep(0.0 if is_interrupted else every_s)
     except KeyboardInterrupt:
         pass
     finally:
-        signal.signal(signal.SIGINT, before)
-    return code
+        signal.signal(signal.SIGINT, previous_handler)
+    return exit_code
 
 
 def show_cluster(
@@ -85,33 +84,29 @@ def show_cluster(
     wiring: "Wiring",
     cluster: str,
     output: OutputForm,
-    between: str | None = None,
+    separator: str | None = None,
     *,
     wait: bool = False,
 ) -> int:
-    """Survey the cluster once and print it. `between` separates it from the previous output, if there is one."""
-    from worker.cli.views.inspect import cluster_health_json, render_cluster
+    """Survey the cluster once and print it. `separator` separates it from the previous output, if there is one."""
+    from worker.cli.views.inspect import render_cluster
     from worker.service.cluster_health import await_starting_processes, read_detailed_health
+    from worker.service.json.health import cluster_health_json
 
     if wait:
         await_starting_processes(wiring, cluster, print_warning)
-    looked = read_detailed_health(wiring, cluster, waited=wait)
+    health = read_detailed_health(wiring, cluster, waited=wait)
     if output is OutputForm.JSON:
-        print_json(cluster_health_json(looked, here))
+        print_json(cluster_health_json(health, here.format_advice))
     else:
-        print_text(separate_screens(render_cluster(looked, here, get_colours(), get_columns()), between))
-    return get_inspect_exit_code(looked)
+        print_text(separate_screens(render_cluster(health, here.style), separator))
+    return FINDINGS if health.findings else 0
 
 
-def separate_screens(text: str, between: str | None) -> str:
+def separate_screens(text: str, separator: str | None) -> str:
     """Clear the screen on a terminal; elsewhere print a line between two surveys."""
-    if between is None:
+    if separator is None:
         return text
     if sys.stdout.isatty():
         return CLEAR_SCREEN + text
-    return f"{between}\n{text}" if between else text
-
-
-def get_inspect_exit_code(looked: "ClusterHealth") -> int:
-    """Return the exit code. Advice does not change it."""
-    return FINDINGS if looked.findings else 0
+    return f"{separator}\n{text}" if separator else text

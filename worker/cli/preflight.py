@@ -1,28 +1,18 @@
-"""`quorate preflight`: what etcd feels on these disks and this network."""
+"""`quorate preflight`: measure whether disks and network are fast enough for etcd."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from quorate.errors import BadInput, Refusal
 from worker.cli.common import completion
 from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
+from worker.cli.common.operation_options import OverrideGateOption, ReasonOption
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
-from worker.cli.plan import OverrideGateOption, ReasonOption, check_gates
-from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
-from worker.service.json.values import to_json_value
-
-if TYPE_CHECKING:
-    from quorate.rolling.preflight import PreflightPlan
-    from quorate.rolling.speed_limits import SpeedFigure
-    from worker.runtime.wiring import Wiring
-
-VERB = "preflight"
-FIELDS = ("operation", "cluster", "outcome", "figures", "findings", "reason")
-DONE, FINDINGS = "measured", 3
-DURATION_MAX_S = 600
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import get_actor, parse_duration_option
+from worker.service.json.preflight import FIELDS, preflight_plan_json
 
 MembersArgument = Annotated[
     list[str] | None,
@@ -68,87 +58,30 @@ def preflight(
     Run it before you add a node, and when etcd is slow. The command needs no daemon and leaves nothing behind. The
     exit code is 3 if a figure is not good or is unknown.
     """
-    from activities.cluster.speed_survey import SpeedSurvey
-    from quorate.remote.command import Ticket
-    from quorate.rolling.preflight import PREFLIGHT_GATES
-    from quorate.rolling.rolling_gates import list_gate_ids
-    from worker.service.record_lookup import record_outcome
+    from worker.cli.views.preflight import render_figures, render_preflight_plan
+    from worker.service.preflight import check_overrides, plan_preflight, run_preflight
 
-    here = cli_context(ctx)
+    here, overrides = cli_context(ctx), override_gate or ()
     with json_errors(here, output, dict.fromkeys(FIELDS)) as fields:
-        check_gates(override_gate or (), list_gate_ids(PREFLIGHT_GATES), reason)
+        check_overrides(overrides, reason)
         wiring = here.wiring(begins_operation=True)
-        plan = plan_preflight(wiring, cluster, members or [], host or [], parse_duration_option(duration), load=load)
-        require_open_gates(plan, override_gate or [])
+        duration_s = parse_duration_option(duration)
+        plan = plan_preflight(
+            wiring,
+            cluster,
+            members=members or (),
+            hosts=host or (),
+            duration_s=duration_s,
+            load=load,
+            overrides=overrides,
+        )
         if output is OutputForm.TABLE:
-            title = get_colours()(f"PREFLIGHT {cluster}", "bold")
-            print_text("\n  ".join((f"{title}\n\nfor {plan.duration_s:.0f} s:", *plan.describe())))
+            print_text(render_preflight_plan(plan, get_colours()))
         if dry_run:
-            shown = {"duration_s": plan.duration_s, "actions": list(plan.describe())}
-            return end_dry_run(here, output, {**fields, "cluster": cluster}, shown)
-        ticket = Ticket(make_operation_id(VERB), 1, 1, VERB, get_actor(who))
-        fields.update(operation=ticket.operation, cluster=cluster, reason=reason)
-        with record_outcome(wiring, ticket.operation, DONE, fields):
-            figures = SpeedSurvey(plan, wiring.services, wiring.disks, wiring.hosts, ticket).measure()
-            fields.update(
-                outcome=DONE, figures=[to_json_value(each) for each in figures], findings=list_advice(figures)
-            )
+            return end_dry_run(here, output, {**fields, "cluster": cluster}, preflight_plan_json(plan))
+        figures = run_preflight(wiring, plan, fields, actor=get_actor(who), reason=reason)
     if output is OutputForm.JSON:
         print_json({**fields, "error": None})
     else:
-        print_text(render_figures(figures))
+        print_text(render_figures(figures, get_colours()))
     return FINDINGS if fields["findings"] else 0
-
-
-def plan_preflight(
-    wiring: "Wiring", cluster: str, members: list[str], hosts: list[str], duration_s: float, *, load: bool
-) -> "PreflightPlan":
-    from quorate.rolling.preflight import PreflightPlan, add_machines
-
-    if not 1 <= duration_s <= DURATION_MAX_S:
-        raise BadInput(f"--duration is between 1s and {DURATION_MAX_S // 60}m")
-    settings = add_machines(wiring.settings.cluster(cluster), hosts)
-    named = [settings.member(name, cluster) for name in dict.fromkeys((*members, *hosts))] or settings.members
-    seen = wiring.surveyor.survey(cluster, settings, wiring.settings.store(cluster))
-    return PreflightPlan(cluster, settings, seen, tuple(each.name for each in named), duration_s, load)
-
-
-def require_open_gates(plan: "PreflightPlan", overrides: list[str]) -> None:
-    from quorate.engine.plan import split_gates
-    from quorate.rolling.preflight import PREFLIGHT_GATES
-    from quorate.rolling.rolling_gates import list_gates
-
-    if refusals := split_gates(list_gates(PREFLIGHT_GATES, plan), overrides)[0]:
-        raise Refusal(
-            "; ".join(f"{gate.id}: {gate.evidence}" for gate in refusals), next=f"quorate page {refusals[0].id}"
-        )
-
-
-def list_advice(figures: "tuple[SpeedFigure, ...]") -> list[str]:
-    """List each piece of advice once, with the nodes that it is about."""
-    places: dict[tuple[str, str], list[str]] = {}
-    for each in (each for each in figures if each.advice):
-        between = each.what == "round-trip" and each.source
-        places.setdefault((each.what, each.advice), []).append(
-            f"{each.node} to {each.source}" if between else each.node
-        )
-    return [f"{what} of {', '.join(names)}: {advice}" for (what, advice), names in places.items()]
-
-
-def render_figures(figures: "tuple[SpeedFigure, ...]") -> str:
-    from quorate.rolling.speed_limits import format_ms
-    from worker.cli.views.format import format_table
-
-    rows = [
-        (
-            each.node,
-            each.what,
-            each.source,
-            "unknown" if each.p99_s is None else format_ms(each.p99_s),
-            str(each.samples),
-            get_colours().state(each.verdict),
-        )
-        for each in figures
-    ]
-    table = format_table([("NODE", "FIGURE", "WITH", "P99", "SAMPLES", "VERDICT"), *rows])
-    return "\n".join(("", table, "", *(list_advice(figures) or ["Disks and network are fast enough for etcd."])))

@@ -1,56 +1,64 @@
-"""Survey and diagnose a cluster for a command, in this process and without a daemon."""
+"""Survey and diagnose a cluster in this process. It needs no daemon and does not ask Temporal."""
 
 import time
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from activities.cluster.cached_backup_index import FRESH_S
 from activities.cluster.survey import SurveyTimeouts
+from quorate.advice import advise
 from quorate.cluster.state import ClusterState
+from quorate.diagnosis.certificate_expiry import find_first_expiry
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
-from quorate.diagnosis.quorum import get_quorum_state, mark_claim_running
 from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
-from quorate.errors import Failed, NoDaemon, QuorateError
+from quorate.errors import Failed
 from quorate.etcd.readiness import SETTLED_S
 from quorate.etcd.revision_clock import LossEstimate
+from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import estimate_snapshot_loss
+from quorate.node.probe import NodeState
 from worker.runtime.open_regressions import find_regression_findings
+from worker.runtime.wiring import Wiring
 from worker.service.operation_history import read_drill_coverage
 from worker.state.remedy_waits import read_remedy_waits
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from quorate.inventory.models import Cluster
-    from worker.inventory_file import Settings
-    from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
-    from worker.runtime.wiring import Wiring
-
-SOONER_S = 2.0
+SHORTER_BY_S = 2.0
 # For a node that has accepted the login, or a store: a machine that swaps is slow, but its answer tells the most.
 ANSWER_S = 10.0
-CLOSER_S = 5.0  # nodes test connections to one another for a second
+PEER_TEST_S = 5.0  # nodes test connections to one another for a second
 VITALS_S = 2.0
 SURVEY_PAUSE_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
+class EndingCertificate:
+    path: str
+    days_left: float
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterHealth:
-    case: DiagnosisContext
+    """The diagnosis of one cluster, and the survey that it was made from."""
+
+    context: DiagnosisContext
     findings: tuple[Finding, ...]
     loss: LossEstimate | None = None  # if the newest backup were restored now; None if there is no backup
-    advice: tuple[Finding, ...] = ()  # possible improvements; they do not make a cluster less healthy
+    notes: tuple[Finding, ...] = ()  # possible improvements; they do not make a cluster less healthy
     drills: tuple[DrillCoverage, ...] = ()
 
     @property
-    def seen(self) -> ClusterState:
-        return self.case.seen
+    def name(self) -> str:
+        return self.context.name
+
+    @property
+    def survey(self) -> ClusterState:
+        return self.context.seen
 
     @property
     def state(self) -> str:
@@ -59,184 +67,127 @@ class ClusterHealth:
         return "FAIL" if "FAIL" in levels else "WARN" if levels else "OK"
 
     @property
-    def quorum(self) -> str:
-        """Quorum of the members, without those that a restore has left out."""
-        case = select_members(self.case)
-        state = get_quorum_state(case)
-        said = "LOST" if state == "lost" else state
-        return f"{said}, {len(case.seen.answering)} of {max(case.seen.voters, len(case.seen.etcd))} answer"
+    def proof_objective_s(self) -> float | None:
+        """The highest permitted age of the last proof by a restore."""
+        objectives = self.context.settings.objectives
+        return objectives.restore_proof if objectives else None
+
+    def get_age_s(self, moment: datetime) -> float:
+        """Return the time from `moment` to the survey."""
+        return (self.context.now - moment).total_seconds()
+
+    def get_member_role(self, member: str) -> str:
+        etcd = self.survey.answering[member]
+        return "learner" if etcd.learner else "leader" if etcd.leads else "follower" if etcd.leader else "no leader"
+
+    def get_revision_lag(self, member: str) -> int:
+        """Return how many revisions the member is behind the highest revision that any member reported."""
+        answering = self.survey.answering
+        return max(each.revision for each in answering.values()) - answering[member].revision
+
+    def find_ending_certificate(self, member: str) -> EndingCertificate | None:
+        """Return the node's certificate that expires first, by the node's own clock."""
+        node, first = self.survey.reachable.get(member), find_first_expiry(self.survey, member)
+        if node is None or first is None:
+            return None
+        return EndingCertificate(first[0], round(first[1].days_left(node.now), 1))
 
 
-@dataclass(frozen=True, slots=True)
-class ServerState:
-    """What the server knows about each cluster: running operations, what they wait for, schedule problems."""
+def choose_urgent_finding(findings: Iterable[Finding]) -> Finding | None:
+    """Choose the finding whose command a person should run first; None if nothing is wrong.
 
-    runs: dict[str, str] | None = None  # None if no server answered
-    schedules: dict[str, tuple[Finding, ...]] = field(default_factory=dict)
-    # Status of operations that may wait for a person.
-    glimpses: "dict[str, OperationStatus]" = field(default_factory=dict)
-    trouble: QuorateError | None = None  # which part is silent, slow or missing
-
-    def told(self, looked: ClusterHealth) -> ClusterHealth:
-        """Add the findings about schedules, and say so if the operation that has claimed the nodes still runs."""
-        case, findings = looked.case, looked.findings
-        if case.claim and case.claim == (self.runs or {}).get(case.name):
-            findings = tuple(mark_claim_running(each, case) if each.id == "claimed" else each for each in findings)
-        return replace(looked, findings=(*findings, *self.schedules.get(case.name, ())))
+    The findings of one cluster are sorted by urgency already.
+    """
+    first = min(findings, key=lambda each: each.level != "FAIL", default=None)
+    return first if first and first.level != "NOTE" else None
 
 
-def read_cluster_health(wiring: "Wiring", name: str, every: tuple[DrillCoverage, ...]) -> ClusterHealth:
-    """Survey one cluster. `every` has the drills of all clusters, so that the records are read only once."""
+def get_process_state(node: NodeState, process: str) -> str:
+    unit = node.units.get(process)
+    return unit.state if unit and unit.load == "loaded" else "not installed"
+
+
+def read_cluster_health(wiring: Wiring, name: str, all_drills: tuple[DrillCoverage, ...]) -> ClusterHealth:
+    """Survey one cluster. `all_drills` has the drills of all clusters, so that the records are read only once."""
     return build_cluster_health(
-        wiring, name, survey_cluster(wiring, name, shorten_timeouts(wiring.settings.cluster(name))), every
+        wiring, name, survey_cluster(wiring, name, shorten_timeouts(wiring.settings.cluster(name))), all_drills
     )
 
 
-def await_starting_processes(wiring: "Wiring", name: str, tell: "Callable[[str], None]") -> None:
+def await_starting_processes(wiring: Wiring, name: str, report_progress: Callable[[str], None]) -> None:
     """Survey until nothing has been starting for some time: a controller ends only when its lease has run out."""
-    cluster, told = shorten_timeouts(wiring.settings.cluster(name)), ""
-    began = quiet_at = time.monotonic()
-    while time.monotonic() - began < START_WAIT_S:
-        case = DiagnosisContext(name, cluster, survey_cluster(wiring, name, cluster), datetime.now(UTC))
-        if awaited := describe_awaited(select_members(case)):
+    cluster, last_awaited = shorten_timeouts(wiring.settings.cluster(name)), ""
+    started_at = quiet_at = time.monotonic()
+    while time.monotonic() - started_at < START_WAIT_S:
+        context = DiagnosisContext(name, cluster, survey_cluster(wiring, name, cluster), datetime.now(UTC))
+        if awaited := describe_awaited(select_members(context)):
             quiet_at = time.monotonic() + SETTLED_S
         elif time.monotonic() >= quiet_at:
             return
-        if awaited not in {"", told}:
-            told = awaited
-            tell(f"waiting for {awaited}")
+        if awaited not in {"", last_awaited}:
+            last_awaited = awaited
+            report_progress(f"waiting for {awaited}")
         time.sleep(SURVEY_PAUSE_S)
 
 
-def read_detailed_health(wiring: "Wiring", name: str, *, waited: bool = False) -> ClusterHealth:
+def read_detailed_health(wiring: Wiring, name: str, *, waited: bool = False) -> ClusterHealth:
     """Survey one cluster and collect details at the same time; wait for the details only if the survey ends first."""
-    began, cluster = time.monotonic(), shorten_timeouts(wiring.settings.cluster(name))
-    asked = wiring.watcher.ask(cluster)
-    seen = survey_cluster(wiring, name, cluster)
-    vitals = asked.heard(max(0.0, began + VITALS_S - time.monotonic()))
-    looked = build_cluster_health(wiring, name, replace(seen, vitals=vitals), read_drills(wiring), waited=waited)
+    started_at, cluster = time.monotonic(), shorten_timeouts(wiring.settings.cluster(name))
+    vitals_query = wiring.watcher.ask(cluster)
+    survey = survey_cluster(wiring, name, cluster)
+    vitals = vitals_query.heard(max(0.0, started_at + VITALS_S - time.monotonic()))
+    health = build_cluster_health(wiring, name, replace(survey, vitals=vitals), read_drills(wiring), waited=waited)
     # Latencies count from a member's start, so right after one they would give misleading advice.
-    return looked if waited else replace(looked, advice=collect_advice(looked.case))
+    return health if waited else replace(health, notes=collect_advice(health.context))
 
 
-def survey_cluster(wiring: "Wiring", name: str, cluster: "Cluster") -> ClusterState:
-    patience = SurveyTimeouts(cluster.ssh.connect_timeout_s, ANSWER_S, ANSWER_S, CLOSER_S).extend(wiring.timeout_s)
-    surveyor = replace(wiring.surveyor, within_s=FRESH_S, patience=patience)
+def survey_cluster(wiring: Wiring, name: str, cluster: Cluster) -> ClusterState:
+    timeouts = SurveyTimeouts(cluster.ssh.connect_timeout_s, ANSWER_S, ANSWER_S, PEER_TEST_S).extend(wiring.timeout_s)
+    surveyor = replace(wiring.surveyor, within_s=FRESH_S, patience=timeouts)
     return surveyor.survey(name, cluster, wiring.settings.store(name))
 
 
-def shorten_timeouts(cluster: "Cluster") -> "Cluster":
+def shorten_timeouts(cluster: Cluster) -> Cluster:
     """Use shorter connection timeouts than an operation does, because a person waits for the answer."""
-    sooner_s = max(1.0, cluster.ssh.connect_timeout_s - SOONER_S)
-    sooner = cluster.ssh.model_copy(update={"connect_timeout_s": sooner_s})
-    return cluster.model_copy(update={"ssh": sooner})
+    timeout_s = max(1.0, cluster.ssh.connect_timeout_s - SHORTER_BY_S)
+    ssh = cluster.ssh.model_copy(update={"connect_timeout_s": timeout_s})
+    return cluster.model_copy(update={"ssh": ssh})
 
 
-def read_drills(wiring: "Wiring") -> tuple[DrillCoverage, ...]:
+def read_drills(wiring: Wiring) -> tuple[DrillCoverage, ...]:
     return read_drill_coverage(wiring.settings.inventory, wiring.settings.operations, datetime.now(UTC))
 
 
 def build_cluster_health(
-    wiring: "Wiring", name: str, seen: ClusterState, every: tuple[DrillCoverage, ...], *, waited: bool = False
+    wiring: Wiring, name: str, survey: ClusterState, all_drills: tuple[DrillCoverage, ...], *, waited: bool = False
 ) -> ClusterHealth:
-    case = DiagnosisContext(name, wiring.settings.cluster(name), seen, datetime.now(UTC), waited)
-    held = tuple(each for each in every if each.cluster == name)
-    waits = read_remedy_waits(wiring.settings.state, name, case.now.timestamp())
-    diagnosed = (add_remedy_wait(each, waits) for each in collect_findings(case))
-    findings = (*diagnosed, *find_regression_findings(wiring, case), *find_due_drills(held))
-    return ClusterHealth(case, findings, estimate_current_loss(wiring, case), drills=held)
+    context = DiagnosisContext(name, wiring.settings.cluster(name), survey, datetime.now(UTC), waited)
+    drills = tuple(each for each in all_drills if each.cluster == name)
+    waits = read_remedy_waits(wiring.settings.state, name, context.now.timestamp())
+    diagnosis = (add_remedy_wait(each, waits) for each in collect_findings(context))
+    findings = (*diagnosis, *find_regression_findings(wiring, context), *find_due_drills(drills))
+    return ClusterHealth(context, findings, estimate_current_loss(wiring, context), drills=drills)
 
 
-def find_due_drills(held: "Iterable[DrillCoverage]") -> "Iterator[Finding]":
+def find_due_drills(drills: Iterable[DrillCoverage]) -> Iterator[Finding]:
     """List drills that the policy requires and that are due, or that failed. None is urgent, so each is a warning."""
-    for each in held:
+    for each in drills:
         if each.why_due:
             yield Finding(
                 "drill-due",
                 "WARN",
                 f"the drill {each.scenario} is due",
                 each.why_due,
-                f"quorate drill start {each.scenario} {each.cluster}",
+                advise("drill start", each.scenario, each.cluster),
             )
 
 
-def estimate_current_loss(wiring: "Wiring", case: DiagnosisContext) -> LossEstimate | None:
+def estimate_current_loss(wiring: Wiring, context: DiagnosisContext) -> LossEstimate | None:
     """Estimate the loss with the revision clock; if it cannot be read, from the age of the backup alone."""
-    if (newest := case.newest) is None:
+    if (newest := context.newest) is None:
         return None
     try:
-        ticks = wiring.ticks.since(case.name, newest.created_at.timestamp())
+        ticks = wiring.ticks.since(context.name, newest.created_at.timestamp())
     except Failed:
         ticks = ()
-    return estimate_snapshot_loss(newest, ticks, case.now.timestamp())
-
-
-def read_all_clusters(wiring: "Wiring") -> tuple[ClusterHealth, ...]:
-    from concurrent.futures import ThreadPoolExecutor
-
-    names, every = sorted(wiring.settings.inventory.clusters), read_drills(wiring)
-    with ThreadPoolExecutor(len(names)) as pool:
-        return tuple(pool.map(lambda name: read_cluster_health(wiring, name, every), names))
-
-
-def read_server_state(settings: "Settings") -> ServerState:
-    import asyncio
-
-    from worker.cli.views.open_operation import get_awaited_answer
-    from worker.service.server_query import ask_server, check_daemon_polls
-
-    async def seen(operations: "OperationsClient") -> ServerState:
-        running = await operations.listed()
-        closer = [each for each in running if each.cleans_up]
-        glimpses = await asyncio.gather(*(operations.glimpse_of(each) for each in closer))
-        by_cluster = {
-            each.found.cluster: each for each in sorted(glimpses, key=lambda each: bool(get_awaited_answer(each)))
-        }
-        known = ServerState(choose_shown_operations(running), await read_schedule_findings(operations), by_cluster)
-        try:
-            await check_daemon_polls(operations)
-        except NoDaemon as error:
-            return replace(known, trouble=error)
-        return known
-
-    try:
-        return ask_server(settings, seen)
-    except QuorateError as error:
-        return ServerState(trouble=error)
-
-
-def choose_shown_operations(running: "Iterable[OperationRun]") -> dict[str, str]:
-    """Choose one operation for each cluster: one that changes nodes hides one that does not."""
-    by_weight = sorted(running, key=lambda each: each.changes_nodes)
-    return {each.cluster: each.operation for each in by_weight}
-
-
-async def read_schedule_findings(operations: "OperationsClient") -> dict[str, tuple[Finding, ...]]:
-    """Return findings by cluster.
-
-    Skip the query if the inventory has no schedule; return none if no server answers.
-    """
-    if not any(map(has_schedule, operations.settings.inventory.clusters.values())):
-        return {}
-    from temporalio.service import RPCError
-
-    from quorate.schedule.temporal_names import parse_schedule_cluster
-    from worker.service.schedule_status import find_schedule_findings, survey_schedules
-
-    try:
-        found = await survey_schedules(operations.settings, operations.client)
-    except RPCError:
-        return {}
-    told: dict[str, tuple[Finding, ...]] = {}
-    for id_, (want, there) in found.items():
-        told[parse_schedule_cluster(id_)] = (
-            *told.get(parse_schedule_cluster(id_), ()),
-            *find_schedule_findings(id_, want, there),
-        )
-    return told
-
-
-def has_schedule(cluster: "Cluster") -> bool:
-    """Whether the daemon runs scheduled work on this cluster."""
-    drills = cluster.drills.scenarios.values() if cluster.drills else ()
-    return bool(cluster.backup.schedule or cluster.maintenance) or any(each.schedule for each in drills)
+    return estimate_snapshot_loss(newest, ticks, context.now.timestamp())

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
 
+from quorate.advice import advise
 from quorate.errors import BadInput
 
 # Their pages are named with the folder, because `steps/restore` and `gates/restore` stand beside `restore`.
@@ -27,13 +28,13 @@ class PageIndex:
     def find_text(self, name: str) -> str:
         """Return a page, or every section with this id, ignoring case. BadInput lists similar names."""
         texts = {each.casefold(): text for each, text in self.list_texts().items()}
-        wanted = get_page_name(name).casefold()
-        if wanted in texts:
-            return texts[wanted]
+        key = get_page_name(name).casefold()
+        if key in texts:
+            return texts[key]
         names = {each.casefold(): each for each in (*self.pages, *self.list_ids(), *BACKUP_OUTCOMES)}
-        similar = [names[each] for each in get_close_matches(wanted, names, 3)]
+        similar = [names[each] for each in get_close_matches(key, names, 3)]
         raise BadInput(
-            f"there is no page {name!r}" + f"; similar: {', '.join(similar)}" * bool(similar), next="quorate page"
+            f"there is no page {name!r}" + f"; similar: {', '.join(similar)}" * bool(similar), next=advise("page")
         )
 
     def list_ids(self) -> list[str]:
@@ -53,10 +54,10 @@ class PageIndex:
 
     def join_sections(self, id_: str) -> str:
         """Return the section of an id. If a finding and a gate share the id, return both and say which is which."""
-        found = {kind: by_id[id_] for kind, by_id in self.sections.items() if id_ in by_id}
-        if len(found) == 1:
-            return next(iter(found.values()))
-        return "\n".join(text.replace("\n", f" ({kind.removesuffix('s')})\n", 1) for kind, text in found.items())
+        by_kind = {kind: by_id[id_] for kind, by_id in self.sections.items() if id_ in by_id}
+        if len(by_kind) == 1:
+            return next(iter(by_kind.values()))
+        return "\n".join(text.replace("\n", f" ({kind.removesuffix('s')})\n", 1) for kind, text in by_kind.items())
 
 
 def read_page_index(files: dict[str, Path]) -> PageIndex:

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.engine.plan import Plan
 from quorate.errors import NotApproved, QuorateError
@@ -16,24 +16,21 @@ from quorate.report.objectives import build_compared_operation
 from quorate.report.trends import PREVIOUS_MAX, TREND_KINDS
 from quorate.runbooks.drill import DataLoss
 from quorate.ssh_signatures import format_fingerprint, parse_signature
+from worker.runtime.wiring import Wiring
 from worker.service.record_lookup import read_local_record
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
 
-if TYPE_CHECKING:
-    from quorate.backup.catalogue import Manifest
-    from worker.runtime.wiring import Wiring
-
 # Only the audit trail of a restore is read for one row: it shows the first write.
-WEIGHTY_KINDS = ("restore",)
+KINDS_WITH_LOSS = ("restore",)
 
 
-def collect_report_input(wiring: "Wiring", record: OperationRecord) -> ReportInput:
+def collect_report_input(wiring: Wiring, record: OperationRecord) -> ReportInput:
     """Collect what this machine and the cluster's store know, and name each source that does not answer."""
     plan, cluster = read_plan(record), get_record_cluster(record)
     settings = wiring.settings.inventory.clusters.get(cluster)
     objectives = settings.objectives if settings else None
-    assigned = settings.findings if settings else None
-    lost, how = estimate_losses(wiring, record, plan, cluster)
+    finding_policy = settings.findings if settings else None
+    loss, method = estimate_losses(wiring, record, plan, cluster)
     return ReportInput(
         operation=record.operation,
         cluster=cluster,
@@ -44,40 +41,40 @@ def collect_report_input(wiring: "Wiring", record: OperationRecord) -> ReportInp
         environment=settings.environment if settings else "",
         rto_s=objectives.rto if objectives else None,
         rpo_s=objectives.rpo if objectives else None,
-        owner=assigned.owner if assigned else "",
-        close_within_s=assigned.within if assigned else None,
+        owner=finding_policy.owner if finding_policy else "",
+        close_within_s=finding_policy.within if finding_policy else None,
         provenance=find_provenance(wiring, record, plan, cluster),
-        lost=lost,
-        lost_how=how,
+        lost=loss,
+        lost_how=method,
         before=list_earlier_rows(wiring, record.operation, cluster),
         carried=tuple(collect_drill_operations(wiring, record, cluster)),
     )
 
 
-def collect_drill_operations(wiring: "Wiring", record: OperationRecord, cluster: str) -> Iterator[ReportInput]:
+def collect_drill_operations(wiring: Wiring, record: OperationRecord, cluster: str) -> Iterator[ReportInput]:
     """Yield the operations that a drill started, with their steps only; each has a report of its own."""
     for name in map(str, (record.outcome or {}).get("operations") or ()):
-        if found := read_local_record(wiring.settings.operations, name):
-            yield ReportInput(name, cluster, found.outcome or {}, {}, read_plan(found))
+        if child := read_local_record(wiring.settings.operations, name):
+            yield ReportInput(name, cluster, child.outcome or {}, {}, read_plan(child))
 
 
 def get_record_cluster(record: OperationRecord) -> str:
     outcome, chosen = record.outcome or {}, (record.plan or {}).get("chosen", {})
     snapshot = str(outcome.get("snapshot") or "")
-    named = chosen.get("cluster") or outcome.get("cluster") or snapshot.rpartition("/")[0]
-    return str(named) if named else find_cluster_in_path(record)
+    cluster = chosen.get("cluster") or outcome.get("cluster") or snapshot.rpartition("/")[0]
+    return str(cluster) if cluster else find_cluster_in_path(record)
 
 
 def find_cluster_in_path(record: OperationRecord) -> str:
     """Return the cluster: a local record names it in a file, a stored one in its key."""
-    home = Path(record.where)
-    if home.is_dir():
-        return read_operation_cluster(home)
+    directory = Path(record.where)
+    if directory.is_dir():
+        return read_operation_cluster(directory)
     words = record.where.rstrip("/").split("/")
     return words[-3] if len(words) > 3 and words[-2] == "operations" else ""
 
 
-def find_provenance(wiring: "Wiring", record: OperationRecord, plan: Plan | None, cluster: str) -> SnapshotProvenance:
+def find_provenance(wiring: Wiring, record: OperationRecord, plan: Plan | None, cluster: str) -> SnapshotProvenance:
     """Describe the snapshot that the operation took or used."""
     name = str((record.outcome or {}).get("snapshot") or (plan.snapshot.id if plan else ""))
     if "/" not in name:
@@ -88,21 +85,21 @@ def find_provenance(wiring: "Wiring", record: OperationRecord, plan: Plan | None
         return SnapshotProvenance(why_not=f"the store could not be read, so only the record was used: {error}")
 
 
-def read_stored_provenance(wiring: "Wiring", cluster: str, name: str) -> SnapshotProvenance:
+def read_stored_provenance(wiring: Wiring, cluster: str, name: str) -> SnapshotProvenance:
     settings = wiring.settings.store(cluster)
     store = wiring.stores.at(settings)
-    shelf = wiring.shelf(store, settings, cluster)
-    manifest = next((each for each in shelf.manifests if each.id == name), None)
+    index = wiring.shelf(store, settings, cluster)
+    manifest = next((each for each in index.manifests if each.id == name), None)
     if manifest is None:
         return SnapshotProvenance(why_not=f"{name} is no longer in {settings.url}: only its record is left")
-    signature, signed = check_manifest_signature(wiring, cluster, manifest)
-    standing = shelf.standing(manifest)
+    signature, is_trusted = check_manifest_signature(wiring, cluster, manifest)
+    standing = index.standing(manifest)
     times = (("verified again", standing.verified), ("proved by a restore", standing.restored))
-    since = tuple(f"{what} at {at:%Y-%m-%d %H:%M}Z" for what, at in times if at)
-    return SnapshotProvenance(manifest, signature, signed, store.locked(manifest.key), (*since, *standing.words))
+    events = tuple(f"{what} at {at:%Y-%m-%d %H:%M}Z" for what, at in times if at)
+    return SnapshotProvenance(manifest, signature, is_trusted, store.locked(manifest.key), (*events, *standing.words))
 
 
-def check_manifest_signature(wiring: "Wiring", cluster: str, manifest: "Manifest") -> tuple[str, bool | None]:
+def check_manifest_signature(wiring: Wiring, cluster: str, manifest: Manifest) -> tuple[str, bool | None]:
     """Return the signer, and whether the inventory trusts that key; None if the inventory lists no keys."""
     trust = wiring.settings.cluster(cluster).trust
     if not manifest.signature:
@@ -111,16 +108,14 @@ def check_manifest_signature(wiring: "Wiring", cluster: str, manifest: "Manifest
         key = parse_signature(manifest.signature).key
     except NotApproved as error:
         return f"its signature cannot be read: {error}", False
-    if why := find_signature_problem(manifest, trust or (key,), wiring.signatures):
-        return why, False
+    if problem := find_signature_problem(manifest, trust or (key,), wiring.signatures):
+        return problem, False
     if trust:
         return f"signed by {format_fingerprint(key)}, which is in `trust`", True
     return f"signed by {format_fingerprint(key)}; `trust` is empty, so the owner of the key is unknown", None
 
 
-def estimate_losses(
-    wiring: "Wiring", record: OperationRecord, plan: Plan | None, cluster: str
-) -> tuple[DataLoss, str]:
+def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, cluster: str) -> tuple[DataLoss, str]:
     """Estimate the loss with the revision clock, at the time of the request."""
     if record.operation.rpartition("-")[0] != "restore":
         return (
@@ -131,69 +126,71 @@ def estimate_losses(
         return DataLoss(), "no data was restored, so no writes were lost"
     if plan.chosen.source:
         return DataLoss(), "unknown: a member's own data was restored, and the data of the others is unknown"
-    chosen, asked = plan.snapshot, parse_start_time(record.operation)
-    since = parse_timestamp(chosen.created_at)
-    if since is None:
+    snapshot, requested_at = plan.snapshot, parse_start_time(record.operation)
+    snapshot_at = parse_timestamp(snapshot.created_at)
+    if snapshot_at is None:
         return DataLoss(), "unknown: the plan has no start time of the snapshot"
     try:
-        ticks = [tick for tick in wiring.ticks.since(cluster, since) if tick.heard <= asked]
+        ticks = [tick for tick in wiring.ticks.since(cluster, snapshot_at) if tick.heard <= requested_at]
     except QuorateError as error:
         return DataLoss(), f"unknown: {error}"
-    found = estimate_loss(ticks, chosen.cluster_id, chosen.revision, since, asked)
-    own = sum(tick.cluster_id == chosen.cluster_id for tick in ticks)
-    heard = f"{own} measurement{'s' if own > 1 else ''} of the revision clock"
-    how = heard if own else "no measurement of the revision clock since then"
-    return DataLoss(round(found.least_s, 3), round(found.most_s, 3)), f"the time span of the lost writes: {how}"
+    loss = estimate_loss(ticks, snapshot.cluster_id, snapshot.revision, snapshot_at, requested_at)
+    count = sum(tick.cluster_id == snapshot.cluster_id for tick in ticks)
+    measurements = f"{count} measurement{'s' if count > 1 else ''} of the revision clock"
+    method = measurements if count else "no measurement of the revision clock since then"
+    return DataLoss(round(loss.least_s, 3), round(loss.most_s, 3)), f"the time span of the lost writes: {method}"
 
 
-def list_earlier_rows(wiring: "Wiring", operation: str, cluster: str) -> tuple[ComparedOperation, ...]:
+def list_earlier_rows(wiring: Wiring, operation: str, cluster: str) -> tuple[ComparedOperation, ...]:
     """Return the last five operations of the same kind on this cluster that are recorded here, the newest first."""
-    kind, at = operation.rpartition("-")[0], parse_start_time(operation)
-    found: list[ComparedOperation] = []
-    for home in list_record_directories(wiring.settings.operations):
-        earlier = (
-            home.name != operation and home.name.rpartition("-")[0] == kind and parse_start_time(home.name) <= at
+    kind, started_at = operation.rpartition("-")[0], parse_start_time(operation)
+    rows: list[ComparedOperation] = []
+    for directory in list_record_directories(wiring.settings.operations):
+        is_earlier = (
+            directory.name != operation
+            and directory.name.rpartition("-")[0] == kind
+            and parse_start_time(directory.name) <= started_at
         )
-        if earlier and (line := build_trend_row(wiring, home, cluster)):
-            found.append(line)
-        if len(found) == PREVIOUS_MAX:
+        if is_earlier and (row := build_trend_row(wiring, directory, cluster)):
+            rows.append(row)
+        if len(rows) == PREVIOUS_MAX:
             break
-    return tuple(found)
+    return tuple(rows)
 
 
-def list_trend_rows(wiring: "Wiring", cluster: str) -> Iterator[ComparedOperation]:
+def list_trend_rows(wiring: Wiring, cluster: str) -> Iterator[ComparedOperation]:
     """Yield every operation of the cluster that the trend includes."""
-    for home in list_record_directories(wiring.settings.operations):
-        if home.name.rpartition("-")[0] in TREND_KINDS and (line := build_trend_row(wiring, home, cluster)):
-            yield line
+    for directory in list_record_directories(wiring.settings.operations):
+        if directory.name.rpartition("-")[0] in TREND_KINDS and (row := build_trend_row(wiring, directory, cluster)):
+            yield row
 
 
 def list_record_directories(root: Path) -> list[Path]:
-    found = [path for path in root.iterdir() if path.is_dir()] if root.is_dir() else []
-    return sorted(found, key=lambda path: path.name.rpartition("-")[2], reverse=True)
+    directories = [path for path in root.iterdir() if path.is_dir()] if root.is_dir() else []
+    return sorted(directories, key=lambda path: path.name.rpartition("-")[2], reverse=True)
 
 
-def build_trend_row(wiring: "Wiring", home: Path, cluster: str) -> ComparedOperation | None:
+def build_trend_row(wiring: Wiring, directory: Path, cluster: str) -> ComparedOperation | None:
     """Build a row of the trend; None for another cluster, or if the record cannot be read."""
-    weighty = home.name.rpartition("-")[0] in WEIGHTY_KINDS
-    record = read_whole_record(home) if weighty else read_record_outcome(home)
-    if read_operation_cluster(home) != cluster or record.outcome is None:
+    has_loss = directory.name.rpartition("-")[0] in KINDS_WITH_LOSS
+    record = read_whole_record(directory) if has_loss else read_record_outcome(directory)
+    if read_operation_cluster(directory) != cluster or record.outcome is None:
         return None
     try:
-        found = build_compared_operation(record.operation, record.outcome, record.chains)
+        row = build_compared_operation(record.operation, record.outcome, record.chains)
     except QuorateError:
         return None
-    lost = estimate_losses(wiring, record, read_plan(record), cluster)[0] if weighty else None
-    return replace(found, rpo_least_s=lost.least_s, rpo_most_s=lost.most_s) if lost else found
+    loss = estimate_losses(wiring, record, read_plan(record), cluster)[0] if has_loss else None
+    return replace(row, rpo_least_s=loss.least_s, rpo_most_s=loss.most_s) if loss else row
 
 
-def read_whole_record(home: Path) -> OperationRecord:
-    found = read_local_record(home.parent, home.name)
-    assert found, "it was just listed"
-    return found
+def read_whole_record(directory: Path) -> OperationRecord:
+    record = read_local_record(directory.parent, directory.name)
+    assert record, "it was just listed"
+    return record
 
 
-def read_record_outcome(home: Path) -> OperationRecord:
+def read_record_outcome(directory: Path) -> OperationRecord:
     """Read only the outcome of a record, because plans and audit trails are large."""
-    files = {path.name: path.read_text(errors="replace") for path in home.glob("outcome*.json")}
-    return OperationRecord(home.name, str(home), files)
+    files = {path.name: path.read_text(errors="replace") for path in directory.glob("outcome*.json")}
+    return OperationRecord(directory.name, str(directory), files)

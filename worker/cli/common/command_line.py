@@ -19,9 +19,15 @@ def rebuild_command_line(context: "Context", *add: str, verb: str = "", without:
     """Return the typed command followed by `add`. `verb` replaces the command, `without` names parameters to drop."""
     command = verb.split() or context.command_path.split()[1:]
     parameters = cast("list[Parameter]", context.command.get_params(context))
-    typed = [each for each in parameters if is_given(context, each.name or "") and each.name not in without]
-    arguments = [word for each in typed if each.param_type_name == "argument" for word in list_values(context, each)]
-    options = [word for each in typed if each.param_type_name == "option" for word in format_option(context, each)]
+    given_parameters = [
+        each for each in parameters if is_given(context, each.name or "") and each.name not in without
+    ]
+    arguments = [
+        word for each in given_parameters if each.param_type_name == "argument" for word in list_values(context, each)
+    ]
+    options = [
+        word for each in given_parameters if each.param_type_name == "option" for word in format_option(context, each)
+    ]
     return Advice(shlex.join((PROGRAM, *command)), (*arguments, *options, *add))
 
 
@@ -42,5 +48,5 @@ def format_option(context: "Context", parameter: "Parameter") -> Iterator[str]:
 
 def list_values(context: "Context", parameter: "Parameter") -> tuple[str, ...]:
     value: Any = context.params[parameter.name or ""]
-    each = value if isinstance(value, list | tuple) else (value,)
-    return tuple(str(one) for one in each)
+    values = value if isinstance(value, list | tuple) else (value,)
+    return tuple(str(item) for item in values)

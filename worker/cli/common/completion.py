@@ -32,10 +32,12 @@ def complete_members(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete members of the cluster that was typed. If it is not known yet, offer the members of all clusters."""
     if (settings := load_settings_or_none(ctx)) is None:
         return []
-    every = settings.inventory.clusters
-    typed = ctx.params.get("cluster")
-    found = [every[typed]] if typed in every else every.values()
-    return filter_by_prefix(incomplete, dict.fromkeys(member.name for cluster in found for member in cluster.members))
+    clusters = settings.inventory.clusters
+    cluster_name = ctx.params.get("cluster")
+    selection = [clusters[cluster_name]] if cluster_name in clusters else clusters.values()
+    return filter_by_prefix(
+        incomplete, dict.fromkeys(member.name for cluster in selection for member in cluster.members)
+    )
 
 
 def complete_operations(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -54,15 +56,15 @@ def complete_snapshots(ctx: typer.Context, incomplete: str) -> list[str]:
     settings = load_settings_or_none(ctx)
     if not settings:
         return []
-    typed = ctx.params.get("cluster")
-    names = [typed] if typed in settings.inventory.clusters else list(settings.inventory.clusters)
-    found = [f"{name}/latest" for name in names]
+    cluster_name = ctx.params.get("cluster")
+    names = [cluster_name] if cluster_name in settings.inventory.clusters else list(settings.inventory.clusters)
+    snapshots = [f"{name}/latest" for name in names]
     try:
         for name in names:
-            found += list_cached_snapshots(settings, str(name))
+            snapshots += list_cached_snapshots(settings, str(name))
     except QuorateError:
-        return filter_by_prefix(incomplete, found)
-    return filter_by_prefix(incomplete, found)
+        return filter_by_prefix(incomplete, snapshots)
+    return filter_by_prefix(incomplete, snapshots)
 
 
 def complete_clusters_and_snapshots(ctx: typer.Context, incomplete: str) -> list[str]:

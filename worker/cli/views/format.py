@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from quorate.advice import AdviceFormat
-from quorate.text.control_characters import show_on_one_line
+from quorate.advice import Advice, AdviceFormat
+from worker.cli.views.tables import format_terminal_table
 from worker.cli.views.terminal import OWN_ESCAPE, measure_text
 
 COLOURS = {"red": 31, "green": 32, "yellow": 33, "cyan": 36, "bold": 1, "dim": 2}
@@ -37,18 +37,13 @@ class ViewStyle:
     paint: TextColours = field(default_factory=TextColours)
     columns: int = 0
 
+    def emphasize_advice(self, advice: Advice) -> str:
+        return self.paint(self.format_advice(advice), "bold")
+
 
 def format_table(rows: Iterable[Sequence[str]], indent: str = "") -> str:
     """Align columns to their widest cell. The first row is the heading."""
-    all_of = [list(map(show_on_one_line, row)) for row in rows]
-    widths = [max(measure_text(row[n]) for row in all_of) for n in range(len(all_of[0]))] if all_of else []
-    return "\n".join(
-        (
-            indent
-            + "  ".join(cell + " " * (size - measure_text(cell)) for cell, size in zip(row, widths, strict=True))
-        ).rstrip()
-        for row in all_of
-    )
+    return format_terminal_table(rows, indent, columns=0)
 
 
 def wrap_text(text: str, columns: int, into: str = "   ") -> str:
@@ -58,9 +53,9 @@ def wrap_text(text: str, columns: int, into: str = "   ") -> str:
     lines = [""]
     indent = text[: len(text) - len(text.lstrip())]
     for word in text.split():
-        longer = f"{lines[-1]} {word}" if lines[-1].strip() else f"{indent if len(lines) == 1 else into}{word}"
-        if measure_text(longer) > columns and lines[-1].strip():
+        longer_line = f"{lines[-1]} {word}" if lines[-1].strip() else f"{indent if len(lines) == 1 else into}{word}"
+        if measure_text(longer_line) > columns and lines[-1].strip():
             lines.append(f"{into}{word}")
         else:
-            lines[-1] = longer
+            lines[-1] = longer_line
     return "\n".join(lines)

@@ -19,23 +19,25 @@ def get_terminal_columns() -> int:
 
 def format_terminal_table(rows: Iterable[Sequence[str]], indent: str = "", columns: int | None = None) -> str:
     """Format a table. The first row is the heading. `columns` defaults to the terminal's width; 0 means no limit."""
-    all_of = [list(map(show_on_one_line, row)) for row in rows]
-    if not all_of:
+    cells = [list(map(show_on_one_line, row)) for row in rows]
+    if not cells:
         return ""
     limit = get_terminal_columns() if columns is None else columns
-    widths = [max(measure_text(row[n]) for row in all_of) for n in range(len(all_of[0]))]
-    before = len(indent) + sum(widths[:-1]) + GAP * (len(widths) - 1)
-    if not limit or before + widths[-1] <= limit:
-        return "\n".join(align_row(row, widths, indent) for row in all_of)
-    if limit - before >= LAST_MIN:
-        return "\n".join(line for row in all_of for line in wrap_last_column(row, widths, indent, limit - before))
-    if not is_heading(all_of[0]):
-        return "\n".join(wrap_lines("  ".join(filter(None, row)), limit, indent) for row in all_of)
-    return "\n".join(render_block(all_of[0], row, indent, limit) for row in all_of[1:])
+    widths = [max(measure_text(row[n]) for row in cells) for n in range(len(cells[0]))]
+    leading_width = len(indent) + sum(widths[:-1]) + GAP * (len(widths) - 1)
+    if not limit or leading_width + widths[-1] <= limit:
+        return "\n".join(align_row(row, widths, indent) for row in cells)
+    if limit - leading_width >= LAST_MIN:
+        return "\n".join(
+            line for row in cells for line in wrap_last_column(row, widths, indent, limit - leading_width)
+        )
+    if not is_heading(cells[0]):
+        return "\n".join(wrap_lines("  ".join(filter(None, row)), limit, indent) for row in cells)
+    return "\n".join(render_block(cells[0], row, indent, limit) for row in cells[1:])
 
 
 def align_row(row: Sequence[str], widths: Sequence[int], indent: str) -> str:
-    cells = (cell + " " * (size - measure_text(cell)) for cell, size in zip(row, widths, strict=True))
+    cells = (cell + " " * (width - measure_text(cell)) for cell, width in zip(row, widths, strict=True))
     return (indent + (" " * GAP).join(cells)).rstrip()
 
 
@@ -47,19 +49,20 @@ def wrap_last_column(row: Sequence[str], widths: Sequence[int], indent: str, roo
 
 def is_heading(row: Sequence[str]) -> bool:
     """Whether the row is a heading: headings are in capitals."""
-    named = [cell for cell in row if cell]
-    return bool(named) and all(cell == cell.upper() and OWN_ESCAPE not in cell for cell in named)
+    headings = [cell for cell in row if cell]
+    return bool(headings) and all(cell == cell.upper() and OWN_ESCAPE not in cell for cell in headings)
 
 
 def render_block(heading: Sequence[str], row: Sequence[str], indent: str, columns: int) -> str:
     """Render the first cell, and below it the other cells with their headings; empty cells are left out."""
     names = [name.lower() for name in heading[1:]]
-    size = max(map(len, names), default=0)
-    told = [(name, cell) for name, cell in zip(names, row[1:], strict=True) if cell not in EMPTY]
-    into = f"{indent}  {' ' * size}  "
+    width = max(map(len, names), default=0)
+    entries = [(name, cell) for name, cell in zip(names, row[1:], strict=True) if cell not in EMPTY]
+    continuation = f"{indent}  {' ' * width}  "
     lines = [
-        f"{indent}  {name:<{size}}  {wrap_lines(cell, columns - len(into)).replace(chr(10), chr(10) + into)}"
-        for name, cell in told
+        f"{indent}  {name:<{width}}  "
+        + wrap_lines(cell, columns - len(continuation)).replace("\n", f"\n{continuation}")
+        for name, cell in entries
     ]
     return "\n".join([f"{indent}{row[0]}", *(line.rstrip() for line in lines)])
 
@@ -68,9 +71,9 @@ def wrap_lines(text: str, columns: int, indent: str = "") -> str:
     """Wrap between words; a word that is longer than a line stays whole."""
     lines = [indent]
     for word in text.split(" "):
-        longer = f"{lines[-1]} {word}" if lines[-1].strip() else f"{lines[-1]}{word}"
-        if measure_text(longer) > columns and lines[-1].strip():
+        longer_line = f"{lines[-1]} {word}" if lines[-1].strip() else f"{lines[-1]}{word}"
+        if measure_text(longer_line) > columns and lines[-1].strip():
             lines.append(f"{indent}{word}")
         else:
-            lines[-1] = longer
+            lines[-1] = longer_line
     return "\n".join(lines)

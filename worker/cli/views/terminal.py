@@ -30,10 +30,10 @@ def mark_further_lines(text: str) -> str:
     return text.rstrip("\n").replace("\n", "\n   | ")
 
 
-def format_error_lines(message: str, following: str) -> str:
+def format_error_lines(message: str, next_command: str) -> str:
     """Format an error and its next command. A quoted line is indented, so that it cannot pass for one of ours."""
     error = re.sub(r"\n(?=\S)", "\n  ", f"error: {message}")
-    return f"{error}\nnext: {show_on_one_line(following)}" if following else error
+    return f"{error}\nnext: {show_on_one_line(next_command)}" if next_command else error
 
 
 def measure_text(text: str) -> int:

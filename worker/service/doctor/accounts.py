@@ -4,6 +4,7 @@ import os
 import pwd
 from pathlib import Path
 
+from quorate.advice import Advice
 from worker.inventory_file import Settings
 from worker.runtime import temporal_server
 
@@ -33,10 +34,15 @@ def is_server_private(settings: Settings) -> bool:
     return temporal_server.can_be_private()
 
 
-def format_privacy_remedy(settings: Settings) -> str:
-    again = f"quorate --config {settings.path}"
-    for name, forbids, permits in KERNEL_SWITCHES:
+def advise_private_server(settings: Settings) -> Advice:
+    """Advise how the embedded server gets a network namespace of its own."""
+    quorate = f"quorate --config {settings.path}"
+    for name, forbidding_value, permitting_value in KERNEL_SWITCHES:
         switch = Path("/proc/sys", *name.split("."))
-        if switch.is_file() and switch.read_text().strip() == forbids:
-            return f"sudo sysctl -w {name}={permits}  # then {again} down; {again} up --detach"
-    return f"{again} down; sudo {again} up --detach  # or set a server with TLS in temporal.address"
+        if switch.is_file() and switch.read_text().strip() == forbidding_value:
+            return Advice(
+                f"sudo sysctl -w {name}={permitting_value}", comment=f"then {quorate} down; {quorate} up --detach"
+            )
+    return Advice(
+        f"{quorate} down; sudo {quorate} up --detach", comment="or set a server with TLS in temporal.address"
+    )

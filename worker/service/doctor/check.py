@@ -1,12 +1,11 @@
-"""One check of `quorate doctor`, and how checks run at the same time."""
+"""One check of `quorate doctor`."""
 
-from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.errors import QuorateError
-
-UNREACHABLE = 6  # exit code
+from worker.service.exit_codes import UNREACHABLE
 
 
 class WarningText(str):
@@ -25,57 +24,55 @@ class InventoryLine:
 
 @dataclass(frozen=True, slots=True)
 class DoctorCheck:
-    """One check. `said` is the evidence. The remedy is the command `next`, or the lines to `add` to the inventory.
-
-    A `note` passes, but shows a risk. A `warning` is a note that a person should act on.
-    """
+    """The result of one check. Its remedy is the command in `advice`, or the `additions` to the inventory."""
 
     id: str
-    about: str
+    subject: str  # what was checked, such as a cluster, a node or a file
     ok: bool
-    said: str
-    next: str = ""
-    unreachable: bool = False
-    note: bool = False
-    warning: bool = False
-    add: tuple[InventoryLine, ...] = ()
+    evidence: str
+    advice: Advice = NO_ADVICE
+    is_unreachable: bool = False
+    is_note: bool = False  # it passes, but shows a risk
+    is_warning: bool = False  # a note that a person should act on
+    additions: tuple[InventoryLine, ...] = ()
 
     @property
     def state(self) -> str:
-        return "FAIL" if not self.ok else "WARN" if self.warning else "NOTE" if self.note else "OK"
+        return "FAIL" if not self.ok else "WARN" if self.is_warning else "NOTE" if self.is_note else "OK"
 
 
-def build_warning(key: str, about: str, message: str, add: tuple[InventoryLine, ...] = ()) -> DoctorCheck:
-    return DoctorCheck(key, about, ok=True, said=message, note=True, warning=True, add=add)
+def build_warning(
+    check_id: str, subject: str, evidence: str, advice: Advice = NO_ADVICE, additions: Iterable[InventoryLine] = ()
+) -> DoctorCheck:
+    return DoctorCheck(
+        check_id, subject, True, evidence, advice, is_note=True, is_warning=True, additions=tuple(additions)
+    )
 
 
-def format_inventory_lines(lines: Iterable[InventoryLine]) -> Iterator[str]:
-    """Group the lines by the mapping that they belong in. A line that several checks ask for is printed once."""
-    unique = dict.fromkeys(lines)
-    for under in dict.fromkeys(each.under for each in unique):
-        yield f"  under {under}:"
-        yield from (f"    {each.line}" for each in unique if each.under == under)
+def build_failure(check_id: str, subject: str, error: QuorateError, remedy: Advice) -> DoctorCheck:
+    """Describe a check that ended with an error. `remedy` is for an error that has no advice of its own."""
+    evidence, is_unreachable = " ".join(str(error).split()), error.exit_code == UNREACHABLE
+    return DoctorCheck(check_id, subject, False, evidence, error.advice or remedy, is_unreachable)
 
 
-def run_check(key: str, about: str, ask: Callable[[], str], remedy: str, *, note: bool = False) -> DoctorCheck:
+def run_check(
+    check_id: str,
+    subject: str,
+    collect_evidence: Callable[[], str],
+    remedy: Advice = NO_ADVICE,
+    *,
+    is_note: bool = False,
+) -> DoctorCheck:
+    """Run one check. It fails if it raises an error, and is a warning if its evidence is a `WarningText`."""
     try:
-        evidence = ask()
+        evidence = collect_evidence()
     except QuorateError as error:
-        said = " ".join(str(error).split())
-        return DoctorCheck(
-            key, about, ok=False, said=said, next=error.next or remedy, unreachable=error.exit_code == UNREACHABLE
-        )
+        return build_failure(check_id, subject, error, remedy)
     if isinstance(evidence, WarningText):
-        return build_warning(key, about, str(evidence))
-    return DoctorCheck(key, about, ok=True, said=evidence, note=note)
+        return build_warning(check_id, subject, str(evidence))
+    return DoctorCheck(check_id, subject, ok=True, evidence=evidence, is_note=is_note)
 
 
-def run_checks(*parts: Callable[[], Iterable[DoctorCheck]]) -> list[DoctorCheck]:
-    """Run all parts at the same time, and return their results in the order of the parts."""
-    with ThreadPoolExecutor(len(parts)) as pool:
-        return [each for found in pool.map(lambda part: list(part()), parts) for each in found]
-
-
-def format_manual_remedy(what: str) -> str:
-    """Return a remedy that a person has to carry out, after the command that shows the settings in question."""
-    return f"quorate config show  # {what}"
+def advise_editing_inventory(what_to_do: str) -> Advice:
+    """Advise a remedy that a person has to carry out, after the command that shows the settings in question."""
+    return advise("config show", comment=what_to_do)

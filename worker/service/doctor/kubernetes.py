@@ -1,17 +1,14 @@
 """Check whether API servers permit the requests that verify them after a restore."""
 
-from typing import TYPE_CHECKING
-
-from quorate.errors import Unreachable
+from quorate.errors import Refusal, Unreachable
+from quorate.inventory.models import Cluster
+from quorate.node.supervised_processes import build_process_probe
+from quorate.remote.command import Node
+from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import WarningText
 
-if TYPE_CHECKING:
-    from quorate.inventory.models import Cluster
-    from quorate.remote.command import Node
-    from worker.runtime.wiring import Wiring
 
-
-def describe_api_rights(wiring: "Wiring", name: str, cluster: "Cluster", url: str) -> str:
+def describe_api_rights(wiring: Wiring, name: str, cluster: Cluster, url: str) -> str:
     """Describe our rights. Refusal if one is missing. A server that is down is no fault of the kubeconfig."""
     try:
         wiring.api_rights.check(name, cluster, url, for_changes=True)
@@ -22,11 +19,8 @@ def describe_api_rights(wiring: "Wiring", name: str, cluster: "Cluster", url: st
     return "the kubeconfig has the permissions to verify a restore"
 
 
-def check_api_machine(wiring: "Wiring", node: "Node", process: str) -> str:
+def check_api_machine(wiring: Wiring, node: Node, process: str) -> str:
     """Log in to a machine that has an API server and no member, and find that server."""
-    from quorate.errors import Refusal
-    from quorate.node.probe import build_process_probe
-
     unit = wiring.hosts.survey(node, build_process_probe(process)).units.get(process)
     if unit is None or unit.load != "loaded":
         raise Refusal(f"{node.name} has no {process}")

@@ -1,29 +1,34 @@
 """Warn until backups are scheduled, encrypted, off this machine, pruned and proved, and name the lines to add."""
 
 import shlex
-from collections.abc import Iterator
-from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
+from quorate.advice import advise
 from quorate.inventory.backup_policy import INTERVAL_S_MAX, INTERVAL_S_MIN
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.writer import format_scalar
 from quorate.ssh_signatures import parse_public_key
 from worker.inventory_file import Settings
+from worker.runtime.daemon_status import is_daemon_running
+from worker.runtime.namespace_ownership import read_ownership
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
 from worker.service.doctor.store_location import locate_store
+from worker.service.server_query import query_server_or_none
+from worker.service.threads import start_thread
 
 SCHEDULE_LINE = "schedule: on"
 RETENTION_LINE = "retention: {keep_within: 2d, daily: 14, weekly: 8}"
 
 
-def check_protection(settings: Settings, name: str) -> Iterator[DoctorCheck]:
+async def check_protection(settings: Settings, name: str) -> list[DoctorCheck]:
     """Check everything except encryption, which is checked together with the keys."""
-    yield check_pause(settings, name, check_schedule(settings, name))
-    yield check_offsite_store(settings, name)
-    yield check_retention(settings, name)
-    yield check_proofs(settings, name)
+    return [
+        await check_pause(settings, name, check_schedule(settings, name)),
+        await start_thread(lambda: check_offsite_store(settings, name)),  # a mount may not answer
+        check_retention(settings, name),
+        check_proofs(settings, name),
+    ]
 
 
 def build_backup_lines(name: str, *lines: str) -> tuple[InventoryLine, ...]:
@@ -42,29 +47,28 @@ def list_schedule_lines(settings: Settings, name: str) -> tuple[InventoryLine, .
 def check_schedule(settings: Settings, name: str) -> DoctorCheck:
     policy = settings.cluster(name).backup
     if lines := list_schedule_lines(settings, name):
-        return build_warning("schedule", name, "backups are not scheduled: none is taken automatically", add=lines)
+        return build_warning(
+            "schedule", name, "backups are not scheduled: none is taken automatically", additions=lines
+        )
     cron = policy.schedule.cron if policy.schedule else None
     timing = f"by the cron expression {cron}" if cron else f"every {format_setting_duration(policy.expected_s)}"
-    return DoctorCheck("schedule", name, ok=True, said=f"backups are scheduled {timing}")
+    return DoctorCheck("schedule", name, ok=True, evidence=f"backups are scheduled {timing}")
 
 
-def check_pause(settings: Settings, name: str, scheduled: DoctorCheck) -> DoctorCheck:
+async def check_pause(settings: Settings, name: str, schedule_check: DoctorCheck) -> DoctorCheck:
     """Turn a good check into a warning if the schedule is paused. Other checks report a server that is silent."""
-    from worker.runtime.daemon_status import is_daemon_running
-    from worker.service.server_query import ask_server_or_none
+    if schedule_check.is_warning or not (settings.inventory.temporal.address or is_daemon_running(settings)):
+        return schedule_check
+    from worker.service.schedule_status import describe_schedule  # loads Temporal's client
 
-    if scheduled.warning or not (settings.inventory.temporal.address or is_daemon_running(settings)):
-        return scheduled
-    from worker.runtime.namespace_ownership import read_ownership
-    from worker.service.schedule_status import describe_schedule
-
-    seen = ask_server_or_none(
+    description = await query_server_or_none(
         settings, lambda server: describe_schedule(server.client, read_ownership(settings).names.schedule(name))
     )
-    if seen is None or not seen.schedule.state.paused:
-        return scheduled
-    message = f"the schedule is paused, so no backup is taken ({seen.schedule.state.note or 'no reason is recorded'})"
-    return replace(build_warning("schedule", name, message), next=f"quorate schedule resume {name}")
+    if description is None or not description.schedule.state.paused:
+        return schedule_check
+    reason = description.schedule.state.note or "no reason is recorded"
+    message = f"the schedule is paused, so no backup is taken ({reason})"
+    return build_warning("schedule", name, message, advise("schedule resume", name))
 
 
 def warn_of_no_encryption(settings: Settings, name: str) -> DoctorCheck:
@@ -81,10 +85,10 @@ def warn_of_no_encryption(settings: Settings, name: str) -> DoctorCheck:
         f"identities: {format_scalar(tuple(identities))}",
     )
     if (bundle := settings.cluster(name).backup.bundle) and bundle.unencrypted:  # not allowed with recipients
-        kept = f"ca_keys: {format_scalar(bundle.ca_keys)}, paths: {format_scalar(bundle.paths)}"
-        lines += build_backup_lines(name, f"bundle: {{{kept}}}")
+        kept_settings = f"ca_keys: {format_scalar(bundle.ca_keys)}, paths: {format_scalar(bundle.paths)}"
+        lines += build_backup_lines(name, f"bundle: {{{kept_settings}}}")
     message = "backups are not encrypted: everyone who can read the store can read every Secret"
-    return build_warning("encryption", name, message, add=lines)
+    return build_warning("encryption", name, message, additions=lines)
 
 
 def read_public_key(path: Path) -> str:
@@ -99,8 +103,10 @@ def check_offsite_store(settings: Settings, name: str) -> DoctorCheck:
     policy, stores = settings.cluster(name).backup, settings.inventory.stores
     locations = {each: locate_store(stores[each]) for each in policy.stores}
     if remote := next((each for each, location in locations.items() if location.is_remote), None):
-        return DoctorCheck("offsite", name, ok=True, said=f"the store {remote} is {locations[remote].description}")
-    found = " and ".join(f"the store {each} is {location.description}" for each, location in locations.items())
+        return DoctorCheck(
+            "offsite", name, ok=True, evidence=f"the store {remote} is {locations[remote].description}"
+        )
+    places = " and ".join(f"the store {each} is {location.description}" for each, location in locations.items())
     verb = "may be" if any(each.is_remote is None for each in locations.values()) else "are"
     names = ("offsite" if number == 1 else f"offsite-{number}" for number in count(1))
     new_store = next(each for each in names if each not in stores)
@@ -108,7 +114,9 @@ def check_offsite_store(settings: Settings, name: str) -> DoctorCheck:
         InventoryLine("stores", f"{new_store}: {{s3: {{bucket: BUCKET, region: REGION}}}}"),
         *build_backup_lines(name, f"copies: {format_scalar((*policy.copies, new_store))}"),
     )
-    return build_warning("offsite", name, f"if this machine is lost, all backups {verb} lost: {found}", add=lines)
+    return build_warning(
+        "offsite", name, f"if this machine is lost, all backups {verb} lost: {places}", additions=lines
+    )
 
 
 def check_retention(settings: Settings, name: str) -> DoctorCheck:
@@ -118,11 +126,11 @@ def check_retention(settings: Settings, name: str) -> DoctorCheck:
             name, "# This removes older backups, also those that exist now. Choose your numbers.", RETENTION_LINE
         )
         message = "old backups are never removed, so the store grows without limit"
-        return build_warning("retention", name, message, add=(*schedule_lines, *lines))
+        return build_warning("retention", name, message, additions=(*schedule_lines, *lines))
     if schedule_lines:
         message = "old backups are not removed automatically, because backups are not scheduled"
-        return build_warning("retention", name, message, add=schedule_lines)
-    return DoctorCheck("retention", name, ok=True, said="old backups are removed after each scheduled backup")
+        return build_warning("retention", name, message, additions=schedule_lines)
+    return DoctorCheck("retention", name, ok=True, evidence="old backups are removed after each scheduled backup")
 
 
 def check_proofs(settings: Settings, name: str) -> DoctorCheck:
@@ -131,11 +139,11 @@ def check_proofs(settings: Settings, name: str) -> DoctorCheck:
     if within_s and not lines:
         interval = format_setting_duration(within_s)
         message = f"a new backup is restored in the sandbox whenever the last proof is older than {interval}"
-        return DoctorCheck("proof", name, ok=True, said=message)
+        return DoctorCheck("proof", name, ok=True, evidence=message)
     if cluster.sandbox is None:
         hint = "# SANDBOX_ADDRESS is a machine with SSH and systemd that belongs to no cluster."
         lines += tuple(InventoryLine(f"clusters.{name}", each) for each in (hint, "sandbox: {host: SANDBOX_ADDRESS}"))
     if not within_s:
         lines += build_backup_lines(name, "restore_within: 1d")
     message = "backups are not restored regularly in a sandbox, so it is unknown whether a restore works"
-    return build_warning("proof", name, message, add=lines)
+    return build_warning("proof", name, message, additions=lines)

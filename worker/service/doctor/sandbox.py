@@ -33,13 +33,15 @@ def check_sandbox(wiring: Wiring, name: str, sandbox: Sandbox, version: str) -> 
     """Log in, and say where each program for the running etcd `version` comes from."""
     node = build_sandbox_node(wiring.settings.cluster(name), sandbox)
     paths = tuple(filter(None, (sandbox.etcd, sandbox.api_server)))
-    seen = wiring.hosts.survey(node, Probe(paths=paths, spaces=(sandbox.data_dir,), tools=(sandbox.restore_tool,)))
-    programs = SandboxProgramCheck(wiring, name, sandbox, node, seen, get_minor_version(version))
+    node_state = wiring.hosts.survey(
+        node, Probe(paths=paths, spaces=(sandbox.data_dir,), tools=(sandbox.restore_tool,))
+    )
+    programs = SandboxProgramCheck(wiring, name, sandbox, node, node_state, get_minor_version(version))
     unknown = WarningText("the cluster's etcd version is unknown, so the programs cannot be compared with it")
     parts: list[str] = [programs.check_etcd(), programs.check_restore_tool()] if version else [unknown]
     if sandbox.api_server:
         parts.append(programs.check_api_server(sandbox.api_server))
-    description = f"{', '.join(parts)}; {format_size(seen.spaces.get(sandbox.data_dir, 0))} free"
+    description = f"{', '.join(parts)}; {format_size(node_state.spaces.get(sandbox.data_dir, 0))} free"
     return WarningText(description) if any(isinstance(each, WarningText) for each in parts) else description
 
 
@@ -51,34 +53,36 @@ class SandboxProgramCheck:
     cluster: str
     sandbox: Sandbox
     node: Node
-    seen: NodeState
+    node_state: NodeState
     minor: str  # of the cluster's etcd
 
     def check_etcd(self) -> str:
         path = self.sandbox.etcd
-        output = b"".join(self.wiring.hosts.read(self.node, build_version_command(path))) if self._has(path) else b""
+        output = (
+            b"".join(self.wiring.hosts.read(self.node, build_version_command(path))) if self._has_file(path) else b""
+        )
         try:
             check_etcd_version(output.decode(errors="replace"), self.minor, path, self.node.name)
         except Refusal:
-            if found := self._find_in_images(ETCD, self.minor):
-                return found
+            if description := self._find_in_images(ETCD, self.minor):
+                return description
             raise
         return f"etcd {self.minor}"
 
     def check_restore_tool(self) -> str:
-        version = self.seen.tools.get(self.sandbox.restore_tool, "")
+        version = self.node_state.tools.get(self.sandbox.restore_tool, "")
         if get_minor_version(version) == self.minor:
             return f"restore tool {version}"
-        own = f"restore tool {version}, which has another version" if version else "no restore tool"
+        own_tool = f"restore tool {version}, which has another version" if version else "no restore tool"
         store = self.wiring.stores.at(self.wiring.settings.store(self.cluster))
         try:
             signers = self.wiring.find_signers(self.cluster)
-            stored = choose_stored_tool(store, self.minor, self.seen.architecture, signers)
+            stored_tool = choose_stored_tool(store, self.minor, self.node_state.architecture, signers)
         except QuorateError as error:
-            return WarningText(f"{own}, and it is unknown whether the store has one: {error}")
-        if stored and not stored.unsigned:
-            return f"{own}: the one in the store is uploaded"
-        missing = WarningText(f"{own}, and the store has no trusted restore tool of etcd {self.minor}")
+            return WarningText(f"{own_tool}, and it is unknown whether the store has one: {error}")
+        if stored_tool and not stored_tool.unsigned:
+            return f"{own_tool}: the one in the store is uploaded"
+        missing = WarningText(f"{own_tool}, and the store has no trusted restore tool of etcd {self.minor}")
         return self._find_in_images(RESTORE_TOOL, self.minor) or missing
 
     def check_api_server(self, path: str) -> str:
@@ -86,8 +90,8 @@ class SandboxProgramCheck:
         place = name_sandbox(self.node.name)
         try:
             b"".join(self.wiring.hosts.read(self.node, Command(("openssl", "version"))))
-            if not self._has(path) and (found := self._find_in_images(API_SERVER)):
-                return found
+            if not self._has_file(path) and (description := self._find_in_images(API_SERVER)):
+                return description
             output = b"".join(self.wiring.hosts.read(self.node, build_version_command(path)))
         except CommandFailed as error:
             raise Refusal(f"no API server can run in {place}: {error}") from error
@@ -95,18 +99,18 @@ class SandboxProgramCheck:
             raise Refusal(f"{path} on {place} is not a kube-apiserver")
         return f"API server {version}"
 
-    def _has(self, path: str) -> bool:
-        return path in self.seen.paths
+    def _has_file(self, path: str) -> bool:
+        return path in self.node_state.paths
 
     def _find_in_images(self, kind: str, *minors: str) -> str:
         """Describe a program from the cluster's images; "" if neither the store nor a node has one."""
         if not any(each.supplies(kind) for each in self._sources):
             return ""
-        wanted = WantedProgram(kind, self.seen.architecture, minors)
+        wanted = WantedProgram(kind, self.node_state.architecture, minors)
         if records := sorted(filter(wanted.fits, self._records), key=lambda each: each.created_at):
             return f"{records[-1].program} {records[-1].version} comes from the store"
-        if found := next(filter(wanted.fits, self._images), None):
-            return WarningText(f"{found.program} {found.version} is only on the nodes until a backup stores it")
+        if image := next(filter(wanted.fits, self._images), None):
+            return WarningText(f"{image.program} {image.version} is only on the nodes until a backup stores it")
         return ""
 
     @cached_property

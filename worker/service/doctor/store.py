@@ -1,20 +1,18 @@
 """Check whether backups can be stored: store, read, list and remove a test object."""
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
+from quorate.advice import advise
 from quorate.errors import AlreadyThere, Corrupt, Denied
+from quorate.ports import ObjectStore
 from worker.service.doctor.check import WarningText
-
-if TYPE_CHECKING:
-    from quorate.ports import ObjectStore
 
 STORE_CANARY = "canary/store"  # followed by the date
 CANARY_CONTENT = b"this shows that backups can be stored here\n"
-RIGHTS_PAGE = "quorate page stores  # the permissions that Quorate needs in a store"
+RIGHTS_PAGE = advise("page", "stores", comment="the permissions that Quorate needs in a store")
 
 
-def check_store(store: "ObjectStore", cluster: str, now: datetime | None = None) -> str:
+def check_store(store: ObjectStore, cluster: str, now: datetime | None = None) -> str:
     """Describe the store. Denied names a missing right without which nothing works.
 
     Locked buckets, and keys that may remove nothing, are good practice: there one object a day stays, however often
@@ -23,8 +21,8 @@ def check_store(store: "ObjectStore", cluster: str, now: datetime | None = None)
     store.check()
     key = f"{cluster}/{STORE_CANARY}-{now or datetime.now(UTC):%Y-%m-%d}"
     put_canary(store, key)
-    if (found := read_canary(store, key)) != CANARY_CONTENT:
-        raise Corrupt(f"the store returned {len(found)} bytes that differ from what was written to {key}")
+    if (content := read_canary(store, key)) != CANARY_CONTENT:
+        raise Corrupt(f"the store returned {len(content)} bytes that differ from what was written to {key}")
     if not any(each.key == key for each in store.ls(key)):
         raise Denied(
             f"{key} was written, but the store does not list it, so backups would not be found", next=RIGHTS_PAGE
@@ -35,23 +33,23 @@ def check_store(store: "ObjectStore", cluster: str, now: datetime | None = None)
     return description if is_removed and not upload_problems else WarningText(description)
 
 
-def put_canary(store: "ObjectStore", key: str) -> None:
+def put_canary(store: ObjectStore, key: str) -> None:
     try:
         store.put(key, (CANARY_CONTENT,), lambda _: None)
     except AlreadyThere:
         return  # a store says that only to clients that may write
     except Denied as error:
-        raise Denied(f"objects cannot be written: {error}", next=error.next or RIGHTS_PAGE) from error
+        raise Denied(f"objects cannot be written: {error}", next=error.advice or RIGHTS_PAGE) from error
 
 
-def read_canary(store: "ObjectStore", key: str) -> bytes:
+def read_canary(store: ObjectStore, key: str) -> bytes:
     try:
         return b"".join(store.get(key))
     except Denied as error:
         raise Denied(f"objects cannot be read, which every backup needs: {error}", next=RIGHTS_PAGE) from error
 
 
-def remove_canary(store: "ObjectStore", key: str) -> bool:
+def remove_canary(store: ObjectStore, key: str) -> bool:
     try:
         store.remove(key)
     except Denied:
@@ -59,7 +57,7 @@ def remove_canary(store: "ObjectStore", key: str) -> bool:
     return True
 
 
-def check_upload_listing(store: "ObjectStore", cluster: str) -> tuple[str, ...]:
+def check_upload_listing(store: ObjectStore, cluster: str) -> tuple[str, ...]:
     """Return what cannot be cleaned up without the right to list uploads."""
     try:
         store.unfinished(f"{cluster}/")

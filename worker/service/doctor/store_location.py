@@ -59,12 +59,12 @@ def locate_directory(directory: str, mounts: str) -> StoreLocation:
 
 def find_mount(directory: str, mounts: str) -> tuple[str, str]:
     """Return source and type of the mount that has the directory. A later mount hides an earlier one."""
-    found, depth = ("", ""), 0
+    mount, depth = ("", ""), 0
     for source, escaped, kind, *_ in (row for row in map(str.split, mounts.splitlines()) if len(row) > 2):
         point = PurePosixPath(re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), escaped))
         if PurePosixPath(directory).is_relative_to(point) and len(point.parts) >= depth:
-            found, depth = (source, kind), len(point.parts)
-    return found
+            mount, depth = (source, kind), len(point.parts)
+    return mount
 
 
 def is_own_host(host: str) -> bool:

@@ -1,0 +1,154 @@
+"""Which checks `quorate doctor` runs, and in which order it reports them."""
+
+import asyncio
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
+
+from activities.cluster.survey import get_running_version
+from quorate.advice import NO_ADVICE, advise
+from quorate.backup.untrusted_backups import format_trust_line
+from quorate.inventory.machines import Member
+from quorate.inventory.models import Cluster
+from quorate.inventory.same_cluster import describe_shared_ids
+from quorate.remote.command import JUMP_HOST_PREFIX, build_node, list_machines
+from worker.inventory_file import Settings
+from worker.key_checks import check_encryption, check_signing_key
+from worker.runtime.inventory_status import find_inventory_findings
+from worker.runtime.wiring import Wiring
+from worker.service.doctor.check import DoctorCheck, InventoryLine, advise_editing_inventory, build_warning, run_check
+from worker.service.doctor.credentials import check_certificates
+from worker.service.doctor.keys import check_key_files, check_other_signers
+from worker.service.doctor.kubernetes import check_api_machine
+from worker.service.doctor.machine import check_own_machine
+from worker.service.doctor.node import check_etcd, check_jump_host, check_node
+from worker.service.doctor.object_lock import check_object_lock
+from worker.service.doctor.protection import check_protection, warn_of_no_encryption
+from worker.service.doctor.sandbox import check_sandbox
+from worker.service.doctor.store import check_store
+from worker.service.exit_codes import FINDINGS, UNREACHABLE
+from worker.service.threads import start_thread
+
+
+async def run_doctor(wiring: Wiring, cluster: str = "") -> list[DoctorCheck]:
+    """Check this machine and one cluster, or all clusters, at the same time.
+
+    If the caller is cancelled, the checks still end first, because they remove their test objects and programs.
+    """
+    settings = wiring.settings
+    names = [cluster] if cluster else sorted(settings.inventory.clusters)
+    for name in names:
+        settings.cluster(name)
+    cluster_ids: dict[str, str] = {}
+    groups = asyncio.gather(
+        check_own_machine(settings), *(check_cluster(wiring, name, cluster_ids) for name in names)
+    )
+    try:
+        await asyncio.shield(groups)
+    except asyncio.CancelledError:
+        await asyncio.wait([groups])
+        raise
+    return [
+        DoctorCheck("config", str(settings.path), ok=True, evidence=f"clusters: {', '.join(names)}"),
+        *(check for group in groups.result() for check in group),
+        *check_inventory(settings, cluster_ids),
+    ]
+
+
+def get_doctor_exit_code(checks: Sequence[DoctorCheck]) -> int:
+    failed = [check for check in checks if not check.ok]
+    if any(check.is_unreachable for check in failed):
+        return UNREACHABLE
+    return FINDINGS if failed else 0
+
+
+def check_inventory(settings: Settings, cluster_ids: Mapping[str, str]) -> Iterator[DoctorCheck]:
+    """Yield doubtful values, entries that may be one cluster, and an edit that the daemon has not put in force."""
+    subject = str(settings.path)
+    for warning in settings.warnings:
+        yield build_warning("config", subject, warning)
+    for doubt in describe_shared_ids(settings.inventory.clusters, cluster_ids):
+        yield DoctorCheck("same-cluster", subject, ok=True, evidence=doubt, is_note=True)
+    for finding in find_inventory_findings(settings):
+        yield build_warning("reload", subject, finding.evidence, finding.advice)
+
+
+async def check_cluster(wiring: Wiring, name: str, cluster_ids: dict[str, str]) -> list[DoctorCheck]:
+    """Run all checks of one cluster at the same time, and return them in a fixed order. Add its id to the others."""
+    cluster = wiring.settings.cluster(name)
+    groups = await asyncio.gather(
+        start_thread(lambda: list(check_backups(wiring, name, cluster))),
+        check_protection(wiring.settings, name),
+        start_thread(lambda: list(check_certificates(wiring, name, cluster))),
+        start_thread(lambda: list(check_machines(wiring, name, cluster, cluster_ids))),
+    )
+    return [check for group in groups for check in group]
+
+
+def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
+    """Check the store, and the keys with which backups are encrypted and signed."""
+    store = wiring.settings.store(name)
+    yield run_check(
+        "store",
+        f"{name} {store.url}",
+        lambda: check_store(wiring.stores.at(store), name),
+        advise_editing_inventory("correct the settings of the store, or the store itself"),
+    )
+    yield run_check(
+        "lock",
+        name,
+        lambda: check_object_lock(wiring.stores.at(store), name, cluster.backup.lock),
+        advise_editing_inventory("correct backup.lock, or the settings of the bucket"),
+        is_note=cluster.backup.lock is None,
+    )
+    if cluster.backup.recipients:
+        remedy = advise_editing_inventory("correct the keys in `backup`")
+        yield run_check("encryption", name, lambda: check_encryption(wiring.cipher, cluster.backup), remedy)
+    else:
+        yield warn_of_no_encryption(wiring.settings, name)
+    yield from check_key_files(name, cluster)
+    yield check_signing(wiring, name, cluster.trust)
+
+
+def check_signing(wiring: Wiring, name: str, trust: tuple[str, ...]) -> DoctorCheck:
+    """Check that the inventory trusts this machine's key, and name the line to add if it does not."""
+    remedy = advise("reload", comment="after you have added the key to `trust`")
+    check = run_check("signing", name, lambda: check_signing_key(wiring.signing, trust), remedy, is_note=not trust)
+    if check.ok or not (key := wiring.read_own_key()):
+        return check
+    return replace(check, additions=(InventoryLine(f"clusters.{name}", format_trust_line(trust, key)),))
+
+
+def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dict[str, str]) -> Iterator[DoctorCheck]:
+    """Check jump hosts, nodes and members from one survey, and the sandbox."""
+    jump_checks = [
+        check_jump_host(wiring, name, each)
+        for each in list_machines(name, cluster)
+        if each.name.startswith(JUMP_HOST_PREFIX)
+    ]
+    yield from jump_checks
+    jump_remedy = next((each.advice for each in jump_checks if not each.ok), NO_ADVICE)
+    survey = wiring.surveyor.survey(name, cluster, wiring.settings.store(name))
+    survey = wiring.surveyor.with_forwarding(name, cluster, survey)
+    cluster_ids[name] = survey.cluster_id
+    yield from check_other_signers(name, cluster, survey)
+
+    def check_member(member: Member) -> list[DoctorCheck]:
+        node = build_node(name, cluster, member)
+        return [
+            *check_node(wiring, node, cluster, survey, jump_remedy),
+            check_etcd(cluster, node, survey, jump_remedy),
+        ]
+
+    with ThreadPoolExecutor(len(cluster.members)) as pool:
+        for checks in pool.map(check_member, cluster.members):
+            yield from checks
+    for server in cluster.api_servers:
+        remedy = advise_editing_inventory(f"correct `kubernetes.api_servers` of {name}")
+        check = partial(check_api_machine, wiring, build_node(name, cluster, server), server.process)
+        yield run_check("api-server", f"{name} {server.name}", check, remedy)
+    if sandbox := cluster.sandbox:
+        version = get_running_version(survey)
+        subject, remedy = f"{name} {sandbox.host}", advise_editing_inventory(f"correct `sandbox` of {name}")
+        yield run_check("sandbox", subject, lambda: check_sandbox(wiring, name, sandbox, version), remedy)

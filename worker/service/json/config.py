@@ -1,0 +1,24 @@
+"""The JSON of `quorate config`."""
+
+import json
+import re
+from typing import Any
+
+from quorate.inventory.models import Inventory
+from worker.inventory_file import Settings
+
+URL_PASSWORD = re.compile(r"(?<=://)[^/@\s]+@")
+
+
+def validation_json(settings: Settings) -> dict[str, Any]:
+    clusters = sorted(settings.inventory.clusters)
+    return {"config": str(settings.path), "clusters": clusters, "warnings": settings.warnings}
+
+
+def schema_json() -> dict[str, Any]:
+    return Inventory.model_json_schema()
+
+
+def inventory_json(inventory: Inventory) -> dict[str, Any]:
+    """Return the inventory with its defaults. URLs lose their passwords; no other field can hold a secret."""
+    return dict(json.loads(URL_PASSWORD.sub("***@", json.dumps(inventory.model_dump(mode="json")))))

@@ -1,0 +1,72 @@
+"""Plan and run a preflight: measure disks and network from this process, without a daemon."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from activities.cluster.speed_survey import SpeedSurvey
+from quorate.advice import advise
+from quorate.engine.plan import split_gates
+from quorate.errors import BadInput, Refusal
+from quorate.remote.command import Ticket
+from quorate.rolling.preflight import PREFLIGHT_GATES, PreflightPlan, add_machines
+from quorate.rolling.rolling_gates import list_gate_ids, list_gates
+from quorate.rolling.speed_limits import SpeedFigure
+from worker.runtime.wiring import Wiring
+from worker.service.inputs import make_operation_id
+from worker.service.json.preflight import MEASURED, measurement_json
+from worker.service.record_lookup import record_outcome
+from worker.service.requester import check_gates
+
+KIND = "preflight"
+DURATION_MAX_S = 600
+
+
+def check_overrides(overrides: Sequence[str], reason: str) -> None:
+    """BadInput for the override of a gate that a preflight does not have, or for one without a reason."""
+    check_gates(overrides, list_gate_ids(PREFLIGHT_GATES), reason)
+
+
+def plan_preflight(
+    wiring: Wiring,
+    cluster: str,
+    *,
+    members: Sequence[str] = (),
+    hosts: Sequence[str] = (),
+    duration_s: float,
+    load: bool = False,
+    overrides: Sequence[str] = (),
+) -> PreflightPlan:
+    """Survey the cluster and plan the measurement. Refusal if a gate is closed and not among the `overrides`."""
+    if not 1 <= duration_s <= DURATION_MAX_S:
+        raise BadInput(f"--duration is between 1s and {DURATION_MAX_S // 60}m")
+    settings = add_machines(wiring.settings.cluster(cluster), hosts)
+    machines = [settings.member(name, cluster) for name in dict.fromkeys((*members, *hosts))] or settings.members
+    survey = wiring.surveyor.survey(cluster, settings, wiring.settings.store(cluster))
+    plan = PreflightPlan(cluster, settings, survey, tuple(each.name for each in machines), duration_s, load)
+    if refusals := split_gates(list_gates(PREFLIGHT_GATES, plan), overrides)[0]:
+        message = "; ".join(f"{gate.id}: {gate.evidence}" for gate in refusals)
+        raise Refusal(message, next=advise("page", refusals[0].id))
+    return plan
+
+
+def run_preflight(
+    wiring: Wiring, plan: PreflightPlan, fields: dict[str, Any], *, actor: str, reason: str = ""
+) -> tuple[SpeedFigure, ...]:
+    """Measure, and record the outcome. `fields` gets the JSON fields as they become known, also before an error."""
+    ticket = Ticket(make_operation_id(KIND), 1, 1, KIND, actor)
+    fields.update(operation=ticket.operation, cluster=plan.cluster, reason=reason)
+    with record_outcome(wiring, ticket.operation, MEASURED, fields):
+        figures = SpeedSurvey(plan, wiring.services, wiring.disks, wiring.hosts, ticket).measure()
+        fields.update(measurement_json(figures, list_speed_findings(figures)))
+    return figures
+
+
+def list_speed_findings(figures: Sequence[SpeedFigure]) -> list[str]:
+    """List each piece of advice once, with the nodes that it is about."""
+    places: dict[tuple[str, str], list[str]] = {}
+    for each in (each for each in figures if each.advice):
+        has_peer = each.what == "round-trip" and each.source
+        places.setdefault((each.what, each.advice), []).append(
+            f"{each.node} to {each.source}" if has_peer else each.node
+        )
+    return [f"{what} of {', '.join(names)}: {advice}" for (what, advice), names in places.items()]

@@ -1,0 +1,28 @@
+"""Run blocking work beside the event loop."""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Future
+from threading import Thread
+from typing import TypeVar
+
+T = TypeVar("T")
+
+
+def start_thread(work: Callable[[], T]) -> "asyncio.Future[T]":
+    """Start `work` at once in a thread of its own, and return the future of its result.
+
+    Unlike `asyncio.to_thread`, any number of them run at the same time, and the end of the loop does not wait for
+    them. So Ctrl-C ends a command although a node does not answer.
+    """
+    result = Future[T]()
+
+    def run() -> None:
+        try:
+            result.set_result(work())
+        except BaseException as error:  # noqa: BLE001 - the caller gets it
+            result.set_exception(error)
+
+    result.set_running_or_notify_cancel()
+    Thread(target=run, daemon=True).start()
+    return asyncio.wrap_future(result)
