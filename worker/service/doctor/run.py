@@ -1,7 +1,7 @@
 """Which checks `quorate doctor` runs, and in which order it reports them."""
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -32,28 +32,34 @@ from worker.service.threads import start_thread
 
 
 async def run_doctor(wiring: Wiring, cluster: str = "") -> list[DoctorCheck]:
-    """Check this machine and one cluster, or all clusters, at the same time.
-
-    If the caller is cancelled, the checks still end first, because they remove their test objects and programs.
-    """
+    """Check this machine and one cluster, or all clusters, at the same time."""
     settings = wiring.settings
     names = [cluster] if cluster else sorted(settings.inventory.clusters)
     for name in names:
         settings.cluster(name)
     cluster_ids: dict[str, str] = {}
-    groups = asyncio.gather(
+    checks = await collect_checks(
         check_own_machine(settings), *(check_cluster(wiring, name, cluster_ids) for name in names)
     )
-    try:
-        await asyncio.shield(groups)
-    except asyncio.CancelledError:
-        await asyncio.wait([groups])
-        raise
     return [
         DoctorCheck("config", str(settings.path), ok=True, evidence=f"clusters: {', '.join(names)}"),
-        *(check for group in groups.result() for check in group),
+        *checks,
         *check_inventory(settings, cluster_ids),
     ]
+
+
+async def collect_checks(*groups: Awaitable[list[DoctorCheck]]) -> list[DoctorCheck]:
+    """Run the groups at the same time, and return their checks in the order of the groups.
+
+    After an error or Ctrl-C all groups still end first, because they remove their test objects and programs.
+    """
+    tasks = [asyncio.ensure_future(group) for group in groups]
+    try:
+        await asyncio.wait(tasks)
+    except asyncio.CancelledError:
+        await asyncio.wait(tasks)
+        raise
+    return [check for task in tasks for check in task.result()]
 
 
 def get_doctor_exit_code(checks: Sequence[DoctorCheck]) -> int:
@@ -77,13 +83,12 @@ def check_inventory(settings: Settings, cluster_ids: Mapping[str, str]) -> Itera
 async def check_cluster(wiring: Wiring, name: str, cluster_ids: dict[str, str]) -> list[DoctorCheck]:
     """Run all checks of one cluster at the same time, and return them in a fixed order. Add its id to the others."""
     cluster = wiring.settings.cluster(name)
-    groups = await asyncio.gather(
+    return await collect_checks(
         start_thread(lambda: list(check_backups(wiring, name, cluster))),
         check_protection(wiring.settings, name),
         start_thread(lambda: list(check_certificates(wiring, name, cluster))),
         start_thread(lambda: list(check_machines(wiring, name, cluster, cluster_ids))),
     )
-    return [check for group in groups for check in group]
 
 
 def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
