@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError
-from temporalio.exceptions import TimeoutError as TimedOut
+from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.backup.bundle import StoredBundle
@@ -38,58 +38,58 @@ class Backup(LinearOperation):
     @workflow.run
     async def run(self, _: BackupRequest) -> BackupResult:
         """Choose a member, stream, read back, bundle, publish and copy; then seal the record after any outcome."""
-        result: BackupResult = await self.recorded()
+        result: BackupResult = await self.run_and_seal()
         return result
 
-    async def outcome(self) -> BackupResult:
+    async def run_steps(self) -> BackupResult:
         """Run all steps. A failure leaves no manifest, so there is nothing to undo."""
-        began = workflow.time()
+        started_at = workflow.time()
         # Before `replace`, which would otherwise read a task that is one turn too old.
-        choice = await self.take(BackupSource)
+        choice = await self.run_next_step(BackupSource)
         self.task = replace(self.task, choice=choice)
-        streamed = await self.take(StreamedSnapshot)
-        self.task = replace(self.task, streamed=streamed)
+        snapshot = await self.run_next_step(StreamedSnapshot)
+        self.task = replace(self.task, streamed=snapshot)
         workflow.deprecate_patch(BUNDLE_PATCH)  # histories of 0.1.0 have this marker
-        await self.proved_and_bundled(began)
-        result = await self.take(BackupResult)
+        await self.read_back_and_bundle(started_at)
+        result = await self.run_next_step(BackupResult)
         if not self.task.request.copies:
             return result
         self.task = replace(self.task, result=result)
-        return await self.take(BackupResult)
+        return await self.run_next_step(BackupResult)
 
-    async def proved_and_bundled(self, began: float) -> None:
+    async def read_back_and_bundle(self, started_at: float) -> None:
         """Verify the snapshot and upload the bundle at the same time.
 
         One waits for the store, the other for the nodes. If the verification fails, the bundle is abandoned.
         """
-        bundling = asyncio.create_task(self.completed())
+        bundle_upload = asyncio.create_task(self.add_bundle())
         try:
-            await self.proved(began)
+            await self.read_back(started_at)
         except BaseException:
-            bundling.cancel()
-            await asyncio.gather(bundling, return_exceptions=True)
+            bundle_upload.cancel()
+            await asyncio.gather(bundle_upload, return_exceptions=True)
             raise
-        await bundling
+        await bundle_upload
 
-    async def proved(self, began: float) -> None:
-        read_back = await self.take(ReadBackResult)
-        self.task = replace(self.task, duration_s=workflow.time() - began, read_back=read_back)
+    async def read_back(self, started_at: float) -> None:
+        read_back = await self.run_next_step(ReadBackResult)
+        self.task = replace(self.task, duration_s=workflow.time() - started_at, read_back=read_back)
 
-    async def completed(self) -> None:
+    async def add_bundle(self) -> None:
         """Complete the snapshot with the bundle, as far as its files could be read."""
-        bundled = await self.bundled()
-        self.task = replace(self.task, bundled=bundled)
+        bundle = await self.upload_bundle()
+        self.task = replace(self.task, bundled=bundle)
 
-    async def bundled(self) -> StoredBundle | None:
+    async def upload_bundle(self) -> StoredBundle | None:
         """Upload the bundle; None after any failure, because the snapshot is useful without it."""
-        wanted = self.task.request.bundle
-        if wanted is None or wanted.why_not:
-            self.pass_over()
+        bundle_request = self.task.request.bundle
+        if bundle_request is None or bundle_request.why_not:
+            self.skip_step()
             return None
         try:
-            return await self.take(StoredBundle)
+            return await self.run_next_step(StoredBundle)
         except ActivityError as error:
-            if not isinstance(error.cause, ApplicationError | TimedOut):
+            if not isinstance(error.cause, ApplicationError | TemporalTimeoutError):
                 raise
             return StoredBundle(findings=(f"no bundle was stored: {describe_failure(error.cause)}",))
 

@@ -24,26 +24,26 @@ class BeforeAndAfter:
 
     def __init__(self) -> None:
         self.task: LookInput | None = None
-        self.looking: workflow.ActivityHandle[Look] | None = None
+        self.first_look: workflow.ActivityHandle[Look] | None = None
 
     def start_look(self, task: LookInput) -> None:
         """Start a look, which replaces an earlier one. It is not repeated: a later attempt would see the changes."""
         if workflow.patched(PATCH):
             self.task = task
-            self.looking = workflow.start_activity("comparison.look", task, result_type=Look, **build_options(1))
+            self.first_look = workflow.start_activity("comparison.look", task, result_type=Look, **build_options(1))
             # No result is read after a refusal; asyncio would log the error of such a task.
-            self.looking.add_done_callback(lambda done: done.cancelled() or done.exception())
+            self.first_look.add_done_callback(lambda look: look.cancelled() or look.exception())
 
     async def wait_for_look(self) -> None:
-        if looking := self.looking:
-            await workflow.wait_condition(looking.done)
+        if first_look := self.first_look:
+            await workflow.wait_condition(first_look.done)
 
-    async def compare(self, announced: tuple[Announcement, ...], *, settle: bool) -> Comparison:
+    async def look_and_compare(self, announced: tuple[Announcement, ...], *, settle: bool) -> Comparison:
         """Look again and compare. With `settle`, what seems worse gets some time to recover."""
-        if self.task is None or self.looking is None:
+        if self.task is None or self.first_look is None:
             return Comparison(not_compared=("no look from before the operation is known",))
         try:
-            task = replace(self.task, before=await self.looking, announced=announced, settle_s=SETTLE_S * settle)
+            task = replace(self.task, before=await self.first_look, announced=announced, settle_s=SETTLE_S * settle)
             comparison: Comparison = await workflow.execute_activity(
                 "comparison.compare", task, result_type=Comparison, **build_options(COMPARISON_ATTEMPTS)
             )

@@ -6,7 +6,7 @@ from typing import Any, Protocol, TypeVar
 from temporalio import workflow
 from temporalio.common import SearchAttributeKey, SearchAttributePair, TypedSearchAttributes
 from temporalio.exceptions import ApplicationError
-from temporalio.exceptions import TimeoutError as TimedOut
+from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 from temporalio.workflow import ChildWorkflowCancellationType, ChildWorkflowHandle, ParentClosePolicy
 
 with workflow.unsafe.imports_passed_through():
@@ -31,8 +31,8 @@ class ChildRequest(Protocol):
 class ChildPolicy:
     """What happens to the child when its parent is cancelled or closed."""
 
-    cancelled: ChildWorkflowCancellationType
-    closed: ParentClosePolicy
+    on_cancel: ChildWorkflowCancellationType
+    on_close: ParentClosePolicy
 
 
 INDEPENDENT_CHILD = ChildPolicy(ChildWorkflowCancellationType.ABANDON, ParentClosePolicy.ABANDON)
@@ -42,10 +42,10 @@ BOUND_CHILD = ChildPolicy(ChildWorkflowCancellationType.WAIT_CANCELLATION_COMPLE
 async def start_child_operation(
     kind: str,
     request: ChildRequest,
-    result: type[T],
+    result_type: type[T],
     attributes: tuple[str, ...],
     version: str,
-    parting: ChildPolicy,
+    policy: ChildPolicy,
     slot: str = "",
 ) -> ChildWorkflowHandle[Any, T]:
     """Start a child operation on the parent's queue.
@@ -58,16 +58,16 @@ async def start_child_operation(
         request,
         id=timeouts.get_server_names().workflow(request.cluster, slot or kind),
         task_queue=workflow.info().task_queue,
-        result_type=result,
-        cancellation_type=parting.cancelled,
-        parent_close_policy=parting.closed,
+        result_type=result_type,
+        cancellation_type=policy.on_cancel,
+        parent_close_policy=policy.on_close,
         memo={**memo, "version": version},
         search_attributes=build_search_attributes(attributes, kind, request),
         static_summary=f"{request.operation} by {request.actor}",
     )
 
 
-def new_operation_id(kind: str) -> str:
+def make_operation_id(kind: str) -> str:
     return format_operation_id(kind, int(workflow.time() * 1000), workflow.random().getrandbits(80))
 
 
@@ -81,6 +81,6 @@ def build_search_attributes(attributes: tuple[str, ...], kind: str, request: Chi
 
 def format_error(error: BaseException) -> str:
     """Return the message of the error or time-out that has ended an activity or a child."""
-    while error.__cause__ is not None and not isinstance(error, ApplicationError | TimedOut):
+    while error.__cause__ is not None and not isinstance(error, ApplicationError | TemporalTimeoutError):
         error = error.__cause__
     return timeouts.describe_failure(error)

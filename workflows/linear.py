@@ -5,7 +5,7 @@ from typing import Any, ClassVar, TypeVar
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError
-from temporalio.exceptions import TimeoutError as TimedOut
+from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.audit import canonical_json
@@ -30,59 +30,59 @@ class LinearOperation:
         """Replace the request by the one that the daemon has admitted."""
         self.task = replace(self.task, request=request)
 
-    async def outcome(self) -> Any:
-        """Run all steps, each through `take`."""
+    async def run_steps(self) -> Any:
+        """Run all steps, each through `run_next_step`."""
         raise NotImplementedError
 
-    async def recorded(self) -> Any:
+    async def run_and_seal(self) -> Any:
         """Seal the record of the outcome. After a failure, do that before the error is raised."""
         try:
-            result = await self.outcome()
+            result = await self.run_steps()
         except (ActivityError, ApplicationError) as error:
             # The cause, without the wrapper that names the activity.
             cause = error if isinstance(error, ApplicationError) else error.cause
-            if isinstance(cause, TimedOut) and workflow.patched(TIMEOUT_PATCH):
+            if isinstance(cause, TemporalTimeoutError) and workflow.patched(TIMEOUT_PATCH):
                 await self.seal_failure("timeout", f"step {self.task.step}: {timeouts.describe_failure(cause)}")
             if not isinstance(cause, ApplicationError):
                 raise
             await self.seal_failure(cause.type, cause.message)
             raise cause from None
-        await self.seal(asdict(result))
+        await self.seal_record(asdict(result))
         return result
 
-    def where(self) -> OperationProgress:
+    def build_progress(self) -> OperationProgress:
         """Return the progress: one step at a time, on one node or store."""
         turn = max(1, self.task.turn)
-        done = tuple(StepRecord(step.key, "cluster", "done") for step in self.steps[: turn - 1])
+        finished = tuple(StepRecord(step.key, "cluster", "done") for step in self.steps[: turn - 1])
         step = self.steps[turn - 1]
         return OperationProgress(
             operation=self.task.request.operation,
             phase="running",
             title=step.title,
-            steps=(*done, StepRecord(step.key, "cluster", "running")),
+            steps=(*finished, StepRecord(step.key, "cluster", "running")),
             titles={step.key: step.title for step in self.steps},
         )
 
     async def seal_failure(self, kind: str | None, message: str) -> None:
         error = {"kind": kind, "message": message}
-        await self.seal({"operation": self.task.request.operation, "outcome": "failed", "error": error})
+        await self.seal_record({"operation": self.task.request.operation, "outcome": "failed", "error": error})
 
-    async def seal(self, outcome: dict[str, Any]) -> None:
+    async def seal_record(self, outcome: dict[str, Any]) -> None:
         request = self.task.request
         entry = RecordFile(request.operation, request.cluster, request.store, "outcome.json", canonical_json(outcome))
         await workflow.execute_activity("ledger.seal", entry, **timeouts.build_record_options(bulk=True))
 
-    def pass_over(self) -> None:
+    def skip_step(self) -> None:
         """Skip the next step, which has nothing to do."""
         self.task = replace(self.task, turn=self.task.turn + 1)
 
-    async def take(self, kind: type[T]) -> T:
+    async def run_next_step(self, result_type: type[T]) -> T:
         """Run the next step."""
         step = self.steps[self.task.turn]
         self.task = replace(self.task, step=step.key, turn=self.task.turn + 1)
         options: dict[str, Any] = timeouts.build_stream_options(step.patience_s)
         policy = replace(options.pop("retry_policy"), maximum_attempts=STEP_ATTEMPTS)
         answer: T = await workflow.execute_activity(
-            step.verb, self.task, result_type=kind, retry_policy=policy, summary=step.title, **options
+            step.verb, self.task, result_type=result_type, retry_policy=policy, summary=step.title, **options
         )
         return answer

@@ -1,4 +1,4 @@
-"""Maintain a cluster. It is planned, approved and carried out as a restore is, but moves no data."""
+"""Maintain a cluster. It moves no data."""
 
 from dataclasses import replace
 
@@ -18,27 +18,29 @@ with workflow.unsafe.imports_passed_through():
 class Maintain(RollingOperation):
     runbook = RUNBOOK
     is_recovery = True  # from a full quota
-    full = ""  # what fills the quota, if etcd still refuses writes
-    tight = ""  # what fills most of it
+    full_quota_finding = ""  # what fills the quota, if etcd still refuses writes
+    tight_quota_finding = ""  # what fills most of it
 
     @workflow.run
     async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
     def is_needless(self, step: Step) -> bool:
-        return super().is_needless(step) or (bool(self.full) and step.key != RELEASE_STEP.key)
+        return super().is_needless(step) or (bool(self.full_quota_finding) and step.key != RELEASE_STEP.key)
 
-    def learnt(self, plan: Plan, step: Step) -> Plan:
-        facts = merge_facts(each.receipt for each in self.answers.get(step.key, ()) if each.receipt)
+    def update_plan(self, plan: Plan, step: Step) -> Plan:
+        facts = merge_facts(self.list_receipts(step.key))
         if step.key == "disarm":
-            self.full, self.tight = facts.get("full", ""), facts.get("tight", "")
+            self.full_quota_finding, self.tight_quota_finding = facts.get("full", ""), facts.get("tight", "")
         if undrained := facts.get("undrained"):
             self.remarks = (*self.remarks, f"API servers waited while {step.member} was defragmented ({undrained})")
         return plan
 
-    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
-        whole = super().result(plan, outcome, began)
+    def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
+        result = super().build_result(plan, outcome, started_at)
         if outcome != self.runbook.success:
-            return whole
-        findings = tuple(each for each in (*whole.findings, self.full, self.tight) if each)
-        return replace(whole, outcome=FULL_OUTCOME if self.full else outcome, findings=findings)
+            return result
+        findings = tuple(
+            each for each in (*result.findings, self.full_quota_finding, self.tight_quota_finding) if each
+        )
+        return replace(result, outcome=FULL_OUTCOME if self.full_quota_finding else outcome, findings=findings)

@@ -44,143 +44,145 @@ class Prove(LinearOperation):
     @workflow.init
     def __init__(self, request: ProveRequest) -> None:
         self.task: ProveStepInput = ProveStepInput(request, PROVE_STEPS[0].key, 0)
-        self.done: list[str] = []
-        self.held = False
+        self.finished_steps: list[str] = []
+        self.has_claim = False
         self.work: asyncio.Task[str] | None = None
         self.cancelled_by = ""
 
     @workflow.run
     async def run(self, _: ProveRequest) -> ProveResult:
         """Restore a backup in the sandbox. After any outcome the sandbox is emptied and the record sealed."""
-        result: ProveResult = await self.recorded()
+        result: ProveResult = await self.run_and_seal()
         return result
 
-    async def outcome(self) -> ProveResult:
-        began = workflow.time()
-        chosen = await self.step("choose", ProofBackup)
-        self.task = replace(self.task, chosen=chosen)
-        if not chosen.snapshot:
+    async def run_steps(self) -> ProveResult:
+        started_at = workflow.time()
+        backup = await self.run_step("choose", ProofBackup)
+        self.task = replace(self.task, chosen=backup)
+        if not backup.snapshot:
             return build_not_due_result(self.task)
-        self.work = asyncio.create_task(self.tried())
+        self.work = asyncio.create_task(self.try_backup())
         try:
-            differs = await self.work
+            difference = await self.work
         except (ActivityError, asyncio.CancelledError) as error:
-            left = await finish_despite_cancel(self.removed())
-            raise self.ended(error, left) from error
-        left = await finish_despite_cancel(self.removed())
-        self.task = replace(self.task, differs=differs, left=left, duration_s=workflow.time() - began)
-        return await self.step("mark", ProveResult)
+            leftovers = await finish_despite_cancel(self.empty_sandbox())
+            raise self.build_failure(error, leftovers) from error
+        leftovers = await finish_despite_cancel(self.empty_sandbox())
+        self.task = replace(self.task, differs=difference, left=leftovers, duration_s=workflow.time() - started_at)
+        return await self.run_step("mark", ProveResult)
 
-    def ended(self, error: BaseException, left: str) -> ApplicationError:
+    def build_failure(self, error: BaseException, leftovers: str) -> ApplicationError:
         """Build the error, which also names what is left in the sandbox. The backup gets no mark."""
-        failed = error.cause if isinstance(error, ActivityError) else None
-        if isinstance(failed, ApplicationError):
-            told, type_, details = failed.message, failed.type, failed.details
+        cause = error.cause if isinstance(error, ActivityError) else None
+        if isinstance(cause, ApplicationError):
+            message, kind, details = cause.message, cause.type, cause.details
         else:
-            told, type_, details = f"cancelled by {self.cancelled_by or 'Temporal'}", Failed.kind, ()
-        return ApplicationError("; ".join(filter(None, (told, left))), *details, type=type_, non_retryable=True)
+            message, kind, details = f"cancelled by {self.cancelled_by or 'Temporal'}", Failed.kind, ()
+        return ApplicationError(
+            "; ".join(filter(None, (message, leftovers))), *details, type=kind, non_retryable=True
+        )
 
-    async def tried(self) -> str:
-        await self.claimed()
-        differs = await self.twice()
-        if not differs and self.task.request.api_server:
-            await self.served()
-        return differs
+    async def try_backup(self) -> str:
+        await self.claim_sandbox()
+        difference = await self.compare_up_to_twice()
+        if not difference and self.task.request.api_server:
+            await self.try_api_server()
+        return difference
 
-    async def claimed(self) -> None:
+    async def claim_sandbox(self) -> None:
         """Claim the sandbox, and wait while another operation has it."""
         deadline = workflow.time() + SANDBOX_BUSY_S
-        while not self.held:
+        while not self.has_claim:
             try:
-                await self.step("claim", type(None))
-                self.held = True
-                self.go_on()
+                await self.run_step("claim", type(None))
+                self.has_claim = True
+                self.raise_if_cancelled()
             except ActivityError as error:
                 if get_cause_kind(error) != Busy.kind or workflow.time() > deadline:
                     raise
                 await workflow.sleep(timedelta(seconds=SANDBOX_POLL_S))
 
-    async def twice(self) -> str:
+    async def compare_up_to_twice(self) -> str:
         """Return why the backup differs from its manifest.
 
         Try twice, because the network may have damaged the first copy.
         """
-        if not await self.once():
+        if not await self.restore_and_compare():
             return ""
-        await self.forward("remove", type(None), CLEAR_ACTIVITY)
+        await self.run_cancellable_step("remove", type(None), CLEAR_ACTIVITY)
         self.task = replace(self.task, notes=(), facts={})
-        return await self.once()
+        return await self.restore_and_compare()
 
-    async def once(self) -> str:
+    async def restore_and_compare(self) -> str:
         try:
-            restored = await self.forward("restore", RestoredBackup)
+            restored = await self.run_cancellable_step("restore", RestoredBackup)
             self.task = replace(self.task, restored=restored)
             for key in ("read", "start"):
-                compared = await self.forward(key, BackupComparison)
-                if compared.differs:
-                    return compared.differs
-                notes = (*self.task.notes, *([compared.note] if compared.note else []))
-                self.task = replace(self.task, notes=notes, facts={**self.task.facts, **compared.facts})
+                comparison = await self.run_cancellable_step(key, BackupComparison)
+                if comparison.differs:
+                    return comparison.differs
+                notes = (*self.task.notes, *([comparison.note] if comparison.note else []))
+                self.task = replace(self.task, notes=notes, facts={**self.task.facts, **comparison.facts})
         except ActivityError as error:
             if get_cause_kind(error) != Corrupt.kind:
                 raise
             return format_error(error)
         return ""
 
-    async def served(self) -> None:
+    async def try_api_server(self) -> None:
         """Start an API server on the data. Its errors are findings, because the backup has already been compared."""
         for key in ("serve", "ask"):
             try:
-                api_result = await self.forward(key, ApiServerResult)
+                api_result = await self.run_cancellable_step(key, ApiServerResult)
             except ActivityError as error:
                 api_result = ApiServerResult(wrong=format_error(error))
-                self.go_on()
+                self.raise_if_cancelled()
             notes, facts = (*self.task.notes, *api_result.notes), {**self.task.facts, **api_result.facts}
             self.task = replace(self.task, notes=notes, facts=facts, unserved=api_result.wrong)
             if api_result.wrong:
                 return
 
-    async def removed(self) -> str:
+    async def empty_sandbox(self) -> str:
         """Empty the sandbox. Return what is left and the command that removes it, or an empty text."""
         try:
-            await self.step("remove", type(None), attempts=NO_LIMIT if self.held else STEP_ATTEMPTS)
+            await self.run_step("remove", type(None), attempts=NO_LIMIT if self.has_claim else STEP_ATTEMPTS)
         except ActivityError as error:
-            return describe_sandbox_leftover(self.task.request, format_error(error)) if self.held else ""
+            return describe_sandbox_leftover(self.task.request, format_error(error)) if self.has_claim else ""
         return ""
 
-    async def forward(self, key: str, result: type[T], verb: str = "") -> T:
+    async def run_cancellable_step(self, key: str, result_type: type[T], verb: str = "") -> T:
         """Run a step, and stop after it if the operation was cancelled meanwhile."""
-        answer = await self.step(key, result, verb)
-        self.go_on()
+        answer = await self.run_step(key, result_type, verb)
+        self.raise_if_cancelled()
         return answer
 
-    def go_on(self) -> None:
+    def raise_if_cancelled(self) -> None:
         if self.cancelled_by or workflow.cancellation_reason() is not None:
             raise asyncio.CancelledError
 
-    async def step(self, key: str, result: type[T], verb: str = "", attempts: int = STEP_ATTEMPTS) -> T:
+    async def run_step(self, key: str, result_type: type[T], verb: str = "", attempts: int = STEP_ATTEMPTS) -> T:
         """Run one step, with a higher turn each time, because a step may be repeated."""
         step = STEPS_BY_KEY[key]
         self.task = replace(self.task, step=key, turn=self.task.turn + 1)
         options: dict[str, Any] = timeouts.build_stream_options(step.patience_s)
         policy = replace(options.pop("retry_policy"), maximum_attempts=attempts)
         answer: T = await workflow.execute_activity(
-            verb or step.verb, self.task, result_type=result, retry_policy=policy, summary=step.title, **options
+            verb or step.verb, self.task, result_type=result_type, retry_policy=policy, summary=step.title, **options
         )
-        self.done = [*(each for each in self.done if each != key), key]
+        self.finished_steps = [*(each for each in self.finished_steps if each != key), key]
         self.task = replace(self.task, times={**self.task.times, key: workflow.time()})
         return answer
 
     @workflow.update
-    def cancel(self, by: str) -> str:
+    def cancel(self, actor: str) -> str:
         """Stop. The sandbox is emptied as after any other outcome."""
         assert self.work, "the validator has checked it"
-        self.cancelled_by = by
+        self.cancelled_by = actor
         self.work.cancel()
         return "everything is removed from the sandbox"
 
     @cancel.validator
-    def may_be_cancelled(self, by: str) -> None:  # noqa: ARG002 - whoever it is
+    def validate_cancel(self, actor: str) -> None:  # noqa: ARG002 - a validator has the parameters of its Update
         if self.work is None or self.work.done():
             raise ApplicationError(
                 "there is nothing to remove from the sandbox: the proof is starting or about to end",
@@ -190,12 +192,12 @@ class Prove(LinearOperation):
     @workflow.query
     def progress(self) -> OperationProgress:
         step = STEPS_BY_KEY[self.task.step]
-        done = tuple(StepRecord(key, "cluster", "done") for key in self.done if key != step.key)
+        finished = tuple(StepRecord(key, "cluster", "done") for key in self.finished_steps if key != step.key)
         return OperationProgress(
             operation=self.task.request.operation,
             phase="running",
             title=step.title,
-            steps=(*done, StepRecord(step.key, "cluster", "running")),
+            steps=(*finished, StepRecord(step.key, "cluster", "running")),
             titles={each.key: each.title for each in PROVE_STEPS},
         )
 

@@ -21,14 +21,14 @@ class Prune(LinearOperation):
     @workflow.run
     async def run(self, _: PruneRequest) -> PruneResult:
         """Apply the retention rules, remove backups, then seal the record."""
-        result: PruneResult = await self.recorded()
+        result: PruneResult = await self.run_and_seal()
         return result
 
-    async def outcome(self) -> PruneResult:
-        judgement = await self.take(PruneDecision)
-        self.task = replace(self.task, judgement=judgement)
-        return await self.take(PruneResult)
+    async def run_steps(self) -> PruneResult:
+        decision = await self.run_next_step(PruneDecision)
+        self.task = replace(self.task, judgement=decision)
+        return await self.run_next_step(PruneResult)
 
     @workflow.query
     def progress(self) -> OperationProgress:
-        return self.where()
+        return self.build_progress()

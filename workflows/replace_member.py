@@ -1,4 +1,4 @@
-"""Replace a member while the others serve. It is planned, approved and carried out as a restore is."""
+"""Replace a member while the others serve."""
 
 from dataclasses import replace
 
@@ -9,37 +9,35 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.plan import Plan
     from quorate.restore.data_locations import describe_data_locations
     from quorate.runbooks.replace_member import RUNBOOK
-    from workflows.restore import Restore
+    from workflows.planned_operation import PlannedOperation
 
 
 @workflow.defn(name=RUNBOOK.name)
-class ReplaceMember(Restore):
+class ReplaceMember(PlannedOperation):
     runbook = RUNBOOK
 
     @workflow.run
     async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
-    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
-        whole = super().result(plan, outcome, began)
+    def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
+        result = super().build_result(plan, outcome, started_at)
         assert plan.chosen.replaced
         return replace(
-            whole,
+            result,
             member=plan.chosen.replaced.member,
-            findings=(*whole.findings, *(plan.afterwards if outcome == self.runbook.success else ())),
+            findings=(*result.findings, *(plan.afterwards if outcome == self.runbook.success else ())),
         )
 
-    def why_not_cancelled(self) -> str:
-        if self.committed and self.phase != "done":
+    def find_cancel_refusal(self) -> str:
+        if self.is_committed and self.phase != "done":
             return "the member was removed, so nothing is undone any more; the operation continues or is held"
-        return super().why_not_cancelled()
+        return super().find_cancel_refusal()
 
-    def where(self) -> tuple[str, ...]:
+    def describe_data_locations(self) -> tuple[str, ...]:
         """Return the data locations of the replaced member."""
         if self.plan is None or self.plan.chosen.replaced is None:
             return ()
         chosen = self.plan.chosen
-        mine = tuple(each for each in chosen.shares if chosen.replaced and each.member == chosen.replaced.member)
-        return describe_data_locations(
-            replace(self.plan, chosen=replace(chosen, shares=mine)), (*self.walked, *self.steps)
-        )
+        shares = tuple(each for each in chosen.shares if chosen.replaced and each.member == chosen.replaced.member)
+        return describe_data_locations(replace(self.plan, chosen=replace(chosen, shares=shares)), self.all_steps)

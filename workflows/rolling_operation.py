@@ -1,4 +1,4 @@
-"""Work on one member after another. It is planned, approved and carried out as a restore is, and takes backups."""
+"""Work on one member after another. It takes backups."""
 
 import asyncio
 from dataclasses import replace
@@ -19,16 +19,16 @@ with workflow.unsafe.imports_passed_through():
     from quorate.runbooks.rolling_plan import BACKUP_STEP, LAST_BACKUP_STEP, narrow_backup
     from quorate.schedule.due_runs import ScheduleSituation
     from workflows import timeouts
-    from workflows.child_operations import BOUND_CHILD, format_error, new_operation_id, start_child_operation
-    from workflows.planned_operation import StepAnswer
-    from workflows.restore import Restore
+    from workflows.child_operations import BOUND_CHILD, format_error, make_operation_id, start_child_operation
+    from workflows.plan_execution import StepAnswer
+    from workflows.planned_operation import PlannedOperation
 
 SITUATION_S = 10.0
 OTHER_BACKUP = timedelta(seconds=10)  # until it is tried again beside a backup that runs already
 OTHER_BACKUP_TRIES = 60
 
 
-class RollingOperation(Restore):
+class RollingOperation(PlannedOperation):
     is_recovery = False
     remarks: tuple[str, ...] = ()  # findings that do not make the operation fail
 
@@ -36,64 +36,68 @@ class RollingOperation(Restore):
         recent = step.key == BACKUP_STEP.key and bool(self.plan and self.plan.recent_backup)
         return step.verb == BACKUP_STEP.verb and (recent or self.request.backup is None)
 
-    def skipped(self, step: Step) -> None:
-        super().skipped(step)
+    def mark_skipped(self, step: Step) -> None:
+        super().mark_skipped(step)
         self.remarks = (*self.remarks, f"step {step.key} was skipped")
 
-    def why_not_cancelled(self) -> str:
-        if self.committed and self.phase != "done" and not self.taken_over:
+    def find_cancel_refusal(self) -> str:
+        if self.is_committed and self.phase != "done" and not self.is_taken_over:
             return "it is past its point of no return, so nothing is undone any more; it continues or is held"
-        return super().why_not_cancelled()
+        return super().find_cancel_refusal()
 
-    async def at_place(self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step) -> StepAnswer:
+    async def run_at_place(
+        self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
+    ) -> StepAnswer:
         if verb != BACKUP_STEP.verb:
-            return await super().at_place(task, verb, key, step)
+            return await super().run_at_place(task, verb, key, step)
         assert isinstance(task, ClusterStepInput)
-        answer = await self.back_up(key, task)
-        if answer.trouble and key == LAST_BACKUP_STEP.key:  # no reason to undo a change that was verified
-            self.remarks = (*self.remarks, answer.trouble.message)
-            return replace(answer, trouble=None)
+        answer = await self.run_backup_step(key, task)
+        if answer.error and key == LAST_BACKUP_STEP.key:  # no reason to undo a change that was verified
+            self.remarks = (*self.remarks, answer.error.message)
+            return replace(answer, error=None)
         return answer
 
-    async def back_up(self, key: str, task: ClusterStepInput) -> StepAnswer:
+    async def run_backup_step(self, key: str, task: ClusterStepInput) -> StepAnswer:
         """Run the usual backup as an operation of its own. Wait for one that runs already, then take another."""
-        place, began = "cluster", workflow.time()
-        self.show_step(StepRecord(key, place, "running", began))
-        trouble = OperationError(Busy.kind, "another backup has not ended in time")
+        place, started_at = "cluster", workflow.time()
+        self.show_step(StepRecord(key, place, "running", started_at))
+        failure = OperationError(Busy.kind, "another backup has not ended in time")
         for _ in range(OTHER_BACKUP_TRIES):
             try:
-                ended = await self.run_backup(task)
+                result = await self.run_backup(task)
             except WorkflowAlreadyStartedError:
                 await asyncio.sleep(OTHER_BACKUP.total_seconds())
                 continue
             except (ActivityError, ChildWorkflowError) as error:
-                trouble = OperationError(Failed.kind, f"the backup failed: {format_error(error)}")
+                failure = OperationError(Failed.kind, f"the backup failed: {format_error(error)}")
                 break
-            if ended.outcome != "suspect":
-                self.show_step(StepRecord(key, place, "done", began, workflow.time() - began))
-                return StepAnswer(place, Receipt(started=began, duration_s=workflow.time() - began))
-            trouble = OperationError(Failed.kind, f"the backup does not count: {'; '.join(ended.findings)}")
+            if result.outcome != "suspect":
+                self.show_step(StepRecord(key, place, "done", started_at, workflow.time() - started_at))
+                return StepAnswer(place, Receipt(started=started_at, duration_s=workflow.time() - started_at))
+            failure = OperationError(Failed.kind, f"the backup does not count: {'; '.join(result.findings)}")
             break
-        self.show_step(StepRecord(key, place, "failed", began, workflow.time() - began))
-        return StepAnswer(place, trouble=trouble)
+        self.show_step(StepRecord(key, place, "failed", started_at, workflow.time() - started_at))
+        return StepAnswer(place, error=failure)
 
     async def run_backup(self, task: ClusterStepInput) -> BackupResult:
         assert self.request.backup
-        now: ScheduleSituation = await workflow.execute_activity(
+        situation: ScheduleSituation = await workflow.execute_activity(
             "due.situation",
             self.request.cluster,
             result_type=ScheduleSituation,
             **timeouts.build_step_options(SITUATION_S),
         )
-        request = replace(narrow_backup(self.request.backup, task), operation=new_operation_id(BACKUP_WORKFLOW))
+        request = replace(narrow_backup(self.request.backup, task), operation=make_operation_id(BACKUP_WORKFLOW))
         version = str(workflow.memo_value("version", ""))
         return await (
-            await start_child_operation(BACKUP_WORKFLOW, request, BackupResult, now.attributes, version, BOUND_CHILD)
+            await start_child_operation(
+                BACKUP_WORKFLOW, request, BackupResult, situation.attributes, version, BOUND_CHILD
+            )
         )
 
-    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
+    def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
         member = self.request.options.member if isinstance(self.request.options, MemberOptions) else ""
-        whole = replace(super().result(plan, outcome, began), member=member)
+        result = replace(super().build_result(plan, outcome, started_at), member=member)
         if outcome != self.runbook.success:
-            return whole
-        return replace(whole, findings=(*whole.findings, *self.remarks, *plan.afterwards))
+            return result
+        return replace(result, findings=(*result.findings, *self.remarks, *plan.afterwards))

@@ -1,4 +1,4 @@
-"""Rotate certificates. It is planned, approved and carried out as a restore is, but restarts nothing."""
+"""Rotate certificates. It restarts nothing."""
 
 from dataclasses import replace
 
@@ -8,11 +8,11 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.runbooks.rotate_certificates import RUNBOOK
-    from workflows.restore import Restore
+    from workflows.planned_operation import PlannedOperation
 
 
 @workflow.defn(name=RUNBOOK.name)
-class RotateCertificates(Restore):
+class RotateCertificates(PlannedOperation):
     runbook = RUNBOOK
     is_recovery = False
 
@@ -20,10 +20,10 @@ class RotateCertificates(Restore):
     async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
-    def result(self, plan: Plan, outcome: str, began: float) -> OperationResult:
+    def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
         """Add Quorate's own certificates that could not be renewed, and what the plan leaves to a person."""
-        whole = super().result(plan, outcome, began)
-        receipts = [answer.receipt for answer in self.answers.get("own", ()) if answer.receipt]
-        left = tuple(said for each in receipts if (said := each.facts.get("left")))
-        findings = (*whole.findings, *left, *plan.afterwards)
-        return replace(whole, findings=findings) if outcome == self.runbook.success else whole
+        result = super().build_result(plan, outcome, started_at)
+        receipts = self.list_receipts("own")
+        unrenewed = tuple(text for each in receipts if (text := each.facts.get("left")))
+        findings = (*result.findings, *unrenewed, *plan.afterwards)
+        return replace(result, findings=findings) if outcome == self.runbook.success else result

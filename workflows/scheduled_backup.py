@@ -13,14 +13,10 @@ from temporalio.workflow import ChildWorkflowHandle
 
 with workflow.unsafe.imports_passed_through():
     from quorate.backup.request import BackupRequest
-    from quorate.runbooks.backup import BACKUP_WORKFLOW as BACKUP
-    from quorate.runbooks.backup import BackupResult
-    from quorate.runbooks.prove import PROVE_WORKFLOW as PROVE
-    from quorate.runbooks.prove import ProveRequest, ProveResult
-    from quorate.runbooks.prune import PRUNE_WORKFLOW as PRUNE
-    from quorate.runbooks.prune import PruneRequest, PruneResult
-    from quorate.runbooks.verify import VERIFY_WORKFLOW as VERIFY
-    from quorate.runbooks.verify import VerifyRequest, VerifyResult
+    from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
+    from quorate.runbooks.prove import PROVE_WORKFLOW, ProveRequest, ProveResult
+    from quorate.runbooks.prune import PRUNE_WORKFLOW, PruneRequest, PruneResult
+    from quorate.runbooks.verify import VERIFY_WORKFLOW, VerifyRequest, VerifyResult
     from quorate.schedule.due_runs import (
         BEGIN_SIGNAL,
         DUE_BACKUP_WORKFLOW,
@@ -34,7 +30,7 @@ with workflow.unsafe.imports_passed_through():
         build_due_backup_result,
     )
     from workflows import timeouts
-    from workflows.child_operations import INDEPENDENT_CHILD, format_error, new_operation_id, start_child_operation
+    from workflows.child_operations import INDEPENDENT_CHILD, format_error, make_operation_id, start_child_operation
 
 Request = BackupRequest | VerifyRequest | ProveRequest | PruneRequest
 T = TypeVar("T")
@@ -46,7 +42,7 @@ PLACES_PATCH = "few scheduled backups at once"
 @workflow.defn(name=DUE_BACKUP_WORKFLOW)
 class ScheduledBackup:
     def __init__(self) -> None:
-        self.now: ScheduleSituation | None = None
+        self.situation: ScheduleSituation | None = None
         self.place: workflow.ActivityHandle[None] | None = None
 
     @workflow.run
@@ -54,20 +50,24 @@ class ScheduledBackup:
         """Run the backup and what follows it. Skip it if one runs already, or if an operation changes the nodes."""
         cluster = due.request.cluster
         try:
-            now = await self.turn(cluster) if workflow.patched(PLACES_PATCH) else await self.situation(cluster)
+            situation = (
+                await self.wait_for_place(cluster)
+                if workflow.patched(PLACES_PATCH)
+                else await self.read_situation(cluster)
+            )
         except ActivityError as error:
             return DueResult(
                 cluster,
                 FAILED_OUTCOME,
                 reason=f"the running operations of the cluster are unknown: {format_error(error)}",
             )
-        if now.why_not:
-            return DueResult(cluster, SKIPPED_OUTCOME, reason=now.why_not)
-        backup = await self.backup(due, now)
+        if situation.why_not:
+            return DueResult(cluster, SKIPPED_OUTCOME, reason=situation.why_not)
+        backup = await self.run_backup(due, situation)
         await self.give_up_place()
-        return add_due_findings(backup, await self.rest(due, now))
+        return add_due_findings(backup, await self.run_followups(due, situation))
 
-    async def turn(self, cluster: str) -> ScheduleSituation:
+    async def wait_for_place(self, cluster: str) -> ScheduleSituation:
         """Wait for a place among the backups that run at once, then return what runs on the cluster."""
         self.place = place = workflow.start_activity(
             PLACE_ACTIVITY,
@@ -76,25 +76,27 @@ class ScheduledBackup:
             summary="Wait until few backups run",
             **timeouts.build_place_options(),
         )
-        await workflow.wait_condition(lambda: self.now is not None or place.done())
-        if self.now is None:
+        await workflow.wait_condition(lambda: self.situation is not None or place.done())
+        if self.situation is None:
             await place
-        assert self.now
-        return self.now
+        assert self.situation
+        return self.situation
 
     @workflow.signal(name=BEGIN_SIGNAL)
-    def begin(self, now: ScheduleSituation) -> None:
-        self.now = now
+    def receive_place(self, situation: ScheduleSituation) -> None:
+        self.situation = situation
 
     async def give_up_place(self) -> None:
         if self.place:
             self.place.cancel()
             await asyncio.gather(self.place, return_exceptions=True)
 
-    async def backup(self, due: DueBackup, now: ScheduleSituation) -> DueResult:
-        cluster, operation = due.request.cluster, new_operation_id(BACKUP)
+    async def run_backup(self, due: DueBackup, situation: ScheduleSituation) -> DueResult:
+        cluster, operation = due.request.cluster, make_operation_id(BACKUP_WORKFLOW)
         try:
-            backup = await self.begun(BACKUP, due, now, replace(due.request, operation=operation), BackupResult)
+            backup = await self.start_child(
+                BACKUP_WORKFLOW, due, situation, replace(due.request, operation=operation), BackupResult
+            )
             workflow.upsert_memo({"operation": operation})  # readable without a worker
             return build_due_backup_result(cluster, await backup)
         except WorkflowAlreadyStartedError:
@@ -104,42 +106,46 @@ class ScheduledBackup:
                 raise
             return DueResult(cluster, FAILED_OUTCOME, operation, reason=format_error(error))
 
-    async def rest(self, due: DueBackup, now: ScheduleSituation) -> tuple[str, ...]:
+    async def run_followups(self, due: DueBackup, situation: ScheduleSituation) -> tuple[str, ...]:
         """Run verification, proof and retention in this order. A failure becomes a finding and stops none of them."""
         findings: list[str] = []
         for request in due.verify:
-            findings += await self.follow(VERIFY, due, now, request, VerifyResult)
+            findings += await self.run_followup(VERIFY_WORKFLOW, due, situation, request, VerifyResult)
         for proof in due.prove:
-            findings += await self.follow(PROVE, due, now, proof, ProveResult)
-        for request_ in due.prune:
-            findings += await self.follow(PRUNE, due, now, request_, PruneResult)
+            findings += await self.run_followup(PROVE_WORKFLOW, due, situation, proof, ProveResult)
+        for pruning in due.prune:
+            findings += await self.run_followup(PRUNE_WORKFLOW, due, situation, pruning, PruneResult)
         return tuple(findings)
 
-    async def follow(
-        self, kind: str, due: DueBackup, now: ScheduleSituation, request: Request, result: type[Any]
+    async def run_followup(
+        self, kind: str, due: DueBackup, situation: ScheduleSituation, request: Request, result_type: type[Any]
     ) -> list[str]:
-        operation = new_operation_id(kind)
+        operation = make_operation_id(kind)
         try:
-            ended = await (await self.begun(kind, due, now, replace(request, operation=operation), result))
+            result = await (
+                await self.start_child(kind, due, situation, replace(request, operation=operation), result_type)
+            )
         except WorkflowAlreadyStartedError:
             return []  # the same kind of operation runs already
         except ChildWorkflowError as error:
             if workflow.cancellation_reason() is not None:
                 raise
             return [f"{operation}: {format_error(error)}"]
-        return [f"{operation}: {each}" for each in ended.findings]
+        return [f"{operation}: {each}" for each in result.findings]
 
-    async def situation(self, cluster: str) -> ScheduleSituation:
-        now: ScheduleSituation = await workflow.execute_activity(
+    async def read_situation(self, cluster: str) -> ScheduleSituation:
+        situation: ScheduleSituation = await workflow.execute_activity(
             "due.situation",
             cluster,
             result_type=ScheduleSituation,
             summary="Ask what runs",
             **timeouts.build_step_options(LOOK_S),
         )
-        return now
+        return situation
 
-    async def begun(
-        self, kind: str, due: DueBackup, now: ScheduleSituation, request: Request, result: type[T]
+    async def start_child(
+        self, kind: str, due: DueBackup, situation: ScheduleSituation, request: Request, result_type: type[T]
     ) -> ChildWorkflowHandle[Any, T]:
-        return await start_child_operation(kind, request, result, now.attributes, due.version, INDEPENDENT_CHILD)
+        return await start_child_operation(
+            kind, request, result_type, situation.attributes, due.version, INDEPENDENT_CHILD
+        )

@@ -6,8 +6,7 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlreadyStartedError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.runbooks.drill import DRILL_WORKFLOW as DRILLS
-    from quorate.runbooks.drill import DrillResult
+    from quorate.runbooks.drill import DRILL_WORKFLOW, DrillResult
     from quorate.schedule.due_runs import (
         DUE_DRILL_WORKFLOW,
         FAILED_OUTCOME,
@@ -18,7 +17,7 @@ with workflow.unsafe.imports_passed_through():
         build_due_drill_result,
     )
     from workflows import timeouts
-    from workflows.child_operations import INDEPENDENT_CHILD, format_error, new_operation_id, start_child_operation
+    from workflows.child_operations import INDEPENDENT_CHILD, format_error, make_operation_id, start_child_operation
 
 LOOK_S = 10.0
 
@@ -30,7 +29,7 @@ class ScheduledDrill:
         """Start the drill, unless an operation has the cluster or a backup runs; then leave it to the next run."""
         cluster = due.request.cluster
         try:
-            now: ScheduleSituation = await workflow.execute_activity(
+            situation: ScheduleSituation = await workflow.execute_activity(
                 "due.situation",
                 cluster,
                 result_type=ScheduleSituation,
@@ -43,13 +42,13 @@ class ScheduledDrill:
                 FAILED_OUTCOME,
                 reason=f"the running operations of the cluster are unknown: {format_error(error)}",
             )
-        if now.why_not and due.request.scenario.faults:
-            return DueResult(cluster, SKIPPED_OUTCOME, reason=now.why_not)
-        operation = new_operation_id(DRILLS)
-        asked = replace(due.request, operation=operation)
+        if situation.why_not and due.request.scenario.faults:
+            return DueResult(cluster, SKIPPED_OUTCOME, reason=situation.why_not)
+        operation = make_operation_id(DRILL_WORKFLOW)
+        request = replace(due.request, operation=operation)
         try:
             child = await start_child_operation(
-                DRILLS, asked, DrillResult, now.attributes, due.version, INDEPENDENT_CHILD
+                DRILL_WORKFLOW, request, DrillResult, situation.attributes, due.version, INDEPENDENT_CHILD
             )
             workflow.upsert_memo({"operation": operation})  # the memo can be read while no worker runs
             return build_due_drill_result(await child)

@@ -20,7 +20,7 @@ with workflow.unsafe.imports_passed_through():
         explain_late_maintenance,
     )
     from workflows import timeouts
-    from workflows.child_operations import INDEPENDENT_CHILD, format_error, new_operation_id, start_child_operation
+    from workflows.child_operations import INDEPENDENT_CHILD, format_error, make_operation_id, start_child_operation
 
 LOOK_S = 10.0
 
@@ -34,10 +34,10 @@ class ScheduledMaintenance:
         A backup that runs is no reason: the maintenance waits for it.
         """
         cluster = due.request.cluster
-        if late := explain_late_maintenance(workflow.time() - workflow.info().start_time.timestamp()):
-            return DueResult(cluster, SKIPPED_OUTCOME, reason=late)
+        if lateness := explain_late_maintenance(workflow.time() - workflow.info().start_time.timestamp()):
+            return DueResult(cluster, SKIPPED_OUTCOME, reason=lateness)
         try:
-            now: ScheduleSituation = await workflow.execute_activity(
+            situation: ScheduleSituation = await workflow.execute_activity(
                 "due.situation",
                 cluster,
                 result_type=ScheduleSituation,
@@ -47,13 +47,19 @@ class ScheduledMaintenance:
         except ActivityError as error:
             reason = f"the running operations of the cluster are unknown: {format_error(error)}"
             return DueResult(cluster, FAILED_OUTCOME, reason=reason)
-        if now.holder:
-            return DueResult(cluster, SKIPPED_OUTCOME, reason=f"{now.holder} has claimed the cluster")
-        operation = new_operation_id(RUNBOOK.name)
+        if situation.holder:
+            return DueResult(cluster, SKIPPED_OUTCOME, reason=f"{situation.holder} has claimed the cluster")
+        operation = make_operation_id(RUNBOOK.name)
         request = replace(due.request, operation=operation)
         try:
             child = await start_child_operation(
-                RUNBOOK.name, request, OperationResult, now.attributes, due.version, INDEPENDENT_CHILD, Lock.NODES
+                RUNBOOK.name,
+                request,
+                OperationResult,
+                situation.attributes,
+                due.version,
+                INDEPENDENT_CHILD,
+                Lock.NODES,
             )
             workflow.upsert_memo({"operation": operation})  # the memo can be read while no worker runs
             return build_due_maintenance_result(cluster, await child)

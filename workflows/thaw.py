@@ -1,15 +1,15 @@
-"""Thaw a cluster. It is planned, approved and carried out as a restore is, but moves no data."""
+"""Thaw a cluster. It moves no data."""
 
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.runbooks.thaw import RUNBOOK
-    from workflows.restore import Restore
+    from workflows.planned_operation import PlannedOperation
 
 
 @workflow.defn(name=RUNBOOK.name)
-class Thaw(Restore):
+class Thaw(PlannedOperation):
     runbook = RUNBOOK
 
     @workflow.run

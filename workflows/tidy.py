@@ -1,15 +1,15 @@
-"""Remove data that earlier operations kept on nodes. It is planned, approved and carried out as a restore is."""
+"""Remove data that earlier operations kept on nodes."""
 
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.runbooks.tidy import RUNBOOK
-    from workflows.restore import Restore
+    from workflows.planned_operation import PlannedOperation
 
 
 @workflow.defn(name=RUNBOOK.name)
-class Tidy(Restore):
+class Tidy(PlannedOperation):
     runbook = RUNBOOK
 
     @workflow.run

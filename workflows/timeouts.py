@@ -18,7 +18,7 @@ from temporalio.exceptions import (
     TerminatedError,
     TimeoutType,
 )
-from temporalio.exceptions import TimeoutError as TimedOut
+from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 from temporalio.workflow import ActivityCancellationType
 
 from quorate.engine.step_budget import UNATTENDED_TIME
@@ -49,7 +49,7 @@ def describe_failure(error: BaseException | None) -> str:
         return "it was cancelled"
     if isinstance(error, TerminatedError):
         return f"somebody terminated it on the Temporal server: {error.message}"
-    if isinstance(error, TimedOut):
+    if isinstance(error, TemporalTimeoutError):
         return describe_timeout(error.type, error.cause.message if isinstance(error.cause, ApplicationError) else "")
     return getattr(error, "message", str(error))
 
@@ -84,9 +84,12 @@ def build_record_options(*, bulk: bool = False) -> dict[str, Any]:
 
 def build_stream_options(patience_s: float) -> dict[str, Any]:
     """Build the options of a step that moves whole backups. Scheduled ones have a queue of their own."""
-    ours = get_server_names()
-    scheduled = workflow.info().task_queue == ours.scheduled_queue
-    return {**build_step_options(patience_s), "task_queue": ours.scheduled_queue if scheduled else ours.streams_queue}
+    names = get_server_names()
+    is_scheduled = workflow.info().task_queue == names.scheduled_queue
+    return {
+        **build_step_options(patience_s),
+        "task_queue": names.scheduled_queue if is_scheduled else names.streams_queue,
+    }
 
 
 def build_place_options() -> dict[str, Any]:

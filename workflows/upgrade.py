@@ -10,7 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult, StepRecord
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP, V2_UNCHECKED
-    from workflows.planned_operation import StepAnswer
+    from workflows.plan_execution import StepAnswer
     from workflows.rolling_operation import RollingOperation
 
 
@@ -22,23 +22,25 @@ class Upgrade(RollingOperation):
     async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
 
-    async def at_place(self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step) -> StepAnswer:
+    async def run_at_place(
+        self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
+    ) -> StepAnswer:
         if verb == SOAK_STEP.verb:
-            await self.soak(step)
+            await self.wait_for_soak(step)
         if verb in SANDBOX_VERBS and isinstance(task, ClusterStepInput):
             task = replace(task, settings=self.request.settings)
-        answer = await super().at_place(task, verb, key, step)
+        answer = await super().run_at_place(task, verb, key, step)
         if answer.receipt and (member := answer.receipt.facts.get(V2_UNCHECKED)):
             remark = f"{member} was not checked for keys of the v2 API: no etcdutl there has `check v2store`"
             self.remarks = (*self.remarks, remark)
         return answer
 
-    async def soak(self, step: Step) -> None:
+    async def wait_for_soak(self, step: Step) -> None:
         """Wait, until a cancel at the latest. The memo lets scheduled backups run meanwhile."""
         self.show_step(StepRecord(step.key, "cluster", "running", workflow.time()))
         workflow.upsert_memo({"waits": True})
         with suppress(TimeoutError):
             await workflow.wait_condition(
-                lambda: bool(self.cancelled), timeout=step.expected_s, timeout_summary="soak"
+                lambda: bool(self.cancelled_by), timeout=step.expected_s, timeout_summary="soak"
             )
         workflow.upsert_memo({"waits": False})

@@ -28,14 +28,14 @@ class Verify(LinearOperation):
     @workflow.run
     async def run(self, _: VerifyRequest) -> VerifyResult:
         """Choose backups, verify them, then seal the record."""
-        result: VerifyResult = await self.recorded()
+        result: VerifyResult = await self.run_and_seal()
         return result
 
-    async def outcome(self) -> VerifyResult:
-        due = await self.take(DueVerifications)
+    async def run_steps(self) -> VerifyResult:
+        due = await self.run_next_step(DueVerifications)
         self.task = replace(self.task, due=due)
-        return await self.take(VerifyResult)
+        return await self.run_next_step(VerifyResult)
 
     @workflow.query
     def progress(self) -> OperationProgress:
-        return self.where()
+        return self.build_progress()

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from activities.cluster.queries import ask_all
 from activities.cluster.survey import ClusterSurveyor
+from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.cluster.control_plane import is_kubelet_starting
@@ -132,7 +133,7 @@ class RestoreSurveyor(ClusterSurveyor):
             if why := self._unopened(store, manifest.bundle.key, identities):
                 raise Refusal(
                     f"the bundle of {manifest.id} cannot be opened: {why}; nothing was changed",
-                    next=f"quorate keys ls {request.cluster}",
+                    next=advise("keys ls", request.cluster),
                 )
         return seen, manifest
 
@@ -242,7 +243,7 @@ def explain_archived(store: ObjectStore, key: str) -> str:
     try:
         next(store.get(key), b"")
     except Archived as error:
-        return f"{error} (`{error.next}`)"
+        return f"{error} (`{error.advice}`)"
     except QuorateError:
         return ""
     return ""

@@ -13,6 +13,7 @@ from activities.cluster.queries import PARALLEL, ask_all, try_asking
 from activities.cluster.survey import ClusterSurveyor
 from activities.cluster.tunnels import ForwardedApis
 from activities.cluster.upgrade_survey import survey_upgrade
+from quorate.advice import advise
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import MemberOptions, MembershipOptions, UpgradeOptions
@@ -22,9 +23,11 @@ from quorate.etcd.members import HashKV, build_etcd_target
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.inventory.machines import Member
 from quorate.node.certificates import normalize_address
-from quorate.node.flag_edit import build_settings_listing, parse_file_listing
-from quorate.node.probe import Probe, build_process_probe
+from quorate.node.file_listing import parse_file_listing
+from quorate.node.flag_edit import build_settings_listing
+from quorate.node.probe import Probe
 from quorate.node.speed_test import RoundTrips, build_network_test, parse_network_test
+from quorate.node.supervised_processes import build_process_probe
 from quorate.ports import ApiServerClient, EtcdClients, ReleaseFiles, RemoteNodes
 from quorate.remote.command import Command, build_node, list_machines
 from quorate.rolling.address_gates import AddressContext
@@ -200,7 +203,7 @@ class RollingSurveyor:
                     return ask(api)
             except Unreachable as error:
                 errors.append(str(error))
-        raise Unreachable(f"no API server answers: {'; '.join(errors)}", next=f"quorate doctor {request.cluster}")
+        raise Unreachable(f"no API server answers: {'; '.join(errors)}", next=advise("doctor", request.cluster))
 
 
 def find_former_url(request: OperationRequest, seen: ClusterState, member: Member) -> str:

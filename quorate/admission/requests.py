@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import TypeVar
 
+from quorate.advice import advise
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan
@@ -36,8 +37,8 @@ def admit_request(request: R, inventory: Inventory) -> R:
     """Return the request with the settings of `inventory`. OtherInventory names the fields that differ."""
     check_request_names(request, inventory)
     own = rebuild_request(request, inventory)
-    asked_fields, own_fields = read_compared_fields(request), read_compared_fields(own)
-    if differing := [name for name, value in asked_fields.items() if own_fields.get(name, value) != value]:
+    requested_fields, own_fields = read_compared_fields(request), read_compared_fields(own)
+    if differing := [name for name, value in requested_fields.items() if own_fields.get(name, value) != value]:
         raise OtherInventory(
             f"the request differs from the daemon's inventory in {', '.join(differing)} of {request.cluster}"
         )
@@ -56,15 +57,15 @@ def admit_restore(
     return admit_request(request, inventory)
 
 
-def admit_adoption(request: OperationRequest, found: AdoptedOperation, inventory: Inventory) -> OperationRequest:
-    """Continue the operation that the daemon has `found` on the nodes. Its plan stays as it was approved."""
-    if found.plan.operation != request.operation:
+def admit_adoption(request: OperationRequest, adopted: AdoptedOperation, inventory: Inventory) -> OperationRequest:
+    """Continue the operation that the daemon has found on the nodes. Its plan stays as it was approved."""
+    if adopted.plan.operation != request.operation:
         raise Refusal(
-            f"the nodes of {request.cluster} are claimed by {found.plan.operation}, not by {request.operation}",
-            next=f"quorate adopt {request.cluster}",
+            f"the nodes of {request.cluster} are claimed by {adopted.plan.operation}, not by {request.operation}",
+            next=advise("adopt", request.cluster),
         )
     own = rebuild_planned_request(request, inventory)
-    return replace(own, adopted=found, store=found.plan.chosen.store)
+    return replace(own, adopted=adopted, store=adopted.plan.chosen.store)
 
 
 def check_request_names(request: AnyRequest, inventory: Inventory) -> None:
@@ -86,9 +87,9 @@ def rebuild_request(request: AnyRequest, inventory: Inventory) -> AnyRequest:
         case OperationRequest():
             return rebuild_planned_request(request, inventory)
         case BackupRequest():
-            known = request.member in {each.name for each in inventory.cluster(cluster).members}
+            is_member = request.member in {each.name for each in inventory.cluster(cluster).members}
             own = build_backup_request(inventory, cluster, operation, actor, accepted=request.accepted)
-            return replace(own, member=request.member if known else "")
+            return replace(own, member=request.member if is_member else "")
         case VerifyRequest():
             verify = replace(build_verify_request(inventory, cluster, operation, actor), store=store)
             return verify if request.verify_within_s else replace(verify, verify_within_s=0.0)
@@ -126,33 +127,35 @@ def rebuild_planned_request(request: OperationRequest, inventory: Inventory) -> 
     return replace(own, shown=shown, approved=shown.digest())
 
 
-def find_own_store(inventory: Inventory, cluster: str, asked: Store) -> Store:
-    """Return the cluster's store at the place of `asked`, or else its primary one."""
+def find_own_store(inventory: Inventory, cluster: str, requested: Store) -> Store:
+    """Return the cluster's store at the place of `requested`, or else its primary one."""
     stores = [inventory.stores[name] for name in inventory.cluster(cluster).backup.stores]
-    return next((each for each in stores if each.place == asked.place), stores[0])
+    return next((each for each in stores if each.place == requested.place), stores[0])
 
 
-def use_own_references(plan: ApprovedPlan, asked: Cluster, own: Cluster) -> ApprovedPlan:
+def use_own_references(plan: ApprovedPlan, requested: Cluster, own: Cluster) -> ApprovedPlan:
     """Put the daemon's SSH settings and credentials into a plan that a person has confirmed with their own."""
-    asked_login, own_login = (build_etcd_target(each, each.members[0]) for each in (asked, own))
+    requested_login, own_login = (build_etcd_target(each, each.members[0]) for each in (requested, own))
 
     def convert_share(share: NodePlan) -> NodePlan:
         address = share.target
-        asked_target, own_target = (
+        requested_target, own_target = (
             replace(each, name=address.name, url=address.url, dial=address.dial, through=address.through)
-            for each in (asked_login, own_login)
+            for each in (requested_login, own_login)
         )
-        asked_ssh, own_ssh = (find_node_ssh(each, share.node.name) for each in (asked, own))
-        node = replace(share.node, ssh=replace_if_equal(share.node.ssh, asked_ssh, own_ssh))
-        return replace(share, node=node, target=replace_if_equal(share.target, asked_target, own_target))
+        requested_ssh, own_ssh = (find_node_ssh(each, share.node.name) for each in (requested, own))
+        node = replace(share.node, ssh=replace_if_equal(share.node.ssh, requested_ssh, own_ssh))
+        return replace(share, node=node, target=replace_if_equal(share.target, requested_target, own_target))
 
     identities = plan.snapshot.identities and own.backup.identities
-    asked_config, own_config = (each.kubernetes.kubeconfig if each.kubernetes else "" for each in (asked, own))
+    requested_config, own_config = (
+        each.kubernetes.kubeconfig if each.kubernetes else "" for each in (requested, own)
+    )
     return replace(
         plan,
         shares=tuple(map(convert_share, plan.shares)),
         snapshot=replace(plan.snapshot, identities=identities),
-        kubeconfig=replace_if_equal(plan.kubeconfig, asked_config, own_config),
+        kubeconfig=replace_if_equal(plan.kubeconfig, requested_config, own_config),
     )
 
 

@@ -65,28 +65,28 @@ def format_expiry(until: float) -> str:
     return datetime.fromtimestamp(int(until), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def judge_approval(case: ApprovalCheck, signature: SshSignature | None, now: float) -> ApprovalVerdict:
-    """Judge an approval. `signature` has already been verified over the message of this `case`."""
-    name, key = case.approval.actor, ""
-    if case.awaiting.signers:
+def judge_approval(check: ApprovalCheck, signature: SshSignature | None, now: float) -> ApprovalVerdict:
+    """Judge an approval. `signature` has already been verified over the message of this `check`."""
+    name, key = check.approval.actor, ""
+    if check.awaiting.signers:
         if signature is None:
             return ApprovalVerdict(
-                name, f"it is not signed; this cluster needs an approval signed by {format_signers(case.awaiting)}"
+                name, f"it is not signed; this cluster needs an approval signed by {format_signers(check.awaiting)}"
             )
         key = format_fingerprint(signature.key)
-        holder = next((each.name for each in case.awaiting.signers if each.key == signature.key), "")
+        holder = next((each.name for each in check.awaiting.signers if each.key == signature.key), "")
         if not holder:
             return ApprovalVerdict(
-                name, f"it is signed with {key}, which is not a key of {format_signers(case.awaiting)}", key
+                name, f"it is signed with {key}, which is not a key of {format_signers(check.awaiting)}", key
             )
         name = holder
-    approval = replace(case.approval, actor=name)
-    if now >= case.awaiting.until:
+    approval = replace(check.approval, actor=name)
+    if now >= check.awaiting.until:
         return ApprovalVerdict(
-            name, f"it arrived after the approval expired at {format_expiry(case.awaiting.until)}", key
+            name, f"it arrived after the approval expired at {format_expiry(check.awaiting.until)}", key
         )
     return ApprovalVerdict(
-        name, find_approval_refusal(approval, case.awaiting), key, unproved=not key and name != case.requester
+        name, find_approval_refusal(approval, check.awaiting), key, unproved=not key and name != check.requester
     )
 
 

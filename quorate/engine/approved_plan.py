@@ -16,7 +16,7 @@ from quorate.node.data_directory import DataDir, NodeClaim
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.node.member_join import JoiningEtcd
 from quorate.node.stored_tool import StoredTool
-from quorate.node.systemd import SupervisedProcess
+from quorate.node.supervised_processes import SupervisedProcess
 from quorate.node.text_search import TextSearch
 from quorate.remote.command import Node
 from quorate.ssh_signatures import Signer
@@ -185,9 +185,9 @@ class ApprovedPlan:
     bundle: BundleRef | None = None  # the bundle of `snapshot`, if its files are laid
 
     def digest(self) -> str:
-        return hashlib.sha256(canonical_json(self.covered()).encode()).hexdigest()
+        return hashlib.sha256(canonical_json(self.dump_approved_fields()).encode()).hexdigest()
 
-    def covered(self) -> dict[str, Any]:
+    def dump_approved_fields(self) -> dict[str, Any]:
         """Return everything that is approved as plain data."""
         data = drop_empty_fields(asdict(self), ADDED_TO_CHOSEN)
         data["store"] = self.store.url

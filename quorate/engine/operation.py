@@ -11,7 +11,14 @@ from typing_extensions import TypeVar  # that of Python 3.11 has no default
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.comparison.descriptions import Regression
 from quorate.engine.approved_plan import ApprovedPlan
-from quorate.engine.options import OPTIONS_BY_RUNBOOK, CertificateOptions, Options, UpgradeTarget, build_options
+from quorate.engine.options import (
+    OPTIONS_BY_RUNBOOK,
+    CertificateOptions,
+    Options,
+    OptionsT,
+    UpgradeTarget,
+    build_options,
+)
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.machines import Authority
@@ -134,8 +141,8 @@ OperationRequest.__pydantic_serializer__ = SchemaSerializer(
 
 
 def build_operation_request(
-    inventory: Inventory, cluster: str, options: Options, *, operation: str, actor: str, takes_backup: bool = False
-) -> OperationRequest:
+    inventory: Inventory, cluster: str, options: OptionsT, *, operation: str, actor: str, takes_backup: bool = False
+) -> OperationRequest[OptionsT]:
     """Build a request from the inventory, for commands, remedies, schedules and drills alike."""
     settings = inventory.cluster(cluster)
     backup = build_backup_request(inventory, cluster, "", actor) if takes_backup else None
@@ -143,7 +150,7 @@ def build_operation_request(
     return apply_authority(OperationRequest(operation, cluster, settings, store, actor, options, backup=backup))
 
 
-def apply_authority(request: OperationRequest) -> OperationRequest:
+def apply_authority(request: OperationRequest[OptionsT]) -> OperationRequest[OptionsT]:
     """Put the authority that a person has named, if any, into the settings. Every step reads it there."""
     if not isinstance(request.options, CertificateOptions) or request.options.authority is None:
         return request

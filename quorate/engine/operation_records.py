@@ -16,7 +16,7 @@ from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome
 from quorate.errors import Archived
-from quorate.inventory.stores import Store as StoreSettings
+from quorate.inventory.stores import Store
 from quorate.operation_ids import parse_operation_time
 from quorate.ports import ObjectStore
 
@@ -38,7 +38,7 @@ class RecordFile:
 
     operation: str
     cluster: str
-    store: StoreSettings
+    store: Store
     name: str  # plan.json | outcome.json | outcome-TURN.json after a takeover at that turn
     text: str
 
@@ -77,12 +77,12 @@ def load_lineages(
 def read_record(store: ObjectStore, key: str) -> dict[str, Any] | None:
     """Read a record; empty if the store has archived it, None if it is no JSON object with fields."""
     try:
-        found = json.loads(b"".join(store.get(key)))
+        record = json.loads(b"".join(store.get(key)))
     except Archived:
         return {}
     except (ValueError, RecursionError):
         return None
-    return found if found and isinstance(found, dict) else None
+    return record if record and isinstance(record, dict) else None
 
 
 def find_used_snapshots(store: ObjectStore, cluster: str) -> dict[str, str]:
@@ -94,19 +94,19 @@ def find_used_snapshots(store: ObjectStore, cluster: str) -> dict[str, str]:
     files: dict[str, list[str]] = {}
     for each in store.ls(f"{cluster}/operations/restore-"):
         files.setdefault(each.key.split("/")[2], []).append(each.key)
-    found = {}
+    snapshots = {}
     for operation, keys in files.items():
         plan = f"{get_record_directory(cluster, operation)}/plan.json"
         if plan not in keys or any(_has_ended(read_record(store, key)) for key in keys if OUTCOME_KEY.search(key)):
             continue
-        match planned := read_record(store, plan):
+        match plan_record := read_record(store, plan):
             case {"chosen": {"snapshot": {"id": str(snapshot)}}}:
-                found[snapshot] = operation
-            case _ if planned != {} and (began := _find_start_time(operation)) is not None:
+                snapshots[snapshot] = operation
+            case _ if plan_record != {} and (started_at := _find_start_time(operation)) is not None:
                 for manifest in load_manifests(store, cluster):
-                    if manifest.created_at.timestamp() <= began + PLANNING_S:
-                        found.setdefault(manifest.id, f"{operation} has a damaged plan.json and possibly")
-    return found
+                    if manifest.created_at.timestamp() <= started_at + PLANNING_S:
+                        snapshots.setdefault(manifest.id, f"{operation} has a damaged plan.json and possibly")
+    return snapshots
 
 
 def find_published_snapshots(store: ObjectStore, cluster: str, since: float, until: float) -> dict[str, str]:
@@ -115,13 +115,13 @@ def find_published_snapshots(store: ObjectStore, cluster: str, since: float, unt
     A damaged record is skipped, like one that has expired. It could only keep a directory that has lost its manifest,
     which no restore can choose.
     """
-    found = {}
+    snapshots = {}
     for each in store.ls(f"{cluster}/operations/backup-"):
-        began = _find_start_time(each.key.split("/")[2])
-        if OUTCOME_KEY.search(each.key) and began is not None and since <= began <= until:
+        started_at = _find_start_time(each.key.split("/")[2])
+        if OUTCOME_KEY.search(each.key) and started_at is not None and since <= started_at <= until:
             outcome = read_record(store, each.key) or {}
-            found[str(outcome.get("snapshot", ""))] = str(outcome.get("operation", ""))
-    return found
+            snapshots[str(outcome.get("snapshot", ""))] = str(outcome.get("operation", ""))
+    return snapshots
 
 
 def _find_start_time(operation: str) -> float | None:
@@ -142,5 +142,5 @@ def _build_lineage(result: OperationResult) -> Lineage | None:
     """Take the cluster ids of a restore. One aborted after etcd was verified counts too: its cluster runs on."""
     if result.outcome not in {Outcome.RESTORED, Outcome.HELD} or not result.cluster_id:
         return None
-    served = result.served_revision or (result.revision if result.outcome == Outcome.RESTORED else 0)
-    return Lineage(result.operation, result.previous_cluster_id, result.cluster_id, served, result.revision)
+    served_revision = result.served_revision or (result.revision if result.outcome == Outcome.RESTORED else 0)
+    return Lineage(result.operation, result.previous_cluster_id, result.cluster_id, served_revision, result.revision)

@@ -4,7 +4,7 @@ Each option travels in the field of `RequestPayload` that has its name.
 """
 
 from dataclasses import dataclass, fields
-from typing import Any
+from typing import Any, TypeVar
 
 from quorate.backup.catalogue import LATEST
 from quorate.inventory.machines import Authority
@@ -16,6 +16,7 @@ class Options:
 
 
 NO_OPTIONS = Options()
+OptionsT = TypeVar("OptionsT", bound=Options)
 
 
 @dataclass(frozen=True, slots=True)

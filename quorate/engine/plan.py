@@ -32,9 +32,9 @@ class Gate:
 
 def split_gates(gates: Iterable[Gate], overrides: Collection[str]) -> tuple[tuple[Gate, ...], tuple[Gate, ...]]:
     """Return the gates that refuse, and those that a person has overridden."""
-    found = tuple(gates)
-    refusals = tuple(gate for gate in found if gate.id not in overrides or not gate.overridable)
-    return refusals, tuple(gate for gate in found if gate not in refusals)
+    all_gates = tuple(gates)
+    refusals = tuple(gate for gate in all_gates if gate.id not in overrides or not gate.overridable)
+    return refusals, tuple(gate for gate in all_gates if gate not in refusals)
 
 
 NO_LOSS = "nothing"
@@ -115,89 +115,93 @@ class Plan:
 
     @property
     def initial_cluster(self) -> str:
-        return ",".join(f"{s.member}={u}" for s in self.chosen.shares for u in s.peer_urls)
+        return ",".join(f"{share.member}={url}" for share in self.chosen.shares for url in share.peer_urls)
 
-    def tasks(self, step: Step, turn: int, actor: str) -> tuple[NodeStepInput | ClusterStepInput, ...]:
+    def build_step_inputs(self, step: Step, turn: int, actor: str) -> tuple[NodeStepInput | ClusterStepInput, ...]:
         """Return one input for every node of the step, or a single one for a cluster step."""
         if step.place == "cluster":
-            return (self._cluster_task(step, turn, actor),)
-        control = step.roles == "control-plane"
-        shares = [share for share in self.chosen.shares if share.control or not control]
+            return (self._build_cluster_input(step, turn, actor),)
+        is_control_plane = step.roles == "control-plane"
+        shares = [share for share in self.chosen.shares if share.control or not is_control_plane]
         if step.place == "member":
             shares = [
                 share for share in shares if self.chosen.replaced and share.member == self.chosen.replaced.member
             ]
-        if name := step.member or ((one := self._one(step)) and one.member):
+        if name := step.member or ((source := self._get_source(step)) and source.member):
             shares = [share for share in shares if share.member == name]
-        return tuple(self._node_task(step, turn, actor, share) for share in shares)
+        return tuple(self._build_node_input(step, turn, actor, share) for share in shares)
 
-    def begun(self, step: Step) -> tuple[Step, ...]:
+    def list_steps_through(self, step: Step) -> tuple[Step, ...]:
         """Return the steps up to and including this one."""
         steps = self.chosen.steps
         return steps[: steps.index(step) + 1]
 
-    def committed(self, step: Step) -> bool:
+    def is_committed_before(self, step: Step) -> bool:
         """Tell whether the point of no return lies before this step."""
-        return any(each.commits for each in self.begun(step)[:-1])
+        return any(each.commits for each in self.list_steps_through(step)[:-1])
 
-    def choices(self, step: Step) -> tuple[HoldChoice, ...]:
+    def list_hold_choices(self, step: Step) -> tuple[HoldChoice, ...]:
         """List the choices at a hold. Empty before the point of no return: the operation is undone without asking."""
-        if not any(each.commits for each in self.begun(step)):
+        if not any(each.commits for each in self.list_steps_through(step)):
             return ()
         skip = (HoldChoice.SKIP,) if step.may_skip else ()
-        rollback = () if self.no_rollback(step) else (HoldChoice.ROLLBACK,)
+        rollback = () if self.explain_no_rollback(step) else (HoldChoice.ROLLBACK,)
         return (HoldChoice.RETRY, *skip, *rollback, HoldChoice.ABORT)
 
-    def no_rollback(self, step: Step) -> str:
+    def explain_no_rollback(self, step: Step) -> str:
         """Return why a hold at this step cannot be rolled back; "" if it can, since no client can have written."""
         if self.chosen.replaced:
             return "no rollback: a removed member cannot rejoin under its old id, only as a new member"
-        if any(each.verb == "nodes.settle" for each in self.begun(step)):
+        if any(each.verb == "nodes.settle" for each in self.list_steps_through(step)):
             return "no rollback: the list of the files that were restored is already removed"
         if not self.moves_data:
             return self._describe_lasting_steps(step)
-        closed = [each for each in self.chosen.steps if each.admits and each not in self.begun(step)]
-        if not closed:
+        later_admissions = [
+            each for each in self.chosen.steps if each.admits and each not in self.list_steps_through(step)
+        ]
+        if not later_admissions:
             return (
                 "a rollback is no longer possible, since clients may have written. To return to the previous "
                 f"data, and lose what was written since: `quorate abort {self.operation}`, then `quorate plan "
                 f"restore {self.chosen.cluster} --from-kept {self.operation}`; decide there whether to override "
                 "its gate `claimed`"
             )
-        open_to_all = [share.node.name for share in self.chosen.shares if not share.clients.firewall]
-        if open_to_all:
+        unprotected_nodes = [share.node.name for share in self.chosen.shares if not share.clients.firewall]
+        if unprotected_nodes:
             return (
-                f"no rollback: {', '.join(open_to_all)} cannot block clients, which may have written to the "
+                f"no rollback: {', '.join(unprotected_nodes)} cannot block clients, which may have written to the "
                 "restored data"
             )
         return ""
 
     def _describe_lasting_steps(self, step: Step) -> str:
         """Name the steps of rolling work that have no undo. Other runbooks that move no data can be rolled back."""
-        lasting = [each.key for each in self.begun(step) if self.members and each.commits and not each.undo]
+        lasting_steps = [
+            each.key for each in self.list_steps_through(step) if self.members and each.commits and not each.undo
+        ]
         skip = "; `skip` leaves a step out" if step.may_skip else ""
-        return f"no rollback: {', '.join(lasting)} cannot be undone{skip}" if lasting else ""
+        return f"no rollback: {', '.join(lasting_steps)} cannot be undone{skip}" if lasting_steps else ""
 
-    def final(self, step: Step) -> bool:
+    def is_final(self, step: Step) -> bool:
         """Tell whether a failure of this step, or of a later one, can no longer be rolled back."""
-        return bool(self.choices(step) and self.no_rollback(step))
+        return bool(self.list_hold_choices(step) and self.explain_no_rollback(step))
 
-    def undoing(self, begun: tuple[Step, ...], *, kept: bool = False) -> tuple[Step, ...]:
+    def list_steps_to_undo(self, begun_steps: tuple[Step, ...], *, kept: bool = False) -> tuple[Step, ...]:
         """Return the steps to undo, the last first.
 
         `kept` means that etcd may have been started on the staged data.
         """
-        started = kept or any(step.commits for step in begun)
-        return tuple(step for step in reversed(begun) if step.undo and not (started and step.keeps))
+        has_started = kept or any(step.commits for step in begun_steps)
+        return tuple(step for step in reversed(begun_steps) if step.undo and not (has_started and step.keeps))
 
-    def at(self, key: str) -> Step:
+    def get_step(self, key: str) -> Step:
         return next(step for step in self.chosen.steps if step.key == key)
 
-    def rest(self, step: Step) -> tuple[Step, ...]:
+    def list_steps_from(self, step: Step) -> tuple[Step, ...]:
         """Return this step and all later ones."""
         return self.chosen.steps[self.chosen.steps.index(step) :]
 
-    def _one(self, step: Step) -> MemberSource | None:
+    def _get_source(self, step: Step) -> MemberSource | None:
         """Return the member that a step is about, if it is about only one."""
         return {"source": self.chosen.source, "rehearsal": self.chosen.rehearsal}.get(step.place)
 
@@ -207,7 +211,7 @@ class Plan:
             return MemberReplacement(step.member, "", step.detail.joiner)
         return self.chosen.replaced if step.place == "member" else None
 
-    def _node_task(self, step: Step, turn: int, actor: str, share: NodePlan) -> NodeStepInput:
+    def _build_node_input(self, step: Step, turn: int, actor: str, share: NodePlan) -> NodeStepInput:
         return NodeStepInput(
             operation=self.operation,
             turn=turn,
@@ -221,14 +225,14 @@ class Plan:
             token=self.token,
             bump=self.chosen.bump,
             patience_s=step.patience_s,
-            source=self._one(step),
+            source=self._get_source(step),
             absent=self.chosen.absent if step.key in {"shut-out", "check"} else None,
             replaced=self._get_joining(step),
             size_bytes=self.size_bytes,
             bundle=self.chosen.bundle,
         )
 
-    def _cluster_task(self, step: Step, turn: int, actor: str) -> ClusterStepInput:
+    def _build_cluster_input(self, step: Step, turn: int, actor: str) -> ClusterStepInput:
         return ClusterStepInput(
             operation=self.operation,
             turn=turn,

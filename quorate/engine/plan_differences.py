@@ -9,17 +9,21 @@ from quorate.engine.plan import Plan
 VALUE_LENGTH_MAX = 120
 
 
-def compare_plans(approved: ApprovedPlan, now: ApprovedPlan) -> tuple[str, ...]:
+def compare_plans(approved: ApprovedPlan, current: ApprovedPlan) -> tuple[str, ...]:
     """Describe every difference in what the digest covers; empty for equal digests."""
-    return tuple(_compare_values("", name_plan_parts(approved.covered()), name_plan_parts(now.covered())))
+    return tuple(
+        _compare_values(
+            "", name_plan_parts(approved.dump_approved_fields()), name_plan_parts(current.dump_approved_fields())
+        )
+    )
 
 
-def name_plan_parts(covered: dict[str, Any]) -> dict[str, Any]:
+def name_plan_parts(fields: dict[str, Any]) -> dict[str, Any]:
     """Key the parts by names that people know: a node by its member, a step by its key, a snapshot by its id."""
-    out = {_format_key(key): value for key, value in covered.items() if key not in {"shares", "steps"}}
-    out |= {f"node {share['member']}": share for share in covered["shares"]}
-    out |= {f"step {step['key']}": {**step, "number": n} for n, step in enumerate(covered["steps"], 1)}
-    return out
+    parts = {_format_key(key): value for key, value in fields.items() if key not in {"shares", "steps"}}
+    parts |= {f"node {share['member']}": share for share in fields["shares"]}
+    parts |= {f"step {step['key']}": {**step, "number": n} for n, step in enumerate(fields["steps"], 1)}
+    return parts
 
 
 def _compare_values(path: str, old: Any, new: Any) -> Iterator[str]:
@@ -27,8 +31,8 @@ def _compare_values(path: str, old: Any, new: Any) -> Iterator[str]:
     if old == new:
         return
     if isinstance(old, dict) and isinstance(new, dict):
-        whole = "id" in old and old.get("id") != new.get("id")  # another object: all its fields differ
-        for key in ("id",) if whole else dict.fromkeys((*old, *new)):
+        is_other_object = "id" in old and old.get("id") != new.get("id")  # another object: all its fields differ
+        for key in ("id",) if is_other_object else dict.fromkeys((*old, *new)):
             yield from _compare_values(f"{path} {_format_key(key)}".strip(), old.get(key), new.get(key))
     elif isinstance(old, dict) or isinstance(new, dict):
         yield f"{path}: {'no longer exists' if new is None else 'did not exist'}"
@@ -38,8 +42,8 @@ def _compare_values(path: str, old: Any, new: Any) -> Iterator[str]:
 
 def _index_by_name(value: Any, other: Any) -> Any:
     """Index a list of named objects by their names. An empty list is treated like the other side's list."""
-    alike = [*value, *other] if isinstance(value, list) and isinstance(other, list) else value
-    if not isinstance(alike, list) or not alike or not all(isinstance(each, dict) for each in alike):
+    items = [*value, *other] if isinstance(value, list) and isinstance(other, list) else value
+    if not isinstance(items, list) or not items or not all(isinstance(each, dict) for each in items):
         return value
     names = [str(each.get("role") or each.get("name")) for each in value]
     return dict(zip(names if len(set(names)) == len(names) else map(str, range(len(value))), value, strict=False))
@@ -56,8 +60,12 @@ def _format_value(value: Any) -> str:
     return text if len(text) <= VALUE_LENGTH_MAX else f"{text[:VALUE_LENGTH_MAX]}…"
 
 
-def find_void_reason(approved: Plan, now: Plan) -> str:
+def find_void_reason(approved: Plan, current: Plan) -> str:
     """Return why an approval no longer holds, or "": the plan has changed, or a gate now refuses it."""
-    found = compare_plans(approved.chosen, now.chosen)
-    shut = [f"gate {gate.id}: {gate.evidence}" for gate in now.refusals]
-    return f"the cluster has changed since the approval: {'; '.join((*found, *shut))}" if found or shut else ""
+    differences = compare_plans(approved.chosen, current.chosen)
+    refusals = [f"gate {gate.id}: {gate.evidence}" for gate in current.refusals]
+    return (
+        f"the cluster has changed since the approval: {'; '.join((*differences, *refusals))}"
+        if differences or refusals
+        else ""
+    )

@@ -75,8 +75,8 @@ class RecoveryTimes:
 
     def reached(self) -> tuple[tuple[str, float], ...]:
         """List the times that were reached by name, in order of time."""
-        named = ((each.name, getattr(self, each.name)) for each in fields(self))
-        return tuple(sorted(((name, at) for name, at in named if at is not None), key=lambda pair: pair[1]))
+        times = ((each.name, getattr(self, each.name)) for each in fields(self))
+        return tuple(sorted(((name, at) for name, at in times if at is not None), key=lambda pair: pair[1]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,10 +91,6 @@ class OutageGap:
     since: float
     until: float | None = None
     why: str = ""
-
-    @property
-    def span_s(self) -> float | None:
-        return compute_elapsed_s(self.since, self.until)
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,21 +120,21 @@ class ProbeResult:
         """
         if not any(each.made for each in self.tries if (each.surface, each.verb) == (surface, verb)):
             return None
-        own = [gap for gap in self._of(surface, verb) if (gap.until or since) >= since]
-        if any(gap.until is None for gap in own):
+        gaps = [gap for gap in self._list_gaps(surface, verb) if (gap.until or since) >= since]
+        if any(gap.until is None for gap in gaps):
             return None
-        return max((gap.until or since for gap in own), default=since)
+        return max((gap.until or since for gap in gaps), default=since)
 
     def longest_s(self, surface: ProbeSurface, verb: ProbeVerb) -> float:
         """Return the longest time without an answer.
 
         An open gap lasts until the probe's end; a slow success counts too.
         """
-        own = ((gap.until or self.ended) - gap.since for gap in self._of(surface, verb))
-        waited = (each.slowest_s for each in self.tries if (each.surface, each.verb) == (surface, verb))
-        return max((*own, *waited), default=0.0)
+        gaps_s = ((gap.until or self.ended) - gap.since for gap in self._list_gaps(surface, verb))
+        waits_s = (each.slowest_s for each in self.tries if (each.surface, each.verb) == (surface, verb))
+        return max((*gaps_s, *waits_s), default=0.0)
 
-    def _of(self, surface: ProbeSurface, verb: ProbeVerb) -> tuple[OutageGap, ...]:
+    def _list_gaps(self, surface: ProbeSurface, verb: ProbeVerb) -> tuple[OutageGap, ...]:
         return tuple(gap for gap in self.gaps if (gap.surface, gap.verb) == (surface, verb))
 
 

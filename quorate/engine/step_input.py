@@ -18,7 +18,7 @@ from quorate.node.leftovers import LeftoverRemoval, list_live_paths
 from quorate.node.member_join import MemberJoin
 from quorate.node.missing_files import MissingFiles
 from quorate.node.restore_tool import IMAGE_ETCD, ImagePrograms, UploadedTool
-from quorate.node.systemd import NodeServices
+from quorate.node.supervised_processes import NodeServices
 from quorate.node.temporary_etcd import DataReplay
 
 

@@ -117,7 +117,7 @@ def check_nodes_reachable(cluster: Cluster, seen: ClusterState, origin: RestoreO
 
 def check_causes_removed(cluster: Cluster, seen: ClusterState) -> str:
     """Refuse while a cause of the outage remains. It would keep the restored cluster down too."""
-    return "; ".join(f"{each} (`{each.remedy}`)" for each in find_outage_causes(cluster, seen))
+    return "; ".join(f"{each} (`{each.advice}`)" for each in find_outage_causes(cluster, seen))
 
 
 def check_configuration(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:

@@ -7,6 +7,7 @@ that of any stopped member, and it is restored under new ids with a revision abo
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from quorate.advice import advise
 from quorate.cluster.data_source import REPLAY, MemberHoldings, MemberSource
 from quorate.cluster.history import find_furthest_data, find_newcomers, read_disk_data
 from quorate.cluster.revision_loss import count_revisions_since
@@ -67,14 +68,14 @@ def choose_kept_data(
     if name and name not in there:
         raise BadInput(
             f"{name} has no data kept by {operation}; {_describe_holders(operation, there)}",
-            next=_format_tidy_command(cluster),
+            next=advise("tidy", cluster),
         )
     if not reaches or (name and name not in reaches):
         why = "; ".join(f"{each}: {seen.disks[each]}" for each in sorted(there) if each in seen.disks)
-        said = (
+        reason = (
             f"none of the kept write-ahead logs can be read ({why})" if there else _describe_holders(operation, there)
         )
-        raise BadInput(f"no data kept by {operation} can be restored: {said}", next=_format_tidy_command(cluster))
+        raise BadInput(f"no data kept by {operation} can be restored: {reason}", next=advise("tidy", cluster))
     best = name or _choose_furthest(seen, reaches)
     member = next(each for each in settings.members if each.name == best)
     node, found = seen.reachable[best], there[best]
@@ -107,7 +108,3 @@ def describe_kept_data_losses(source: MemberSource, seen: ClusterState) -> Itera
 
 def _describe_holders(operation: str, there: dict[str, KeptData]) -> str:
     return f"it is on {', '.join(sorted(there))}" if there else f"no node has data of {operation}"
-
-
-def _format_tidy_command(cluster: str) -> str:
-    return f"quorate tidy {cluster}"

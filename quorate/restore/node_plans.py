@@ -16,10 +16,13 @@ from quorate.node.controller_leases import list_leader_elections
 from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.etcd_servers_flag import find_listed_urls
 from quorate.node.probe import NodeState, UnitState
-from quorate.node.processes import KUBELET_UNIT
+from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
-from quorate.node.static_pod import FROZEN_STATE, StaticPod
-from quorate.node.systemd import SupervisedProcess, SystemdUnit
+from quorate.node.supervised_processes import (
+    SupervisedProcess,
+    get_etcd_process,
+    get_process_kind,
+)
 from quorate.node.temporary_etcd import TemporaryEtcd
 from quorate.remote.command import build_node
 
@@ -118,9 +121,8 @@ def build_supervised_process(
     before = seen.units.get(each.process, UnitState(each.process)).state
     if before == "active" and not quorum:
         before = "activating"
-    kind = StaticPod if each.manifest else SystemdUnit
-    made = kind(role, each.process, listens, each.grace_s, before)
-    return replace(made, before=FROZEN_STATE) if made.frozen(seen) else made
+    process = get_process_kind(each.process)(role, each.process, listens, each.grace_s, before)
+    return replace(process, before=FROZEN_STATE) if process.frozen(seen) else process
 
 
 def build_client_firewall(
@@ -130,8 +132,9 @@ def build_client_firewall(
 
     A static pod has no unit, so the kubelet's unit loads the rule at boot.
     """
+    etcd = get_etcd_process(settings)
     return ClientFirewall(
-        get_etcd_unit(settings), listens, firewall, loaded_by_unit=not settings.etcd.manifest, lets_in=lets_in
+        etcd.starting_unit, listens, firewall, loaded_by_unit=not etcd.is_run_by_kubelet, lets_in=lets_in
     )
 
 
@@ -140,11 +143,6 @@ def list_verifier_addresses(member: Member, whole: ClusterState, seen: NodeState
     if member.name not in whole.unforwarded:
         return ()
     return tuple(sorted(whole.us or {seen.signs.us} - {""}))
-
-
-def get_etcd_unit(settings: Cluster) -> str:
-    """Return the unit that starts etcd on a node."""
-    return KUBELET_UNIT if settings.etcd.manifest else settings.etcd.process
 
 
 def list_client_ports(member: Member, unit: UnitState) -> tuple[int, ...]:

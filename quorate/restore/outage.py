@@ -7,7 +7,7 @@ from pydantic import TypeAdapter
 
 from quorate.converge import ActRun, Receipt
 from quorate.etcd.key_differences import KeyDifference
-from quorate.node.systemd import is_stop_command
+from quorate.node.supervised_processes import is_stop_command
 from quorate.text.age import format_age
 
 DIFFERENCES_ADAPTER: TypeAdapter[tuple[KeyDifference, ...]] = TypeAdapter(tuple[KeyDifference, ...])

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from quorate.advice import advise
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
@@ -56,7 +57,7 @@ def leave_out_removed(
     if request.options.from_member in gone:
         raise BadInput(
             f"{request.options.from_member} was removed from {request.cluster}, so its data is not the cluster's",
-            next=f"quorate inspect {request.cluster}",
+            next=advise("inspect", request.cluster),
         )
     options = replace(
         request.options,

@@ -4,8 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from quorate.cluster import history
-from quorate.cluster.control_plane import describe_duplicate_manifests as manifests_told
-from quorate.cluster.control_plane import find_duplicate_manifests
+from quorate.cluster.control_plane import describe_duplicate_manifests, find_duplicate_manifests
 from quorate.cluster.deleted_data import find_ending_members, is_data_deleted
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.outage_causes import find_outage_causes
@@ -232,7 +231,7 @@ def check_all_nodes_reachable(aim: ReplaceContext) -> str:
 
 def check_member_causes_removed(aim: ReplaceContext) -> str:
     mine = (each for each in find_outage_causes(aim.settings, aim.seen) if each.member == aim.name)
-    return "; ".join(f"{each} (`{each.remedy}`)" for each in mine)
+    return "; ".join(f"{each} (`{each.advice}`)" for each in mine)
 
 
 def check_member_configuration(aim: ReplaceContext) -> str:
@@ -241,7 +240,9 @@ def check_member_configuration(aim: ReplaceContext) -> str:
 
 def check_member_manifests(aim: ReplaceContext) -> str:
     found = find_duplicate_manifests(aim.settings, aim.seen)
-    return manifests_told(aim.settings, {name: paths for name, paths in found.items() if name == aim.name})
+    return describe_duplicate_manifests(
+        aim.settings, {name: paths for name, paths in found.items() if name == aim.name}
+    )
 
 
 def check_member_certificates(aim: ReplaceContext) -> str:

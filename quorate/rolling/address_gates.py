@@ -13,6 +13,9 @@ from quorate.inventory.machines import Member
 from quorate.node.certificates import normalize_address
 from quorate.node.leaf_files import PEER, SERVER, list_leaf_places
 from quorate.node.speed_test import RoundTrips
+from quorate.node.supervised_processes import (
+    get_etcd_process,
+)
 from quorate.restore.environment_gates import check_unknown_clients
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, check_api_servers_listed, get_host
 from quorate.rolling.rolling_gates import (
@@ -192,7 +195,7 @@ def check_member_data(case: AddressContext) -> str:
 
 
 def check_not_stacked(case: AddressContext) -> str:
-    if case.settings.etcd.manifest and case.settings.control_plane:
+    if get_etcd_process(case.settings).may_be_from_kubeadm and case.settings.control_plane:
         return (
             "kubeadm has this node's address in certificates, kubeconfigs and annotations too: use `quorate migrate`"
         )

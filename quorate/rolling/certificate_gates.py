@@ -15,6 +15,10 @@ from quorate.engine.plan import Gate
 from quorate.node.certificates import CLOCK_ALLOWANCE_S, DAY_S, EXPIRY_NOTICE_DAYS, Certificate
 from quorate.node.leaf_files import LeafCertificate, NodeLeaves
 from quorate.node.leaf_renewal import AuthorityKey
+from quorate.node.supervised_processes import (
+    get_etcd_process,
+    may_any_be_from_kubeadm,
+)
 from quorate.rolling.certificate_ends import THIS_MACHINE, CertificateEnd, EndForecast, group_paths
 
 RECENT_BACKUP_S = DAY_S  # longer than for work on data: a rotation changes none
@@ -64,8 +68,10 @@ class RotationContext:
     def list_ends(self, *, new_authority: bool = False) -> tuple[CertificateEnd, ...]:
         """List the present and the new end of every certificate that an authority at hand can renew."""
         settings = self.request.settings
-        static_api = any(process.startswith("/") for process in settings.api_processes)
-        forecast = EndForecast(self.seen.asked_at, bool(settings.etcd.manifest), static_api, new_authority)
+        static_api = may_any_be_from_kubeadm(settings.api_processes)
+        forecast = EndForecast(
+            self.seen.asked_at, get_etcd_process(settings).may_be_from_kubeadm, static_api, new_authority
+        )
         authorities = {key: each for node in self.found.values() for key, each in node.authorities.items()}
         keys = {*self.given, *(key for node in self.found.values() for key in node.signers)}
         signing = {each.subject: each for key, each in authorities.items() if key in keys}

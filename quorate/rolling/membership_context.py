@@ -25,6 +25,9 @@ from quorate.node.probe import UnitState
 from quorate.node.process_setup import NamedFile, ProcessSetup, build_process_setup
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.speed_test import RoundTrips
+from quorate.node.supervised_processes import (
+    get_etcd_process,
+)
 from quorate.ports import KubeNode
 from quorate.restore.replace_gates import ReplaceContext
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, ApiProcess, find_owners, get_host, list_api_processes
@@ -85,7 +88,7 @@ class MembershipContext(RollingContext):
 
     def joins_by_kubeadm(self, member: Member) -> bool:
         """Tell whether the member comes as a whole control-plane node: its node has no manifest yet."""
-        stacked = self.settings.etcd.manifest and self.settings.control_plane
+        stacked = get_etcd_process(self.settings).may_be_from_kubeadm and self.settings.control_plane
         return bool(stacked) and self.get_unit(member.name).load != "loaded"
 
     def list_joins(self) -> Iterator[ReplaceContext]:

@@ -6,6 +6,7 @@ from quorate.kubernetes.kubeadm_record import read_etcd_arguments
 from quorate.node.free_space import RESERVE_BYTES, format_mib
 from quorate.node.restore_tool import PROGRAM_BYTES
 from quorate.node.stranded_settings import Fate
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.node.temporary_etcd import find_etcd_program
 from quorate.node.unknown_flags import explain_unknown_flag
 from quorate.rolling.etcd_pin import explain_unstartable_etcd, read_kubernetes_minor
@@ -88,7 +89,7 @@ def check_target(case: UpgradeContext) -> str:
 
 def check_programs(case: UpgradeContext) -> str:
     names = [name for name in case.changing if name in case.seen.reachable]
-    if case.settings.etcd.manifest:
+    if get_etcd_process(case.settings).runs_from_image:
         if without := [name for name in names if not case.get_node(name).images]:
             return f"Quorate tries an image only with containerd, and `ctr` lists none on {', '.join(without)}"
         unknown = [name for name in names if not all(case.get_images(name))]
@@ -110,7 +111,7 @@ def check_shared_program(case: UpgradeContext) -> str:
 
 def check_image_name(case: UpgradeContext) -> str:
     """Refuse an image that kubeadm's configuration cannot name: it has only a repository and a tag."""
-    if not (case.settings.etcd.manifest and has_local_etcd(case.kubeadm_config)):
+    if not (get_etcd_process(case.settings).may_be_from_kubeadm and has_local_etcd(case.kubeadm_config)):
         return ""
     images = sorted({case.get_images(name)[1] for name in case.changing} - {""})
     others = [each for each in images if not each.partition("@")[0].rpartition(":")[0].endswith("/etcd")]
@@ -120,7 +121,7 @@ def check_image_name(case: UpgradeContext) -> str:
 def check_kubeadm_flags(case: UpgradeContext) -> str:
     """Refuse a version that exits with the manifest that kubeadm writes at the next join or upgrade."""
     config, version = case.kubeadm_config, case.target.version
-    if not (case.settings.etcd.manifest and has_local_etcd(config) and case.changing):
+    if not (get_etcd_process(case.settings).may_be_from_kubeadm and has_local_etcd(config) and case.changing):
         return ""
     extra = (
         f"etcd.local.extraArgs in the ConfigMap kubeadm-config sets --{flag}: {reason}"

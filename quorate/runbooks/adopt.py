@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from pydantic import ValidationError
 
+from quorate.advice import advise
 from quorate.engine.operation import AdoptedOperation, StepRecord
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
@@ -16,7 +17,7 @@ from quorate.errors import BadInput, Corrupt, Refusal
 from quorate.runbooks.restore_from_member import SNAPSHOT_REF_ADAPTER
 
 PLAN_FILE, TAKEN_FILE = "plan.json", "taken.json"
-MANUAL_UNDO_COMMAND = "quorate page steps/restore"
+MANUAL_UNDO_ADVICE = advise("page", "steps/restore")
 FIRST_STEP = "claim"  # the step that leaves the plan on every node before any other begins
 UNSTARTED = "unstarted"  # last word of an undo's claim if etcd cannot have run on the restored data
 TURNS_PER_ADOPTION = (
@@ -71,7 +72,7 @@ def build_nothing_to_adopt_error(cluster: str, released: Mapping[str, str]) -> B
     said = {each: [node for node, last in released.items() if last == each] for each in sorted({*released.values()})}
     over = "".join(f"; {each} has released {', '.join(nodes)} and has ended there" for each, nodes in said.items())
     return BadInput(
-        f"no node of {cluster} is claimed: there is nothing to adopt{over}", next=f"quorate inspect {cluster}"
+        f"no node of {cluster} is claimed: there is nothing to adopt{over}", next=advise("inspect", cluster)
     )
 
 
@@ -101,14 +102,14 @@ def find_adoption_point(found: NodeTraces, cluster: str) -> AdoptedOperation:
         raise Refusal(
             f"{operation} has only claimed nodes and ended before it wrote its plan to any of them; a new "
             "operation can take the nodes over if you override its gate `claimed`",
-            next=f"quorate plan restore {cluster}",
+            next=advise("plan restore", cluster),
         )
     plan = read_left_plan(found, operation)
     steps = {step.key: step for step in plan.chosen.steps}
     if latest.step not in steps:
         raise Refusal(
             f"the claims of {operation} do not show its step ({latest.step or 'nothing'}): continue by hand",
-            next=MANUAL_UNDO_COMMAND,
+            next=MANUAL_UNDO_ADVICE,
         )
     step = steps[latest.step]
     undoing = latest.verb == step.undo != step.verb
@@ -127,7 +128,7 @@ def read_left_plan(found: NodeTraces, operation: str) -> Plan:
         raise Refusal(
             f"{operation} has claimed nodes but left no plan there: no step had started, or an earlier version "
             "started it; undo it by hand, then move the claim",
-            next=MANUAL_UNDO_COMMAND,
+            next=MANUAL_UNDO_ADVICE,
         )
     try:
         plan: Plan = get_type_adapter(Plan).validate_json(found.plan)
@@ -141,9 +142,11 @@ def read_left_plan(found: NodeTraces, operation: str) -> Plan:
 
 def list_finished_steps(adopted: AdoptedOperation) -> tuple[StepRecord, ...]:
     """List the steps that earlier orchestrators completed. The progress of the current step is unknown."""
-    plan, at = adopted.plan, adopted.plan.at(adopted.step)
-    before = plan.begun(at)[:-1]
-    after = [each for each in plan.rest(at)[1:] if adopted.undoing and not (each.commits and adopted.unstarted)]
+    plan, at = adopted.plan, adopted.plan.get_step(adopted.step)
+    before = plan.list_steps_through(at)[:-1]
+    after = [
+        each for each in plan.list_steps_from(at)[1:] if adopted.undoing and not (each.commits and adopted.unstarted)
+    ]
     states = (
         *((each.key, "done") for each in (*before, *after)),
         *((f"undo-{each.key}", "done") for each in after),

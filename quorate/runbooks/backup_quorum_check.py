@@ -2,7 +2,8 @@
 
 from collections.abc import Mapping
 
-from quorate.cluster.late_answers import format_longer_look, may_have_quorum
+from quorate.advice import advise
+from quorate.cluster.late_answers import advise_longer_look, may_have_quorum
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import EtcdStatus, compute_quorum
 from quorate.etcd.membership import get_member_list
@@ -14,7 +15,7 @@ def require_timely_answer(cluster: str, seen: Mapping[str, EtcdStatus | NoAnswer
     silent = [each for each in asked if isinstance(each, NoAnswer)]
     if len(silent) == len(asked) and any(each.late for each in silent):
         message = f"no member can be backed up: {'; '.join(map(str, silent))}"
-        raise Unreachable(message, next=format_longer_look(f"inspect {cluster}"), late=True)
+        raise Unreachable(message, next=advise_longer_look("inspect", cluster), late=True)
 
 
 def explain_failed_reads(
@@ -29,10 +30,10 @@ def explain_failed_reads(
     if may_have_quorum(answering, late_members=late_members, late_reads=late_reads, quorum=quorum):
         return Unreachable(
             f"no member of {cluster} answered a linearizable read in time; the cluster may only be slow: {reasons}",
-            next=format_longer_look(f"inspect {cluster}"),
+            next=advise_longer_look("inspect", cluster),
             late=True,
         )
     return Unreachable(
         f"no member of {cluster} answers a linearizable read, so it has no quorum: {reasons}",
-        next=f"quorate inspect {cluster}",
+        next=advise("inspect", cluster),
     )

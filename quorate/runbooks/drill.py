@@ -10,8 +10,7 @@ from quorate.engine.runbook import Ending, Judgement, Runbook
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.static_pod import StaticPod
-from quorate.node.systemd import SystemdUnit
+from quorate.node.supervised_processes import SupervisedProcess
 from quorate.remote.command import Node, build_node
 from quorate.runbooks.prove import ProveRequest, ProveResult
 from quorate.scenario.fault import AppliedFault
@@ -90,7 +89,7 @@ class ApiServerFiles:
     """The process that runs each node's API server, and those of its files that the bundle of a backup contains."""
 
     snapshot: str
-    processes: dict[str, SystemdUnit | StaticPod] = field(default_factory=dict)
+    processes: dict[str, SupervisedProcess] = field(default_factory=dict)
     files: dict[str, tuple[str, ...]] = field(default_factory=dict)
 
 
@@ -99,7 +98,7 @@ class DrillSituation:
     """The members, etcd's process on each node, and the operations that claim nodes."""
 
     members: tuple[MemberState, ...] = ()
-    processes: dict[str, SystemdUnit | StaticPod] = field(default_factory=dict)
+    processes: dict[str, SupervisedProcess] = field(default_factory=dict)
     firewalls: tuple[str, ...] = ()  # nodes that have nft
     mounted: tuple[str, ...] = ()  # nodes whose data directory is a mount point, which cannot be renamed
     holders: dict[str, str] = field(default_factory=dict)  # by node, the operation that claims it

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from quorate.advice import advise
 from quorate.backup.image_programs import API_SERVER
 from quorate.errors import BadInput
 from quorate.inventory.machines import DEFAULT_API_SERVER
@@ -13,8 +14,7 @@ from quorate.kubernetes.kinds import KubeObject, ObjectSelector
 from quorate.kubernetes.manifest_cleanup import clean_object
 from quorate.kubernetes.skipped_objects import DELETED_REASON, UNREAD_KINDS, describe_object_changes, find_skip_reason
 from quorate.kubernetes.yaml_documents import dump_manifests
-from quorate.runbooks.prove import ProveRequest
-from quorate.runbooks.prove import build_prove_request as sandboxed
+from quorate.runbooks.prove import ProveRequest, build_prove_request
 from quorate.sandbox.wording import name_sandbox
 
 EXTRACT_VERB = "extract"
@@ -118,7 +118,7 @@ def build_extract_request(inventory: Inventory, cluster: str, operation: str, ac
     """Build the request of a sandbox session. BadInput names what the inventory lacks."""
     sandbox = inventory.cluster(cluster).sandbox
     if sandbox and not sandbox.api_server:
-        request = sandboxed(inventory, cluster, operation, actor)
+        request = build_prove_request(inventory, cluster, operation, actor)
         if any(each.supplies(API_SERVER) for each in request.images):
             return replace(request, api_server=DEFAULT_API_SERVER)
     if sandbox is None or not sandbox.api_server:
@@ -126,9 +126,9 @@ def build_extract_request(inventory: Inventory, cluster: str, operation: str, ac
         add = "{host: ADDRESS, api_server: /usr/local/bin/kube-apiserver}" if sandbox is None else "{api_server: …}"
         raise BadInput(
             f"{cluster} has {lacks}, which is needed to read objects from a backup",
-            next=f"quorate page extract  # add `sandbox: {add}` to clusters.{cluster} in the inventory",
+            next=advise("page", "extract", comment=f"add `sandbox: {add}` to clusters.{cluster} in the inventory"),
         )
-    return sandboxed(inventory, cluster, operation, actor)
+    return build_prove_request(inventory, cluster, operation, actor)
 
 
 def extract_namespace(found: NamespaceContents, wanted: tuple[ObjectSelector, ...] = ()) -> NamespaceExtract:

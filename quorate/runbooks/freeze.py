@@ -3,10 +3,11 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
+from quorate.advice import advise
 from quorate.cluster.control_plane import (
+    advise_manifest_removal,
     describe_duplicate_manifests,
     find_duplicate_manifests,
-    format_manifest_removal,
 )
 from quorate.cluster.history import find_cluster_id, find_impostor_evidence
 from quorate.cluster.state import ClusterState
@@ -20,7 +21,10 @@ from quorate.errors import Busy, Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.freeze_note import format_freeze_note, parse_freeze_note
 from quorate.node.probe import NodeState
-from quorate.node.static_pod import FROZEN_STATE
+from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.supervised_processes import (
+    get_etcd_process,
+)
 from quorate.restore.environment_gates import check_crictl
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
 from quorate.runbooks.longer_look import list_ways_after_timeouts
@@ -55,15 +59,15 @@ def plan_freeze(request: OperationRequest, seen: ClusterState, notes: NodeNotes)
         request, seen, notes, lambda each, earlier: prepare_freeze(request.operation, each, earlier)
     )
     if shares and all(each.before == FROZEN_STATE for share in shares for each in (share.etcd, *share.control)):
-        raise Refusal(f"{request.cluster} is already frozen", next=f"quorate thaw {request.cluster}")
+        raise Refusal(f"{request.cluster} is already frozen", next=advise("thaw", request.cluster))
     if copies := find_duplicate_manifests(request.settings, seen):
         name, paths = next(iter(copies.items()))
         raise Refusal(
             describe_duplicate_manifests(request.settings, copies),
-            next=format_manifest_removal(request.settings, name, paths),
+            next=advise_manifest_removal(request.settings, name, paths),
         )
     if why := check_crictl(request.settings, seen):
-        raise Refusal(why, next=f"quorate doctor {request.cluster}")
+        raise Refusal(why, next=advise("doctor", request.cluster))
     refusals, overridden = split_gates(list_freeze_gates(seen), request.overrides)
     return replace(
         build_fence_plan(request, seen, "freeze", FREEZE_STEPS, shares),
@@ -145,7 +149,7 @@ def require_unclaimed(cluster: str, seen: ClusterState) -> None:
         if node.holder:
             raise Busy(
                 f"operation {node.holder} has claimed {name}: it runs, is held, or was aborted",
-                next=f"quorate watch {node.holder}  # after an abort: quorate adopt {cluster}",
+                next=advise("watch", node.holder, comment="after an abort", then=advise("adopt", cluster)),
             )
 
 
@@ -190,7 +194,7 @@ def is_awaiting_data(settings: Cluster, seen: ClusterState, name: str) -> bool:
     The member is not frozen: after a thaw its etcd would start an empty cluster.
     """
     node, etcd = seen.reachable.get(name), settings.etcd
-    if node is None or not etcd.manifest or node.has_database(etcd.data_dir):
+    if node is None or not get_etcd_process(settings).is_run_by_kubelet or node.has_database(etcd.data_dir):
         return False
     return build_supervised_process("etcd", etcd, (), node, quorum=True).before == FROZEN_STATE
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from urllib.parse import urlsplit
 
+from quorate.advice import NO_ADVICE, PROGRAM, Advice, advise
 from quorate.backup.bundle import is_bundle_path
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, find_newest_backup
 from quorate.cluster.state import ClusterState
@@ -17,7 +18,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.missing_files import get_lay_path, list_parent_directories
 from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.static_pod import FROZEN_STATE
+from quorate.node.process_kind import FROZEN_STATE
 from quorate.remote.command import Node, build_node
 from quorate.restore.node_plans import build_node_plan
 from quorate.runbooks.freeze import build_fence_plan, find_frozen_processes, require_unclaimed
@@ -54,27 +55,28 @@ def build_requested_node(request: OperationRequest[LayOptions]) -> Node:
 
 def choose_bundle_backup(request: OperationRequest[LayOptions], seen: ClusterState) -> Manifest:
     """Return the requested backup, or the best one whose bundle has files of the node; Refusal if there is none."""
-    taking = f"quorate backup {request.cluster}"
+    backup_advice = advise("backup", request.cluster)
     if seen.store:
-        raise Refusal(f"the store cannot be read: {seen.store}; nothing was changed", next="quorate doctor")
+        raise Refusal(f"the store cannot be read: {seen.store}; nothing was changed", next=advise("doctor"))
     holding = tuple(each for each in seen.manifests if request.options.member in list_bundle_nodes(each))
     if request.options.snapshot not in {"", LATEST}:
         found = find_backup(
             seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted, seen.store
         )
         if why := seen.doubted.get(found.id, seen.quarantined.get(found.id, "")):
-            raise Refusal(f"{found.id}: {why}; nothing was changed", next=f"quorate snapshots ls {request.cluster}")
+            raise Refusal(f"{found.id}: {why}; nothing was changed", next=advise("snapshots ls", request.cluster))
         if found not in holding:
             raise Refusal(
-                f"the bundle of {found.id} has no files of {request.options.member}; nothing was changed", next=taking
+                f"the bundle of {found.id} has no files of {request.options.member}; nothing was changed",
+                next=backup_advice,
             )
         return found
     node = seen.nodes.get(request.options.member)
     lost = find_lost_files(request.settings, node) if isinstance(node, NodeState) else ()
     if most := find_fullest_backup(holding, seen, request.options.member, lost):
         return most
-    said = f"no backup that counts has a bundle with files of {request.options.member}; nothing was changed"
-    raise Refusal(said, next=taking)
+    message = f"no backup that counts has a bundle with files of {request.options.member}; nothing was changed"
+    raise Refusal(message, next=backup_advice)
 
 
 def find_lost_files(settings: Cluster, node: NodeState) -> tuple[str, ...]:
@@ -145,17 +147,17 @@ def plan_lay(request: OperationRequest[LayOptions], seen: ClusterState, manifest
     member, node = get_requested_member(request), seen.nodes.get(request.options.member)
     if not isinstance(node, NodeState):
         why = node.reason if isinstance(node, NoAnswer) else "it was not asked"
-        said = f"{member.name} cannot be inspected: {why}; nothing was changed"
-        raise Refusal(said, next=f"quorate inspect {request.cluster}")
+        message = f"{member.name} cannot be inspected: {why}; nothing was changed"
+        raise Refusal(message, next=advise("inspect", request.cluster))
     own = build_node_plan(request, member, seen)
     if member.name in find_frozen_processes(request.settings, seen) and own.etcd.before == FROZEN_STATE:
-        said = f"{member.name} is frozen, but its control plane would have to start; nothing was changed"
-        raise Refusal(said, next=f"quorate thaw {request.cluster}")
+        message = f"{member.name} is frozen, but its control plane would have to start; nothing was changed"
+        raise Refusal(message, next=advise("thaw", request.cluster))
     lays, makes = find_missing_files(request, manifest, there)
     if not lays:
         raise Refusal(
             f"{member.name} has all files that {manifest.id} contains for it; nothing was changed",
-            next=f"quorate inspect {request.cluster}",
+            next=advise("inspect", request.cluster),
         )
     assert manifest.bundle
     steps = tuple(select_lay_steps(request.settings, node))
@@ -200,15 +202,13 @@ def list_lay_followups(request: OperationRequest[LayOptions], seen: ClusterState
         yield f"{request.options.member} has no etcd data: a {gives} provides it and starts the control plane"
 
 
-def format_next_command(plan: Plan) -> str:
-    """Return the next command; "" if the node runs again."""
+def advise_after_lay(plan: Plan) -> Advice:
+    """Return the next command; none if the node runs again."""
     if not plan.afterwards:
-        return ""
-    return (
-        f"quorate replace-member {plan.chosen.cluster} {plan.chosen.shares[0].member}"
-        if plan.had_quorum
-        else "quorate"
-    )
+        return NO_ADVICE
+    if not plan.had_quorum:
+        return Advice(PROGRAM)
+    return advise("replace-member", plan.chosen.cluster, plan.chosen.shares[0].member)
 
 
 def find_missing_files(

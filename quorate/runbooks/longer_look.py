@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from quorate.cluster.late_answers import ADVISED_TIMEOUT_S, format_longer_look, list_timed_out
+from quorate.cluster.late_answers import ADVISED_TIMEOUT_S, advise_longer_look, list_timed_out
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import NO_LOSS, RecoveryOption
@@ -12,7 +12,7 @@ LONGER_LOOK_OPTION = "wait-longer"
 
 def build_longer_look(cluster: str, names: Iterable[str], member: str = "") -> RecoveryOption:
     what = f"wait longer for {', '.join(names)}, which did not answer in time"
-    return RecoveryOption(LONGER_LOOK_OPTION, what, NO_LOSS, format_longer_look(f"inspect {cluster}"), member)
+    return RecoveryOption(LONGER_LOOK_OPTION, what, NO_LOSS, str(advise_longer_look("inspect", cluster)), member)
 
 
 def list_ways_after_timeouts(request: OperationRequest, seen: ClusterState) -> tuple[RecoveryOption, ...]:

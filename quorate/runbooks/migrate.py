@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from quorate.advice import advise
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement
 from quorate.errors import BadInput
@@ -16,7 +17,7 @@ def plan_migrate(case: MembershipContext) -> Plan:
         raise BadInput(
             f"a migration needs a new member in the inventory for each that leaves; new: {new}; leaving: {old}. "
             "--remove names those that leave, and `quorate scale` changes their number",
-            next="quorate page migrate",
+            next=advise("page", "migrate"),
         )
     return scale.plan_membership(case, RUNBOOK.name)
 

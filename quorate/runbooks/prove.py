@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
+from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, BackupIndex, Manifest, find_backup
 from quorate.backup.image_programs import PodSource, list_pod_sources
 from quorate.engine.approved_plan import Step
@@ -142,7 +143,7 @@ def build_prove_request(
     if (sandbox := settings.sandbox) is None:
         raise BadInput(
             f"{cluster} has no sandbox, a machine outside every cluster where backups are restored to prove them",
-            next=f"quorate config validate  # after you added clusters.{cluster}.sandbox with a host",
+            next=advise("config validate", comment=f"after you added clusters.{cluster}.sandbox with a host"),
         )
     return ProveRequest(
         operation=operation,
@@ -180,7 +181,7 @@ def choose_proof_backup(shelf: BackupIndex, request: ProveRequest, doubted: Iter
     if not (found.content or found.hash_kv):
         raise Refusal(
             f"{found.id} cannot be proved by a restore: its manifest has neither a content digest nor a HashKV",
-            next=f"quorate backup {request.cluster}",
+            next=advise("backup", request.cluster),
         )
     return found
 

@@ -7,6 +7,7 @@ return: a removed id never comes back, so only a new member can take its place.
 from collections.abc import Iterator
 from dataclasses import replace
 
+from quorate.advice import advise
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, Step
 from quorate.engine.operation import OperationRequest, OperationResult
@@ -21,9 +22,12 @@ from quorate.node.block_removed import BlockedAddresses, has_block_rule, list_bl
 from quorate.node.member_join import JoiningEtcd
 from quorate.node.restore_tool import IMAGE_ETCD, get_etcd_image
 from quorate.node.static_pod import STOPPED_STATES
-from quorate.node.systemd import SupervisedProcess
+from quorate.node.supervised_processes import (
+    SupervisedProcess,
+    get_etcd_process,
+)
 from quorate.remote.command import format_root_shell
-from quorate.restore.node_plans import build_node_plan, get_etcd_unit
+from quorate.restore.node_plans import build_node_plan
 from quorate.restore.replace_gates import (
     REPLACE_GATE_IDS,
     HashesByMember,
@@ -108,7 +112,7 @@ def choose_replaced_member(request: OperationRequest[ReplacementOptions], hashes
             raise BadInput(
                 "the hashes do not show a single differing member "
                 f"({describe_hashes(hashes) or 'no member was asked'}): name the member to replace",
-                next=f"quorate inspect {request.cluster}",
+                next=advise("inspect", request.cluster),
             )
         (name,) = found
     return request.settings.member(name, request.cluster)
@@ -145,7 +149,9 @@ def get_remaining_block(aim: ReplaceContext) -> BlockedAddresses | None:
     )
     if not nodes or (shut and not shut & mine):
         return None
-    return BlockedAddresses(tuple(sorted(shut - mine)), list_etcd_ports(aim.settings), get_etcd_unit(aim.settings))
+    return BlockedAddresses(
+        tuple(sorted(shut - mine)), list_etcd_ports(aim.settings), get_etcd_process(aim.settings).starting_unit
+    )
 
 
 def build_replace_node_plan(aim: ReplaceContext, member: Member, joiner: JoiningEtcd) -> NodePlan:

@@ -10,10 +10,10 @@ from quorate.cluster.data_source import (
     MemberHoldings,
     MemberSource,
     RestoreOrigin,
+    describe_member_losses,
     find_member_source,
     format_log_position,
 )
-from quorate.cluster.data_source import describe_member_losses as left_behind
 from quorate.cluster.history import find_cluster_id
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.revision_loss import describe_lost_revisions
@@ -41,17 +41,21 @@ from quorate.node.client_firewall import NFT_PATH
 from quorate.node.diagnostics import DiagnosticsRequest
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.processes import KUBELET_KUBECONFIG
-from quorate.node.systemd import FENCE_DIRECTORY
+from quorate.node.supervised_processes import (
+    build_process_probe,
+    get_etcd_process,
+    get_process,
+    may_any_be_from_kubeadm,
+)
 from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.disk_sync import get_parent
 from quorate.restore import environment_gates
 from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
-from quorate.restore.kept_data import choose_kept_data
-from quorate.restore.kept_data import describe_kept_data_losses as given_up
+from quorate.restore.kept_data import choose_kept_data, describe_kept_data_losses
 from quorate.restore.login_rehearsal import choose_rehearsal_source
-from quorate.restore.node_plans import build_node_plan, get_etcd_unit, list_url_ports
+from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.outage import format_age_limit
 
 GIB = 2**30
@@ -183,14 +187,12 @@ def build_survey_probe(cluster: Cluster) -> Probe:
         ),
         texts=(BLOCK_RULES_FILE,),
         tables=True,
-        units=tuple(name for name in list_processes(cluster) if not name.startswith("/")),
-        pods=tuple(name for name in list_processes(cluster) if name.startswith("/")),
         spaces=(*etcd.directories, cluster.lock_dir),
         tools=(etcd.restore_tool,),
         signs=build_diagnostics_request(cluster),
         directories=etcd.directories,
         crons=True,
-    )
+    ) | build_process_probe(*list_processes(cluster))
 
 
 def get_wal_directory(cluster: Cluster, node: NodeState) -> str:
@@ -212,7 +214,7 @@ def build_diagnostics_request(cluster: Cluster) -> DiagnosticsRequest:
 
 def list_fence_files(cluster: Cluster) -> tuple[str, ...]:
     """List the file that bars each unit, if it exists."""
-    return tuple(f"{FENCE_DIRECTORY}/{name}" for name in list_processes(cluster) if not name.startswith("/"))
+    return tuple(path for name in list_processes(cluster) for path in get_process(name).bar_files)
 
 
 def list_processes(cluster: Cluster) -> tuple[str, ...]:
@@ -326,7 +328,7 @@ def list_correction_steps(aim: RestoreContext) -> Iterator[Step]:
     settings, changes = aim.settings, aim.member_changes
     if settings.kubernetes is None or (aim.source and not aim.source.operation):
         return
-    if any(each.startswith("/") for each in list_processes(settings)) or changes != MemberChanges():
+    if may_any_be_from_kubeadm(list_processes(settings)) or changes != MemberChanges():
         yield RECORD_STEP
     if settings.control_plane and changes.added:
         yield ROLES_STEP
@@ -408,7 +410,7 @@ def build_blocked_addresses(
     """Build the block rule; an empty one if only the rule of an earlier operation is lifted."""
     known = tuple(list_member_addresses(gone))
     heard = dict.fromkeys((*list_etcd_ports(settings), *(port for share in shares for port in share.clients.ports)))
-    return BlockedAddresses(known, tuple(heard), get_etcd_unit(settings)) if known or lifts else None
+    return BlockedAddresses(known, tuple(heard), get_etcd_process(settings).starting_unit) if known or lifts else None
 
 
 def list_etcd_ports(settings: Cluster) -> tuple[int, ...]:
@@ -456,9 +458,9 @@ def build_member_snapshot_ref(request: OperationRequest[RestoreOptions], holding
 
 def describe_losses(origin: RestoreOrigin, source: MemberSource | None, seen: ClusterState) -> tuple[str, ...]:
     if source and source.operation:
-        return tuple(given_up(source, seen))
+        return tuple(describe_kept_data_losses(source, seen))
     if isinstance(origin, MemberHoldings) and source:
-        return tuple(left_behind(source, origin, seen))
+        return tuple(describe_member_losses(source, origin, seen))
     assert isinstance(origin, Manifest), "what is no member's is a backup"
     return describe_backup_losses(origin, seen)
 

@@ -14,7 +14,11 @@ from quorate.node.client_firewall import ClientFirewall
 from quorate.node.kubeadm_settings import API_PORT
 from quorate.node.kubelet_pods import NODE_GRACE_S
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
-from quorate.node.systemd import SupervisedProcess, SystemdUnit
+from quorate.node.supervised_processes import (
+    SupervisedProcess,
+    get_process,
+)
+from quorate.node.systemd import SystemdUnit
 from quorate.remote.command import build_node
 from quorate.restore.node_plans import build_component, build_node_plan
 from quorate.rolling.api_servers import ApiProcess, find_owners, list_api_processes, plan_servers_edit
@@ -22,7 +26,6 @@ from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 
-UNIT_GAP_S, POD_GAP_S = 15, 35  # of one restart, rounded up from docs/performance.md
 SETTINGS_GATE = "settings-unknown"
 BACKUP_STEP = Step("backup", "Back up the cluster", "backup", "cluster", patience_s=3600, expected_s=10)
 LAST_BACKUP_STEP = replace(BACKUP_STEP, key="backup-again", title="Back up the changed cluster")
@@ -125,12 +128,12 @@ def describe_edits(steps: tuple[Step, ...]) -> Iterator[str]:
 def describe_gaps(case: RollingContext, steps: tuple[Step, ...]) -> Iterator[str]:
     """Tell how long clients wait: those that may use every server, and those of each single one."""
     restarts = [(step.member, step.detail.restarts) for step in steps if step.detail]
-    member_s = estimate_gap_s(case.settings.etcd.process)
+    member_s = get_process(case.settings.etcd.process).restart_gap_s
     if any(ETCD_PROGRAM in roles for _, roles in restarts):
         others = "the others serve" if len(case.up) > 2 else "the cluster has no quorum"
         yield f"a member does not answer for about {member_s} s when it restarts; {others} meanwhile"
     for api in list_api_processes(case):
-        needs = {(api.node, API_SERVER_PROGRAM): estimate_gap_s(api.process)}
+        needs = {(api.node, API_SERVER_PROGRAM): get_process(api.process).restart_gap_s}
         if len(owners := set(find_owners(api, case.members).values())) == 1:
             needs[owners.pop(), ETCD_PROGRAM] = member_s
         by_step = (sum(needs.get((name, role), 0) for role in roles) for name, roles in restarts)
@@ -142,11 +145,6 @@ def describe_gaps(case: RollingContext, steps: tuple[Step, ...]) -> Iterator[str
                     f"if the kubelet of {api.node} asks only that API server, as with kubeadm since 1.33, the pods "
                     f"there drop out of their Services after {NODE_GRACE_S} s, until it answers again"
                 )
-
-
-def estimate_gap_s(process: str) -> int:
-    """Estimate how long a process is away when it restarts. A path is the manifest of a static pod."""
-    return POD_GAP_S if process.startswith("/") else UNIT_GAP_S
 
 
 def build_member_plan(case: RollingContext, member: Member, *, with_control: bool = False) -> NodePlan:

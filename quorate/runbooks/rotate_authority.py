@@ -18,6 +18,7 @@ from quorate.errors import Refusal
 from quorate.node.authority_files import AuthorityPlaces
 from quorate.node.certificates import choose_successor_validity
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.systemd import SystemdUnit
 from quorate.rolling.api_servers import list_api_processes
 from quorate.rolling.authority_gates import AUTHORITY_GATES, AuthorityContext
 from quorate.rolling.certificate_ends import THIS_MACHINE, announce_earlier_ends, group_paths, summarize_ends
@@ -26,7 +27,6 @@ from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
     LAST_STEPS,
     RESTART_STEP,
-    UNIT_GAP_S,
     assign_step,
     build_rolling_plan,
     list_node_plans,
@@ -129,7 +129,7 @@ def describe_other_gaps(case: AuthorityContext) -> Iterator[str]:
     sizes = Counter(each.cluster_id for each in case.shared.restarted)
     for unit, size in sorted({(each.unit, sizes[each.cluster_id]) for each in case.shared.restarted}):
         others = "its other members serve" if size > 2 else "its cluster has no quorum"
-        yield f"{unit} does not answer for about {UNIT_GAP_S} s when it restarts; {others} meanwhile"
+        yield f"{unit} does not answer for about {SystemdUnit.restart_gap_s} s when it restarts; {others} meanwhile"
 
 
 def list_authority_followups(case: AuthorityContext) -> Iterator[str]:

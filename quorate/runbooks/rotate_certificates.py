@@ -22,6 +22,9 @@ from quorate.inventory.models import Cluster
 from quorate.node.certificates import DAY_S, Certificate
 from quorate.node.leaf_files import PEER, PEER_CLIENT, SERVER, LeafCertificate, NodeLeaves
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
+from quorate.node.supervised_processes import (
+    may_any_be_from_kubeadm,
+)
 from quorate.remote.command import get_reference_path
 from quorate.rolling.certificate_ends import announce_earlier_ends, group_paths, summarize_ends
 from quorate.rolling.certificate_gates import ROTATION_GATE_IDS, RotationContext, list_rotation_gates
@@ -223,7 +226,7 @@ def describe_control_plane(case: RotationContext) -> Iterator[str]:
     files, first = group_paths(each[:2] for each in staying), format_time(min(each[2] for each in staying))
     advice = (
         "Run `kubeadm certs renew all` on each node, which renews admin.conf too, and restart its static pods"
-        if any(process.startswith("/") for process in case.request.settings.api_processes)
+        if may_any_be_from_kubeadm(case.request.settings.api_processes)
         else "Renew them as they were made"
     )
     yield f"not renewed, since they belong to Kubernetes: {files}. The first ends {first}. {advice}"

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 
+from quorate.advice import advise
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
@@ -20,6 +21,9 @@ from quorate.inventory.machines import Member
 from quorate.kubernetes.kubeadm_record import read_etcd_servers
 from quorate.node.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
+from quorate.node.supervised_processes import (
+    get_etcd_process,
+)
 from quorate.rolling.api_servers import ApiProcess, choose_servers, get_host
 from quorate.rolling.membership_context import MembershipContext
 from quorate.rolling.membership_gates import DISK_GATE, MEMBERSHIP_GATES, describe_lost_etcds, describe_pods
@@ -103,7 +107,7 @@ def plan_scale(case: MembershipContext) -> Plan:
         names = ", ".join(sorted(row.name or row.id for row in case.rows))
         raise Refusal(
             f"nothing to do: the members are {names}. Add new ones to the inventory, or name some with --remove",
-            next="quorate page scale",
+            next=advise("page", "scale"),
         )
     return plan_membership(case, RUNBOOK.name)
 
@@ -179,7 +183,7 @@ class MembershipOrder:
         case, detail = self.case, StepDetail(self.serving)
         if not case.joins_by_kubeadm(member):
             detail = replace(detail, joiner=self._build_joiner(member))
-            yield from (assign_step(EQUIP_STEP, member.name),) * bool(case.settings.etcd.manifest)
+            yield from (assign_step(EQUIP_STEP, member.name),) * get_etcd_process(case.settings).runs_from_image
             yield assign_step(CHECK_STEP, member.name, detail)
         if DISK_GATE not in case.request.overrides:
             yield assign_step(DISK_STEP, member.name, detail)
@@ -197,7 +201,7 @@ class MembershipOrder:
             yield assign_step(PROMOTE_STEP, name, detail)
             yield from (assign_step(START_API_STEP, name),) * bool(case.settings.control_plane)
             yield assign_step(UNBAR_STEP, name)
-            yield from (assign_step(UNEQUIP_STEP, name),) * bool(case.settings.etcd.manifest)
+            yield from (assign_step(UNEQUIP_STEP, name),) * get_etcd_process(case.settings).runs_from_image
         accepted = tuple(each.key for each in case.list_differences(member))  # without an override the plan refuses
         yield assign_step(PROVE_STEP, name, replace(detail, accepted=accepted))
         self.voters.append(name)
@@ -276,7 +280,7 @@ def list_followups(case: MembershipContext) -> Iterator[str]:
     for each in case.leaving:
         if each.name not in case.seen.reachable:
             yield f"{each.name} could not be reached: switch off its machine, or disable etcd there"
-        if settings.etcd.manifest and settings.control_plane:
+        if get_etcd_process(settings).may_be_from_kubeadm and settings.control_plane:
             node = case.find_kube_node(each)
             yield (
                 f"to retire the machine of {each.name}: `kubectl delete node {node.name if node else each.name}`, "

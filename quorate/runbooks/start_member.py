@@ -12,6 +12,9 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.engine.step_detail import StepDetail
 from quorate.node.probe import UnitState
 from quorate.node.processes import ETCD_PROGRAM
+from quorate.node.supervised_processes import (
+    get_process,
+)
 from quorate.rolling.rolling_gates import (
     ROLLING_GATES,
     GateTable,
@@ -45,7 +48,7 @@ class StartContext(RollingContext):
 
 def explain_not_failed(unit: UnitState) -> str:
     """Say why a process is not for Quorate to start; "" if it has failed by itself."""
-    if unit.unit.startswith("/"):
+    if get_process(unit.unit).is_run_by_kubelet:
         return "a static pod is started by its kubelet"
     if unit.load == "masked" or unit.file_state.startswith(("disabled", "masked")):
         return f"{unit.unit} is {unit.file_state}: a person has decided that it does not run"
@@ -69,10 +72,10 @@ def check_data(case: StartContext) -> str:
 
 
 def check_causes(case: StartContext) -> str:
-    mine = (
+    causes = (
         each for each in find_outage_causes(case.settings, case.seen) if each.member == case.request.options.member
     )
-    return "; ".join(f"{each} (`{each.remedy}`)" for each in mine)
+    return "; ".join(f"{each} (`{each.advice}`)" for each in causes)
 
 
 START_GATES: GateTable[StartContext] = (

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from quorate.advice import advise
 from quorate.cluster.history import find_foreign_members
 from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import NodePlan, Step
@@ -9,8 +10,8 @@ from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Refusal
-from quorate.node.static_pod import FROZEN_STATE
-from quorate.node.systemd import SupervisedProcess
+from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.supervised_processes import SupervisedProcess
 from quorate.runbooks.freeze import (
     NodeNotes,
     build_fence_node_plans,
@@ -55,13 +56,13 @@ def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -
         raise Refusal(
             f"in {request.cluster} only nodes are frozen that restores have left out ({named}): after a thaw "
             "they would run with the data from before the restore",
-            next=f"quorate replace-member {request.cluster} {min(out)}",
+            next=advise("replace-member", request.cluster, min(out)),
         )
     if not find_frozen_processes(request.settings, seen):
         silent = (
             f", unless {', '.join(sorted(seen.unreachable))} is, which does not answer" if seen.unreachable else ""
         )
-        raise Refusal(f"no node of {request.cluster} is frozen{silent}", next=f"quorate inspect {request.cluster}")
+        raise Refusal(f"no node of {request.cluster} is frozen{silent}", next=advise("inspect", request.cluster))
     stays = {*out, *(name for name in seen.nodes if is_awaiting_data(request.settings, seen, name))}
     shares = tuple(
         each for each in build_fence_node_plans(request, seen, notes, prepare_thaw) if each.member not in stays

@@ -7,6 +7,7 @@ addresses first, and every other node connects to the new one.
 from collections.abc import Iterator
 from dataclasses import replace
 
+from quorate.advice import advise
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Gate, Plan
@@ -59,7 +60,7 @@ def plan_update(case: AddressContext, certificates: RotationContext) -> Plan:
     if row.id and (set(row.peer_urls), set(row.client_urls)) == (set(member.peer_urls), set(member.client_urls)):
         raise Refusal(
             f"nothing to do: {member.name} has the URLs of the inventory. Write the new ones there first",
-            next="quorate page update-member",
+            next=advise("page", "update-member"),
         )
     present = (each for each in case.members if each.name in case.up or each == member)
     shares = tuple(add_names(certificates, each, case) for each in list_node_plans(case, present))

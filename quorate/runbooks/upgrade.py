@@ -22,6 +22,9 @@ from quorate.node.etcd_release import EtcdRelease, skips_v2_check
 from quorate.node.flag_edit import SettingsEdit
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.node.stranded_settings import Fate
+from quorate.node.supervised_processes import (
+    get_etcd_process,
+)
 from quorate.node.temporary_etcd import find_etcd_program
 from quorate.rolling.etcd_pin import UNPIN_COMMAND, describe_pin
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
@@ -144,12 +147,14 @@ def list_closing_steps(case: UpgradeContext) -> Iterator[Step]:
 
 
 def is_recorded_for_kubeadm(case: UpgradeContext) -> bool:
-    return bool(case.changing and case.settings.etcd.manifest) and has_local_etcd(case.kubeadm_config)
+    return bool(case.changing and get_etcd_process(case.settings).may_be_from_kubeadm) and has_local_etcd(
+        case.kubeadm_config
+    )
 
 
 def build_release(case: UpgradeContext, name: str) -> EtcdRelease:
     """Put etcd where the unit starts it, and its tools beside the restore tool: a restore needs the same version."""
-    if case.settings.etcd.manifest:
+    if get_etcd_process(case.settings).runs_from_image:
         return EtcdRelease(case.target.version, image=case.get_images(name)[1])
     etcd, tool = find_etcd_program(case.settings, case.get_node(name)), PurePosixPath(case.settings.etcd.restore_tool)
     programs = tuple(
@@ -198,7 +203,7 @@ def list_followups(case: UpgradeContext) -> Iterator[str]:
     installed = any(case.get_node(name).tools.get(str(tool)) for name in case.changing)
     if case.distance and installed and tool.name not in {each.name for each in case.programs}:
         yield f"replace {tool} on the nodes by that of etcd {case.target.version}: a restore needs it"
-    if case.distance and settings.sandbox and not settings.etcd.manifest:  # else it gets etcd from the image
+    if case.distance and settings.sandbox and not get_etcd_process(settings).runs_from_image:
         yield f"install etcd {case.target.version} in the sandbox as {settings.sandbox.etcd}: proofs need it"
     if is_recorded_for_kubeadm(case):
         pin = describe_pin(case.kubeadm_config, get_image_tag(case.get_images(case.changing[0])[1]))

@@ -78,7 +78,7 @@ class RestoredCluster:
         whole = replace(whole, mark=self.mark, chosen=replace(whole.chosen, bump=self.bump))
         step = next(step for step in whole.chosen.steps if step.key == key)
         step = replace(step, patience_s=step.patience_s + (CANARY_S if self.mark else 0))
-        (task,) = whole.tasks(step, 9, "ann")
+        (task,) = whole.build_step_inputs(step, 9, "ann")
         assert isinstance(task, ClusterStepInput)
         return task
 

@@ -150,7 +150,7 @@ class TestFreezePlans:
 
     def test_thaw_offers_rollback_after_every_later_step(self, offline: OperationsOnFakes) -> None:
         plan = freeze.build_fence_plan(offline.request("thaw"), offline.seen, "thaw", thaw.THAW_STEPS, ())
-        offered = {step.key: plan.choices(step) for step in thaw.THAW_STEPS}
+        offered = {step.key: plan.list_hold_choices(step) for step in thaw.THAW_STEPS}
         assert offered["claim"] == ()
         assert (
             set(offered["start"])

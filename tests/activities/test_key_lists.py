@@ -65,7 +65,7 @@ class KeyListRun:
     def task(self, name: str) -> ClusterStepInput:
         whole = plan()
         whole = replace(whole, chosen=replace(whole.chosen, bump=0))
-        (task,) = whole.tasks(whole.at(name), 9, "ann")
+        (task,) = whole.build_step_inputs(whole.get_step(name), 9, "ann")
         assert isinstance(task, ClusterStepInput)
         return replace(task, snapshot=replace(task.snapshot, recipients=self.recipients, identities=self.identities))
 

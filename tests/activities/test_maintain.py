@@ -171,7 +171,7 @@ def test_machine_of_an_api_server_is_surveyed_and_may_be_away(world: OperationsO
     settings = world.settings.model_copy(update={"kubernetes": Kubernetes.model_validate(OUTSIDE)})
     request = replace(world.request("maintain", overrides=()), settings=settings)
     made = replace(world.planning, surveyor=surveyor, hosts=hosts).maintain(request)
-    assert (refusals(made), made.at("defrag:b").detail is None) == ([], away)
+    assert (refusals(made), made.get_step("defrag:b").detail is None) == ([], away)
 
 
 class TestHashes:
@@ -245,8 +245,8 @@ class Bench:
         return replace(whole, chosen=replace(whole.chosen, steps=(*steps, *members), shares=shares))
 
     def run(self, key: str) -> dict[str, str]:
-        step = self.plan.at(key)
-        (task,) = self.plan.tasks(step, 3, "ann")
+        step = self.plan.get_step(key)
+        (task,) = self.plan.build_step_inputs(step, 3, "ann")
         run: Callable[..., Any] = getattr(self.activities, step.verb.partition(".")[2])
         facts: dict[str, str] = ActivityEnvironment().run(run, task).facts
         return facts

@@ -22,5 +22,5 @@ BALANCER = "https://api.test:443"
 )
 def test_new_api_server_is_never_asked_under_the_name_of_another_node(listed: tuple[str, ...], chosen: str) -> None:
     plan = plan_migrate(build_kubeadm_case())
-    (task,) = plan.tasks(plan.at("prove:b"), 1, "ann")
+    (task,) = plan.build_step_inputs(plan.get_step("prove:b"), 1, "ann")
     assert choose_api_url(replace(task, api_urls=listed), 6443) == chosen

@@ -236,13 +236,15 @@ class TestPlan:
         alone = {"check", "bar", "fence", "join", "swap", "start", "unbar"}
         for step in plan.chosen.steps:
             places = [
-                task.share.member for task in plan.tasks(step, 1, "ann") if not isinstance(task, ClusterStepInput)
+                task.share.member
+                for task in plan.build_step_inputs(step, 1, "ann")
+                if not isinstance(task, ClusterStepInput)
             ]
             assert places == (["a"] if step.key in alone else ["a", "b", "c"] if step.place == "node" else [])
 
     def test_replacement_offers_no_rollback_after_removal(self, offline: OperationsOnFakes) -> None:
         plan = planned(offline, Seen(offline, down="a")())
-        offered = {step.key: plan.choices(step) for step in plan.chosen.steps}
+        offered = {step.key: plan.list_hold_choices(step) for step in plan.chosen.steps}
         assert [key for key, choices in offered.items() if not choices] == ["claim", "check", "bar", "fence", "weigh"]
         assert {offered[key] for key in ("remove", "join", "swap", "release")} == {
             (HoldChoice.RETRY, HoldChoice.ABORT)
@@ -451,8 +453,8 @@ class MembershipSteps:
         assert made
         chosen = replace(whole.chosen, shares=shares, replaced=replace(made, former="a"))
         whole = replace(whole, chosen=chosen)
-        step = whole.at(key)
-        (task,) = whole.tasks(step, 3, "ann")
+        step = whole.get_step(key)
+        (task,) = whole.build_step_inputs(step, 3, "ann")
         return ActivityEnvironment().run(getattr(self.replacing, step.verb.partition(".")[2]), task).facts
 
     def joins(self) -> None:

@@ -38,7 +38,7 @@ def test_member_without_a_tool_for_the_check_is_reported(tmp_path: Path, usage: 
     )
     shares = tuple(replace(each, tool=str(tool), data_dir=str(tmp_path / "data")) for each in plan.chosen.shares)
     plan = replace(plan, chosen=replace(plan.chosen, shares=shares))
-    (task,) = plan.tasks(plan.at("v2-content:a"), 1, "ann")
+    (task,) = plan.build_step_inputs(plan.get_step("v2-content:a"), 1, "ann")
     services = memory_services(lambda _: MemoryJournal(), hosts=AnsweringNodes())
     activities = UpgradeActivities(RollingServices(services, None, None), LocalReleases())  # type: ignore[arg-type]
     assert ActivityEnvironment().run(activities.check_v2, task).facts == facts

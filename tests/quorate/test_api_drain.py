@@ -27,7 +27,7 @@ def plan(servers=ALL, kubernetes=OUTSIDE, **status) -> Plan:
 
 def test_api_server_with_other_members_is_claimed_and_drained() -> None:
     made = plan()
-    assert made.at("defrag:b").detail.drains == (ApiDrain("api", (url("b"),), (url("a"), url("c"))),)
+    assert made.get_step("defrag:b").detail.drains == (ApiDrain("api", (url("b"),), (url("a"), url("c"))),)
     assert [each.member for each in made.chosen.shares] == ["a", "b", "c", "api"]
     assert "a write that is under way at that moment may fail" in made.losses[-1]
     assert get_type_adapter(Plan).validate_json(encode_plan(made)).chosen.digest() == made.chosen.digest()

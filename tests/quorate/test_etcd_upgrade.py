@@ -52,7 +52,7 @@ def test_only_the_last_member_of_a_minor_version_cannot_be_undone(present, targe
         "restart:b",
         "restart:c",
     ]
-    assert HoldChoice.ROLLBACK not in made.choices(made.at(commit))
+    assert HoldChoice.ROLLBACK not in made.list_hold_choices(made.get_step(commit))
 
 
 def test_upgrade_that_has_stopped_halfway_is_finished_or_taken_back() -> None:

@@ -132,7 +132,7 @@ def test_hold_without_rollback_names_restore_of_kept_data() -> None:
     step = next(each for each in whole.chosen.steps if each.key == "start-api")
     assert (
         f"`quorate plan restore demo --from-kept {OP}`; decide there whether to override its gate `claimed`"
-        in whole.no_rollback(step)
+        in whole.explain_no_rollback(step)
     )
 
 
@@ -140,7 +140,7 @@ def test_claims_of_aborted_operation_are_inherited_without_undo() -> None:
     whole = plan_after_abort()
     keys = [step.key for step in whole.chosen.steps]
     assert keys[:2] == ["inherit", "claim"]
-    assert "inherit" not in [step.key for step in whole.undoing(whole.chosen.steps[:4])]
+    assert "inherit" not in [step.key for step in whole.list_steps_to_undo(whole.chosen.steps[:4])]
     assert whole.chosen.digest() != plan().chosen.digest()
 
 

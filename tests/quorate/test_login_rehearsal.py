@@ -95,7 +95,7 @@ def test_login_rehearsal_ends_before_cluster_is_stopped(tmp_path: Path) -> None:
 
 def test_login_rehearsal_runs_on_copy_of_staged_data() -> None:
     whole = plan_with_authentication()
-    (task,) = whole.tasks(REHEARSAL_STEPS[0], 4, "ann")
+    (task,) = whole.build_step_inputs(REHEARSAL_STEPS[0], 4, "ann")
     assert isinstance(task, NodeStepInput)
     replay = task.replay
     assert replay.scratch.source == f"{task.data.staged}/member"
@@ -118,14 +118,14 @@ def test_login_rehearsal_finds_staged_data_in_every_layout(data: DataDir, member
 
 def test_plan_digest_ignores_unused_login_rehearsal() -> None:
     chosen = plan().chosen
-    assert "rehearsal" not in chosen.covered()
-    assert "user" not in chosen.covered()["shares"][0]["target"]
+    assert "rehearsal" not in chosen.dump_approved_fields()
+    assert "user" not in chosen.dump_approved_fields()["shares"][0]["target"]
     assert chosen.steps == RESTORE_STEPS
 
 
 def test_login_rehearsal_works_while_member_runs() -> None:
     scratch = TemporaryEtcd("etcd.service", "/usr/bin/etcd", "a", "etcd", LIVE, member=f"{LIVE}.quorate-op-g1/member")
-    (task,) = plan_with_authentication().tasks(REHEARSAL_STEPS[0], 4, "ann")
+    (task,) = plan_with_authentication().build_step_inputs(REHEARSAL_STEPS[0], 4, "ann")
     assert isinstance(task, NodeStepInput)
     assert replace(task.replay, scratch=scratch).start(NodeState(units=RESTORABLE_NODE.units), 0)
 

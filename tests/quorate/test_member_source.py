@@ -151,7 +151,7 @@ def test_member_snapshot_is_taken_after_api_servers_stop() -> None:
 
 def test_replay_runs_only_on_source_member() -> None:
     whole = plan_from_member()
-    assert [task.share.member for task in whole.tasks(MEMBER_SNAPSHOT_STEPS[0], 1, "ann")] == ["a"]  # type: ignore[union-attr]
+    assert [task.share.member for task in whole.build_step_inputs(MEMBER_SNAPSHOT_STEPS[0], 1, "ann")] == ["a"]  # type: ignore[union-attr]
     assert plan().chosen.digest() != whole.chosen.digest()
 
 

@@ -171,7 +171,7 @@ class TestLaying:
         plan = planned(request_, BARE)
         assert [step.key for step in plan.chosen.steps] == ["claim", "lay", "settle", "release"]
         assert plan.afterwards == ("b has no etcd data: a replace-member provides it and starts the control plane",)
-        assert lay.format_next_command(plan) == "quorate replace-member demo b"
+        assert str(lay.advise_after_lay(plan)) == "quorate replace-member demo b"
 
     def test_lay_creates_manifest_directory_of_kubelet(self, request_: OperationRequest) -> None:
         (share,) = planned(request_, BARE).chosen.shares
@@ -181,7 +181,7 @@ class TestLaying:
     def test_lay_on_node_with_data_starts_etcd_before_api_server(self, request_: OperationRequest) -> None:
         plan = planned(request_, replace(BARE, paths=DB))
         keys = ["claim", "lay", "start", "start-api", "ready", "settle", "release"]
-        assert ([step.key for step in plan.chosen.steps], plan.afterwards, lay.format_next_command(plan)) == (
+        assert ([step.key for step in plan.chosen.steps], plan.afterwards, str(lay.advise_after_lay(plan))) == (
             keys,
             (),
             "",
@@ -199,7 +199,7 @@ class TestLaying:
 
     def test_lay_offers_rollback_until_temporary_names_are_removed(self, request_: OperationRequest) -> None:
         plan = planned(request_, replace(BARE, paths=DB))
-        final = {step.key: plan.final(step) for step in plan.chosen.steps}
+        final = {step.key: plan.is_final(step) for step in plan.chosen.steps}
         assert [key for key, each in final.items() if each] == ["settle", "release"]
 
 

@@ -148,7 +148,7 @@ def test_kubeadm_node_is_proved_before_the_old_control_plane_stops() -> None:
     plan = plan_migrate(build_kubeadm_case())
     assert refused(plan) == []
     assert step_keys(plan, "kubeadm", "prove", "api", "stop-api", "record") == ["kubeadm:b", "prove:b", "stop-api:a"]
-    assert plan.choices(plan.at("prove:b")) == ()
+    assert plan.list_hold_choices(plan.get_step("prove:b")) == ()
 
 
 def with_files(**hashes: str) -> dict[str, dict[str, str]]:
@@ -239,7 +239,7 @@ def test_accepted_difference_is_a_loss_and_is_approved_with_the_plan() -> None:
     assert refused(plan) == []
     assert "b: kube-apiserver --v is not set, on a it is 4" in plan.losses
     assert "the pods on a are unknown" in plan.losses[-1]
-    assert plan.at("prove:b").detail.accepted == ("kube-apiserver --v",)
+    assert plan.get_step("prove:b").detail.accepted == ("kube-apiserver --v",)
     assert get_type_adapter(Plan).validate_json(encode_plan(plan)).chosen.digest() == plan.chosen.digest()
 
 
@@ -249,8 +249,8 @@ def test_api_server_that_kubeadm_gives_the_old_members_follows_and_so_does_the_r
     plan = plan_migrate(build_kubeadm_case(present=listing, new=listing, config=config))
     assert refused(plan) == []
     assert step_keys(plan, "prove", "api", "stop-api", "record") == ["prove:b", "api:b:1", "stop-api:a", "record"]
-    assert plan.at("api:b:1").detail.edit.flags == (("etcd-servers", url("b")),)
-    assert plan.at("record").detail.urls == (url("b"),)
+    assert plan.get_step("api:b:1").detail.edit.flags == (("etcd-servers", url("b")),)
+    assert plan.get_step("record").detail.urls == (url("b"),)
 
 
 @pytest.mark.parametrize(
@@ -296,7 +296,7 @@ def test_join_gets_port_kubelet_flags_taints_runtime_and_patches_of_the_present_
     plan, config = plan_migrate(case), yaml.safe_dump(CONFIG | {"apiVersion": f"kubeadm.k8s.io/{api_version}"})
     invitation = f"kubeadm join api:6443 --token t --discovery-token-ca-cert-hash h\n{'0' * 64}\n"
     written = yaml.safe_load(
-        format_join_config(config, invitation, plan.at("kubeadm:b").detail.join, name="b", host="10.0.0.2")
+        format_join_config(config, invitation, plan.get_step("kubeadm:b").detail.join, name="b", host="10.0.0.2")
     )
     assert refused(plan) == []
     assert written["nodeRegistration"] == {
@@ -313,7 +313,7 @@ def test_join_gets_port_kubelet_flags_taints_runtime_and_patches_of_the_present_
 @pytest.mark.parametrize(("taints", "copied"), [((TAINT,), (TAINT,)), ((), ())])
 def test_new_node_is_tainted_only_if_the_present_ones_are(taints: tuple[str, ...], copied: tuple[str, ...]) -> None:
     case = build_kubeadm_case(kube_nodes=(KubeNode("a", (), taints=taints),))
-    assert plan_migrate(case).at("kubeadm:b").detail.join.taints == copied
+    assert plan_migrate(case).get_step("kubeadm:b").detail.join.taints == copied
 
 
 @pytest.mark.parametrize(

@@ -235,7 +235,7 @@ class TestToolWithoutRevisionBump:
     ) -> None:
         step = next(step for step in RESTORE_STEPS if step.key == "verify")
         whole = replace(small_plan(), mark=passed, chosen=replace(small_plan().chosen, bump=bumped))
-        (task,) = whole.tasks(step, 1, "ann")
+        (task,) = whole.build_step_inputs(step, 1, "ann")
         assert isinstance(task, ClusterStepInput)
         assert task.floor == floor
         assert find_wrong_revision(floor, floor) == ""
@@ -253,7 +253,7 @@ def test_restore_plan_without_control_plane_has_only_etcd_steps(tmp_path: Path) 
 
 def test_start_of_restored_member_is_point_of_no_return() -> None:
     whole = small_plan()
-    asked = {step.key: whole.choices(step) for step in whole.chosen.steps}
+    asked = {step.key: whole.list_hold_choices(step) for step in whole.chosen.steps}
     before = [step.key for step in RESTORE_STEPS[: [step.key for step in RESTORE_STEPS].index("start")]]
     assert all(asked[key] == () for key in before)
     assert all(HoldChoice.RETRY in asked[step.key] for step in RESTORE_STEPS if step.key not in before)
@@ -275,43 +275,45 @@ def shut(plan: Plan, *, firewall: bool) -> Plan:
 class TestRollback:
     @pytest.mark.parametrize("step", RESTORE_STEPS, ids=lambda step: step.key)
     def test_rollback_is_offered_between_start_and_client_admission(self, step: Step) -> None:
-        assert (HoldChoice.ROLLBACK in small_plan().choices(step)) is (step.key in {"start", "verify"})
+        assert (HoldChoice.ROLLBACK in small_plan().list_hold_choices(step)) is (step.key in {"start", "verify"})
 
     def test_refused_rollback_names_writes_that_would_be_lost(self) -> None:
-        assert "lose what was written since" in small_plan().no_rollback(at("admit"))
+        assert "lose what was written since" in small_plan().explain_no_rollback(at("admit"))
 
     def test_rollback_is_not_offered_without_client_firewall(self) -> None:
         open_b = shut(small_plan(), firewall=False)
-        assert open_b.choices(at("start")) == (HoldChoice.RETRY, HoldChoice.ABORT)
-        assert "b cannot block clients" in open_b.no_rollback(at("start"))
+        assert open_b.list_hold_choices(at("start")) == (HoldChoice.RETRY, HoldChoice.ABORT)
+        assert "b cannot block clients" in open_b.explain_no_rollback(at("start"))
 
     def test_rollback_undoes_steps_in_reverse_and_keeps_started_data(self) -> None:
         whole = small_plan()
-        undone = [step.key for step in whole.undoing(whole.begun(at("verify")))]
+        undone = [step.key for step in whole.list_steps_to_undo(whole.list_steps_through(at("verify")))]
         assert undone == ["start", "swap", "fence", "fence-api", "bar", "claim"]
 
     def test_undo_before_start_removes_staged_data(self) -> None:
         whole = small_plan()
-        assert "stage" in [step.key for step in whole.undoing(whole.begun(at("swap")))]
+        assert "stage" in [step.key for step in whole.list_steps_to_undo(whole.list_steps_through(at("swap")))]
 
     def test_older_plan_offers_no_rollback(self) -> None:
         whole = small_plan()
         steps = tuple(replace(step, admits=False, keeps=False) for step in RESTORE_STEPS)
         old = replace(whole, chosen=replace(whole.chosen, steps=steps))
-        assert all(HoldChoice.ROLLBACK not in old.choices(step) for step in steps)
+        assert all(HoldChoice.ROLLBACK not in old.list_hold_choices(step) for step in steps)
 
 
 @pytest.mark.parametrize("step", RESTORE_STEPS, ids=lambda step: step.key)
 def test_only_independent_restore_steps_can_be_skipped(step: Step) -> None:
     """Each other is either needed by the next, or is the proof that it worked."""
-    assert (HoldChoice.SKIP in small_plan().choices(step)) is (step.key in {"kubelets", "differ"})
+    assert (HoldChoice.SKIP in small_plan().list_hold_choices(step)) is (step.key in {"kubelets", "differ"})
 
 
 def test_step_can_be_skipped_only_after_point_of_no_return() -> None:
     whole = small_plan()
     steps = tuple(replace(step, may_skip=True) for step in RESTORE_STEPS)
     free = replace(whole, chosen=replace(whole.chosen, steps=steps))
-    assert [HoldChoice.SKIP in free.choices(step) for step in steps] == [bool(free.choices(step)) for step in steps]
+    assert [HoldChoice.SKIP in free.list_hold_choices(step) for step in steps] == [
+        bool(free.list_hold_choices(step)) for step in steps
+    ]
 
 
 def test_running_etcd_without_quorum_is_recorded_as_activating(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedies import find_remedies
 from quorate.diagnosis.remedy_guards import REMEDY_GUARDS, RemedyContext, RemedyRun, Sighting
 from quorate.diagnosis.rules import collect_advice, collect_findings
+from quorate.engine.options import MemberOptions
 from quorate.inventory.remedy_policy import FaultKind, Remedies
 from quorate.node.certificates import DAY_S, Certificate
 from quorate.rolling.rolling_gates import list_gates
@@ -71,7 +72,7 @@ def test_act_alone_replaces_no_member_and_a_lost_machine_never_acts() -> None:
 def test_process_that_a_person_has_stopped_is_not_started(unit: dict[str, str]) -> None:
     seen = observe(down="c", nodes={"c": etcd_node("c", **{"state": "failed"} | unit)})
     assert find_remedies(case(seen, remedies="act")) == ()
-    assert "not-failed" in refused(plan_start(request(settings(), member="c"), seen))
+    assert "not-failed" in refused(plan_start(request(settings(), MemberOptions("c")), seen))
 
 
 @pytest.mark.parametrize(

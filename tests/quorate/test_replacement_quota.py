@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorate.engine.options import ReplacementOptions
 from quorate.runbooks.replace_member import plan_replace_member
 from tests.support.rolling_states import etcd_node, observe, request, settings
 
@@ -17,5 +18,5 @@ def test_smaller_quota_that_the_database_fills_is_refused(own, others, size_gib:
     nodes = {name: etcd_node(name, flags=others) for name in "ab"}
     nodes["c"] = etcd_node("c", "failed", data=False, flags=own)
     seen = observe(down="c", nodes=nodes, db_bytes=size_gib * GIB, quota_bytes=0)
-    plan = plan_replace_member(request(settings(), member="c"), seen, {})
+    plan = plan_replace_member(request(settings(), ReplacementOptions("c")), seen, {})
     assert [(gate.id, gate.overridable) for gate in plan.refusals] == [("quota", True)] * is_refused

@@ -50,20 +50,20 @@ def rolling() -> Plan:
 
 class TestStepOfOneMember:
     def test_cluster_step_of_one_member_gives_one_task_with_its_position(self, rolling: Plan) -> None:
-        (task,) = rolling.tasks(rolling.at("defrag:b"), 1, "ann")
+        (task,) = rolling.build_step_inputs(rolling.get_step("defrag:b"), 1, "ann")
         assert isinstance(task, ClusterStepInput)
         assert (task.member, task.members) == ("b", ("a", "b"))
 
     def test_node_step_of_one_member_gives_task_only_for_its_node(self, rolling: Plan) -> None:
-        (task,) = rolling.tasks(rolling.at("restart:b"), 1, "ann")
+        (task,) = rolling.build_step_inputs(rolling.get_step("restart:b"), 1, "ann")
         assert isinstance(task, NodeStepInput)
         assert task.share.member == "b"
 
     def test_hold_at_member_step_offers_skip_and_no_rollback(self, rolling: Plan) -> None:
-        step = rolling.at("defrag:b")
-        assert rolling.choices(step) == (HoldChoice.RETRY, HoldChoice.SKIP, HoldChoice.ABORT)
-        assert "compact cannot be undone" in rolling.no_rollback(step)
-        assert rolling.choices(rolling.at("claim")) == ()
+        step = rolling.get_step("defrag:b")
+        assert rolling.list_hold_choices(step) == (HoldChoice.RETRY, HoldChoice.SKIP, HoldChoice.ABORT)
+        assert "compact cannot be undone" in rolling.explain_no_rollback(step)
+        assert rolling.list_hold_choices(rolling.get_step("claim")) == ()
 
     def test_adoption_continues_at_member_with_latest_claim(self, rolling: Plan) -> None:
         at = {"a": ("defrag:a", 3), "b": ("defrag:b", 4), "c": ("claim", 1)}

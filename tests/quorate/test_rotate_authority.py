@@ -56,7 +56,7 @@ def test_each_phase_ends_on_every_node_before_the_next_begins() -> None:
     kinds = [key.partition(":")[0] for key in step_keys(made, "trust", "accepted", "lay", "distrust", "refused")]
     assert kinds == [*["trust"] * 4, "accepted", *["lay"] * 4, *["distrust"] * 4, "refused"]
     assert (refused(made), first_commit(made)) == ([], "keys")
-    detail = made.at("trust:api").detail
+    detail = made.get_step("trust:api").detail
     assert (detail.restarts, detail.authority.files, detail.authority.holders) == (
         ("kube-apiserver",),
         ("/ca.crt",),
@@ -135,7 +135,9 @@ def test_second_etcd_is_restarted_in_both_phases_and_files_that_stay_are_named()
     made = plan_beside_events(api=with_overrides(url("b", 2383)))
     assert refused(made) == []
     for key in ("trust:b", "accepted", "distrust:b", "refused"):
-        assert [(each.node, each.unit) for each in made.at(key).detail.other_etcds] == [(n, EVENTS) for n in "abc"]
+        assert [(each.node, each.unit) for each in made.get_step(key).detail.other_etcds] == [
+            (n, EVENTS) for n in "abc"
+        ]
     assert made.afterwards[0].endswith("whoever uses them: /admin.pem on a, b, c")
     assert any(each.startswith(f"{EVENTS} does not answer for about") for each in made.losses)
 
@@ -158,4 +160,4 @@ def test_process_that_would_be_locked_out_is_refused_by_name(changes, evidence) 
 
 
 def test_plan_without_second_etcd_has_no_new_field_in_its_digest() -> None:
-    assert all("other_etcds" not in step.get("detail", {}) for step in plan().chosen.covered()["steps"])
+    assert all("other_etcds" not in step.get("detail", {}) for step in plan().chosen.dump_approved_fields()["steps"])

@@ -91,7 +91,7 @@ def test_expired_certificates_need_no_quorum_and_no_recent_backup(dry: Operation
     ]
     assert f"newest stored backup: {seen.manifests[0].id}" in made.seen
     assert "a: /etc/etcd/pki/peer.crt expired 24.0 hours ago" in made.seen
-    assert {"retry", "skip", "rollback", "abort"} == set(made.choices(made.at("check:b")))
+    assert {"retry", "skip", "rollback", "abort"} == set(made.list_hold_choices(made.get_step("check:b")))
     alike = plan(dry, dict.fromkeys("abc", leaves()), seen)
     assert {"no-quorum", "member-down", "no-backup"} <= set(refusals(alike))
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.engine.operation_records import encode_plan, get_type_adapter
+from quorate.engine.options import MemberOptions
 from quorate.engine.plan import Plan
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import BadInput, Refusal
@@ -66,7 +67,7 @@ def test_every_new_node_is_tried_before_the_first_joins_and_all_can_be_undone() 
 
 def test_new_voter_is_removed_before_it_is_stopped_in_an_undo() -> None:
     plan = plan_scale(case(settings("abc"), observe("a", new="bc")))
-    undone = [step.undo for step in plan.undoing(plan.begun(plan.at("promote:b")))]
+    undone = [step.undo for step in plan.list_steps_to_undo(plan.list_steps_through(plan.get_step("promote:b")))]
     assert undone[:2] == ["members.take_back", "nodes.fence"]
 
 
@@ -101,7 +102,7 @@ def test_dead_member_leaves_first_and_its_machine_is_left_to_a_person() -> None:
 
 def test_kubeadm_learns_the_urls_of_an_external_etcd() -> None:
     config = f"etcd: {{external: {{endpoints: {[*map(url, 'abc')]}}}}}"
-    assert plan_scale(case(kubeadm_config=config)).at("record").detail.urls == tuple(map(url, "abcde"))
+    assert plan_scale(case(kubeadm_config=config)).get_step("record").detail.urls == tuple(map(url, "abcde"))
 
 
 @pytest.mark.parametrize(
@@ -166,7 +167,7 @@ def test_api_server_that_asks_its_own_member_or_a_proxy_keeps_its_list(servers: 
 
 def move(seen, **urls) -> Plan:
     moved = entry("c", **(urls or {"peer_urls": [url("i", 2380)], "client_urls": [url("i")]}))
-    asked = request(settings(members=[*map(entry, "ab"), moved], kubernetes=OUTSIDE), member="c")
+    asked = request(settings(members=[*map(entry, "ab"), moved], kubernetes=OUTSIDE), MemberOptions("c"))
     seen = replace(seen, nodes=seen.nodes | API)
     return plan_update(
         AddressContext(asked, seen, {}, unit_files(seen)), RotationContext(asked, seen, {"c": NodeLeaves()})
@@ -180,7 +181,9 @@ def test_member_listens_at_both_addresses_before_anybody_is_told() -> None:
     plan = move(observe())
     assert (refused(plan), first_commit(plan)) == ([], "release")
     assert step_keys(plan, *MOVE_STEPS) == ["listen:c", "dial:c", "update:c", "api:api", "advertise:c"]
-    assert [dict(plan.at(key).detail.edit.flags)["listen-client-urls"] for key in ("listen:c", "advertise:c")] == [
+    assert [
+        dict(plan.get_step(key).detail.edit.flags)["listen-client-urls"] for key in ("listen:c", "advertise:c")
+    ] == [
         f"{url('c')},{url('i')}",
         url("i"),
     ]

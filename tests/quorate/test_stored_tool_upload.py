@@ -60,7 +60,7 @@ def test_plan_digest_covers_stored_restore_tool() -> None:
     whole = plan_with_stored_tool().chosen
     other = tuple(replace(each, pushed=replace(STORED_TOOL, sha256="0" * 64)) for each in whole.shares)
     assert replace(whole, shares=other).digest() != whole.digest()
-    assert "pushed" not in plan().chosen.covered()["shares"][0]
+    assert "pushed" not in plan().chosen.dump_approved_fields()["shares"][0]
 
 
 def test_stored_tool_is_uploaded_for_staging_and_removed_after(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from quorate.diagnosis.quorum import get_quorum_state
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.remedies import find_remedies
 from quorate.diagnosis.rules import collect_findings
+from quorate.engine.options import MemberOptions
 from quorate.errors import NoAnswer
 from quorate.restore import replace_gates
 from quorate.restore.gates import check_members_readable
@@ -148,7 +149,7 @@ def test_backup_calls_the_quorum_lost_only_with_evidence(seen: ClusterState, slo
 )
 def test_gate_tells_a_slow_member_from_one_that_is_down(check, context, silent: dict, evidence: str) -> None:
     seen = observe("abcde")
-    case = context(request(settings("abcde"), member="a"), replace(seen, etcd=seen.etcd | silent), {})
+    case = context(request(settings("abcde"), MemberOptions("a")), replace(seen, etcd=seen.etcd | silent), {})
     assert check(case).startswith(evidence)
 
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.engine.options import MemberOptions
 from quorate.etcd.members import ListedMember
 from quorate.node.certificates import Certificate
 from quorate.node.diagnostics import NodeDiagnostics
@@ -21,7 +22,7 @@ NEW = {"peer_urls": ["https://10.0.0.9:2380"], "client_urls": ["https://10.0.0.9
 
 def build_move(*flags: str, urls: dict[str, list[str]] = NEW, **inventory: object) -> AddressContext:
     cluster = settings(members=[entry("a"), entry("b"), entry("c", **urls)], **inventory)
-    return AddressContext(request(cluster, member="c"), observe(nodes={"c": etcd_node("c", flags=flags)}), {})
+    return AddressContext(request(cluster, MemberOptions("c")), observe(nodes={"c": etcd_node("c", flags=flags)}), {})
 
 
 @pytest.mark.parametrize(

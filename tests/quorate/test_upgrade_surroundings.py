@@ -63,7 +63,7 @@ def test_second_etcd_on_the_same_program_is_restarted_with_each_member() -> None
     made = plan("3.5.33", "3.6.14", shared=share_with_events(AS_MEMBERS))
     assert refused(made) == []
     for key in ("restart:a", "version"):
-        assert [(each.node, each.cluster_id) for each in made.at(key).detail.other_etcds] == [
+        assert [(each.node, each.cluster_id) for each in made.get_step(key).detail.other_etcds] == [
             (name, "e0") for name in "abc"
         ]
     assert f"{EVENTS} changes its version too, without a backup or a rehearsal of its data" in made.losses
@@ -95,7 +95,7 @@ def test_other_user_of_the_program_is_refused_by_its_name_and_announced(shared: 
     (gate,) = made.refusals
     assert (gate.id, gate.overridable) == ("shared-program", True)
     assert gate.evidence.startswith(f"{EVENTS} on a runs {PROGRAM} too, and {reason}")
-    assert made.at("restart:a").detail.other_etcds == ()
+    assert made.get_step("restart:a").detail.other_etcds == ()
     assert (Kind.FILE_USER, "a", EVENTS) in {(each.kind, each.node, each.name) for each in made.announced}
 
 

@@ -58,7 +58,7 @@ class FakeApiServer:
 
 def verification_input() -> ClusterStepInput:
     made = plan("restore-1")
-    (found,) = made.tasks(VERIFY_STEP, 11, "ann")
+    (found,) = made.build_step_inputs(VERIFY_STEP, 11, "ann")
     assert isinstance(found, ClusterStepInput)
     controllers = tuple(
         replace(found.shares[0].control[0], role=name, unit=f"{name}.service") for name in CONTROLLERS

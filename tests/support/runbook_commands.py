@@ -174,7 +174,7 @@ class StepRunner:
         """The lines that a verb of a step leaves in the notebook; none for a step about the whole cluster."""
         self.turn += 1
         before = len(self.recording_hosts.lines)
-        task = self.plan.tasks(step, self.turn, "ann")[0]
+        task = self.plan.build_step_inputs(step, self.turn, "ann")[0]
         if isinstance(task, NodeStepInput):
             ActivityEnvironment().run(getattr(self.nodes, verb.partition(".")[2]), task)
         return self.recording_hosts.lines[before:]
@@ -184,7 +184,7 @@ class StepRunner:
         begun = RESTORE_STEPS[:count]
         for step in begun:
             self.run(step, step.verb)
-        return [line for step in plan("restore-1").undoing(begun) for line in self.run(step, step.undo)]
+        return [line for step in plan("restore-1").list_steps_to_undo(begun) for line in self.run(step, step.undo)]
 
 
 @cache
@@ -292,7 +292,7 @@ def make_page_blocks() -> dict[str, dict[str, list[str]]]:
         begun = freeze.FREEZE_STEPS[:-1]
         for step in begun:
             undone.run(step, step.verb)
-        lines = [line for step in undone.plan.undoing(begun) for line in undone.run(step, step.undo)]
+        lines = [line for step in undone.plan.list_steps_to_undo(begun) for line in undone.run(step, step.undo)]
         found["freeze"][f"Undo, before step {len(freeze.FREEZE_STEPS)}"] = lines
     return found
 
@@ -304,7 +304,7 @@ def make_replacement_blocks(root: Path) -> dict[str, list[str]]:
     begun = replace_member.REPLACE_STEPS[: [step.commits for step in replace_member.REPLACE_STEPS].index(True)]
     for step in begun:
         undone.run(step, step.verb)
-    lines = [line for step in undone.plan.undoing(begun) for line in undone.run(step, step.undo)]
+    lines = [line for step in undone.plan.list_steps_to_undo(begun) for line in undone.run(step, step.undo)]
     return {**found, f"Undo, before step {len(begun) + 1}": lines}
 
 

@@ -234,6 +234,6 @@ class TestErrors:
         assert needed <= dict(list_sections("errors.md")).keys() <= {kind.kind for kind in list_error_kinds()}
 
     def test_page_lists_every_choice_of_a_hold(self) -> None:
-        offered = {choice for step in restore.RESTORE_STEPS for choice in plan().choices(step)}
+        offered = {choice for step in restore.RESTORE_STEPS for choice in plan().list_hold_choices(step)}
         explained = set(re.findall(r"`quorate (\w+) OPERATION`", dict(list_sections("errors.md"))["held"]))
         assert offered == explained & set(HoldChoice)

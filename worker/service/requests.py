@@ -3,6 +3,7 @@
 import re
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from pydantic import ValidationError
 
@@ -29,6 +30,9 @@ from quorate.errors import BadInput
 from quorate.inventory.machines import Authority
 from quorate.inventory.models import Cluster
 from quorate.inventory.remedy_policy import FaultKind
+from quorate.node.supervised_processes import (
+    get_etcd_process,
+)
 from quorate.runbooks import get_runbook
 from worker.inventory_file import Settings
 from worker.service.inputs import get_actor, make_operation_id
@@ -45,7 +49,7 @@ def build_request(
     options: Options = NO_OPTIONS,
     *,
     store: str = "",
-) -> OperationRequest:
+) -> OperationRequest[Any]:
     """Build the request. BadInput for an unknown name, or for options that do not fit each other or the cluster."""
     assert type(options) is OPTIONS_BY_RUNBOOK.get(runbook, Options), f"these are not the options of {runbook}"
     entry = settings.cluster(cluster)
@@ -153,7 +157,7 @@ def check_powered_off(declarations: tuple[str, ...], members: list[str]) -> None
 def check_upgrade_target(target: UpgradeTarget, cluster: str, entry: Cluster) -> UpgradeTarget:
     """Return the target with an absolute path; BadInput if its version or its source does not fit the cluster."""
     version, release, image = target.version.removeprefix("v"), target.release, target.image
-    is_static_pod = bool(entry.etcd.manifest)
+    is_static_pod = get_etcd_process(entry).runs_from_image
     if not re.fullmatch(r"3\.[0-9]+\.[0-9]+(-[\w.]+)?", version):
         raise BadInput(f"{version!r} is no version of etcd: give all three numbers, such as 3.6.14")
     if is_static_pod and release:

@@ -1,0 +1,433 @@
+"""Carry out any plan, and answer the people who steer it: approvals, steps, holds, the undo and a cancel.
+
+The plan defines the steps, the point of no return and the undo; this module follows it.
+"""
+
+import asyncio
+from collections.abc import Coroutine
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import Any, ClassVar, TypeVar
+
+from temporalio import workflow
+from temporalio.exceptions import ActivityError, ApplicationError, FailureError, is_cancelled_exception
+
+with workflow.unsafe.imports_passed_through():
+    from quorate.converge import Receipt
+    from quorate.engine.approval import ApprovalCheck, ApprovalVerdict, EmergencyOverride, format_expiry
+    from quorate.engine.approved_plan import ApprovedPlan, Step
+    from quorate.engine.operation import (
+        AdoptedOperation,
+        AwaitedApproval,
+        GivenApproval,
+        Hold,
+        HoldResolution,
+        OperationError,
+        OperationProgress,
+        StepRecord,
+        describe_cancel,
+        find_approval_defect,
+        find_cancel_refusal,
+        find_resolution_refusal,
+    )
+    from quorate.engine.plan import HoldChoice, Plan
+    from quorate.engine.plan_differences import compare_plans
+    from quorate.engine.runbook import Outcome, Runbook
+    from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+    from quorate.errors import Busy, NotApproved
+    from quorate.runbooks.adopt import format_undo_verb, list_step_files
+    from workflows import timeouts
+
+ADOPT_KEY, ADOPT_TITLE = "adopt", "Take over the claims"
+UNDO_CHOICES = (HoldChoice.RETRY, HoldChoice.ABORT)
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class StepAnswer:
+    """The answer of one node or store to a step: a receipt or an error."""
+
+    place: str
+    receipt: Receipt | None = None
+    error: OperationError | None = None
+
+
+class PlanExecution:
+    """The state of an operation. It is complete before `run`, because an Update may arrive in the very first task."""
+
+    runbook: ClassVar[Runbook]
+
+    def __init__(self, operation: str, actor: str, approval_s: float) -> None:
+        self.operation, self.actor, self.approval_s = operation, actor, approval_s
+        self.plan: Plan | None = None
+        self.phase, self.title = "planning", "Look at every node"
+        self.turn = self.hold_count = 0
+        self.hold: Hold | None = None
+        self.awaited_approval: AwaitedApproval | None = None
+        self.cancelled_by = ""
+        self.is_committed = self.is_rolled_back = self.has_waited = self.is_taken_over = False
+        self.decisions: list[str] = []
+        self.approved_at: float | None = None
+        self.error: OperationError | None = None
+        self.hold_choice: asyncio.Future[HoldChoice] = asyncio.Future()
+        self.steps: list[StepRecord] = []
+        self.answers: dict[str, list[StepAnswer]] = {}
+
+    async def wait_for_approval(
+        self, plan: Plan, confirmed_digest: str, shown_plan: ApprovedPlan | None, emergency: EmergencyOverride | None
+    ) -> str:
+        """Wait for enough approvals of this digest. Return an empty text, or why there is no approval."""
+        digest, people = plan.chosen.digest(), plan.chosen.people
+        if confirmed_digest and confirmed_digest != digest:
+            message = f"the plan has changed since it was shown: {confirmed_digest[:12]} was approved, now it is {digest[:12]}"
+            return "; ".join((message, *(compare_plans(shown_plan, plan.chosen) if shown_plan else ())))
+        until = workflow.time() + self.approval_s
+        if shown_plan and (refusal := await self.record_confirmation(AwaitedApproval(digest, people, (), until))):
+            return refusal
+        self.decisions += [f"approved by {self.actor}"] if confirmed_digest else []
+        if emergency:
+            await workflow.execute_activity("approvals.break_glass", emergency, **timeouts.build_record_options())
+            self.decisions.append(str(emergency))
+            people = 1
+        approved_by = (self.actor,) if confirmed_digest else ()
+        awaiting = AwaitedApproval(
+            digest, people, approved_by, until, plan.chosen.approvers, plan.chosen.signers, plan.reason
+        )
+        self.show_awaited_approval(awaiting)
+        try:
+            await workflow.wait_condition(
+                lambda: bool(self.cancelled_by) or len(self.list_approvers()) >= people,
+                timeout=timedelta(seconds=self.approval_s),
+                timeout_summary="approval",
+            )
+        except TimeoutError:
+            names = ", ".join(self.list_approvers()) or "no person"
+            return f"{people} approvals were required until {format_expiry(until)}; approved by: {names}"
+        finally:
+            if workflow.in_workflow():  # not when Python closes a coroutine that the worker has evicted
+                self.show_awaited_approval(None)
+        if self.cancelled_by:
+            return f"cancelled by {self.cancelled_by}"
+        self.approved_at = workflow.time()
+        return ""
+
+    async def record_confirmation(self, awaiting: AwaitedApproval) -> str:
+        """Record the requester's confirmation like any other approval."""
+        return (
+            await self.check_approval(GivenApproval(awaiting.digest, self.actor, until=awaiting.until), awaiting)
+        ).why_not
+
+    def list_approvers(self) -> tuple[str, ...]:
+        return self.awaited_approval.approved_by if self.awaited_approval else ()
+
+    async def take_over(self, plan: Plan, adopted: AdoptedOperation) -> str:
+        """Take over an operation, and hold for a person's choice.
+
+        Raising every claim keeps other operations from continuing it.
+        """
+        step = plan.get_step(adopted.step)
+        self.turn = adopted.turn
+        self.is_committed = bool(plan.is_committed_before(step) or step.commits) and not adopted.undoing
+        claim_verb = format_undo_verb(adopted.verb, started=not adopted.unstarted)
+        errors = [*await self.raise_claims(plan, step, claim_verb), build_adopted_error(step, adopted)]
+        choices = (
+            UNDO_CHOICES if adopted.undoing else plan.list_hold_choices(step) or (*UNDO_CHOICES, HoldChoice.ROLLBACK)
+        )
+        note = "" if adopted.undoing else plan.explain_no_rollback(step)
+        choice = await self.wait_for_choice(step, errors, choices, note)
+        self.is_taken_over = False
+        if choice is HoldChoice.RETRY and not adopted.undoing:
+            return await self.run_steps(plan, plan.list_steps_from(step))
+        self.error = errors[-1]
+        return (
+            Outcome.HELD
+            if choice is HoldChoice.ABORT
+            else await self.undo_steps(plan, plan.list_steps_through(step), kept=adopted.kept)
+        )
+
+    async def raise_claims(self, plan: Plan, step: Step, claim_verb: str) -> list[OperationError]:
+        """Raise the claims. They keep the recorded step and verb, from which the next takeover would start."""
+        self.title = ADOPT_TITLE
+        claim = plan.chosen.steps[0]
+        tasks = [
+            replace(task, step=step.key, verb=claim_verb)
+            for task in plan.build_step_inputs(claim, self.turn, self.actor)
+        ]
+        answers = await asyncio.gather(*(self.run_at_place(task, claim.verb, ADOPT_KEY, claim) for task in tasks))
+        return [answer.error for answer in answers if answer.error]
+
+    async def run_steps(self, plan: Plan, steps: tuple[Step, ...]) -> str:
+        """Run the steps and return the outcome. A failure is undone before the point of no return, else held."""
+        self.phase = "running"
+        for step in steps:
+            if self.is_needless(step):
+                self.show_step(StepRecord(step.key, step.member or "cluster", "skipped"))
+                continue
+            if self.cancelled_by and not self.is_committed:
+                return await self.undo_steps(plan, plan.list_steps_through(step)[:-1])
+            self.is_committed = self.is_committed or step.commits
+            match await self.run_until_done(
+                plan, step, step.verb, plan.list_hold_choices(step), plan.explain_no_rollback(step)
+            ):
+                case HoldChoice.ROLLBACK:
+                    return await self.undo_steps(plan, plan.list_steps_through(step))
+                case HoldChoice.ABORT:
+                    return Outcome.HELD
+                case HoldChoice.SKIP:
+                    self.mark_skipped(step)
+            plan = self.update_plan(plan, step)
+        return self.runbook.success
+
+    def list_receipts(self, key: str) -> list[Receipt]:
+        """List the receipts of the last run of a step."""
+        return [answer.receipt for answer in self.answers.get(key, ()) if answer.receipt]
+
+    def is_needless(self, step: Step) -> bool:  # noqa: ARG002 - a runbook may look at the step
+        """Tell whether the answers of earlier steps make this one superfluous."""
+        return False
+
+    def update_plan(self, plan: Plan, step: Step) -> Plan:  # noqa: ARG002 - a runbook may look at the step's answers
+        """Update the plan for the next steps, if the runbook learns something on its way."""
+        return plan
+
+    async def undo_steps(self, plan: Plan, begun_steps: tuple[Step, ...], *, kept: bool = False) -> str:
+        """Undo on every node, last step first. A node that did nothing has nothing to undo."""
+        self.phase = "undoing"
+        self.is_committed, self.is_rolled_back = False, self.is_committed or kept
+        for step in plan.list_steps_to_undo(begun_steps, kept=kept):
+            if await self.run_until_done(plan, step, step.undo, UNDO_CHOICES) is HoldChoice.ABORT:
+                return Outcome.HELD
+        return Outcome.UNDONE
+
+    async def run_until_done(
+        self, plan: Plan, step: Step, verb: str, choices: tuple[HoldChoice, ...], note: str = ""
+    ) -> HoldChoice | None:
+        """Retry until every node and store has done the step (None), or a person chooses otherwise."""
+        while errors := await self.run_everywhere(plan, step, verb):
+            self.error = self.error or errors[0]
+            if not choices:
+                self.error = errors[0]
+                return HoldChoice.ROLLBACK
+            if (choice := await self.wait_for_choice(step, errors, choices, note)) is not HoldChoice.RETRY:
+                self.error = errors[0]
+                return choice
+        return None
+
+    async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
+        """Wait for all nodes and stores before judging any, so that an undo never races a swap."""
+        self.turn += 1
+        self.title = step.title if verb == step.verb else f"Undo: {step.title}"
+        key = step.key if verb == step.verb else f"undo-{step.key}"
+        tasks = plan.build_step_inputs(step, self.turn, self.actor)
+        if verb == step.verb:
+            tasks = add_left_files(tasks, list_step_files(plan, step.key))
+        else:
+            tasks = tuple(replace(task, verb=format_undo_verb(verb, started=self.is_rolled_back)) for task in tasks)
+        answers = await asyncio.gather(*(self.run_at_place(task, verb, key, step) for task in tasks))
+        self.answers[key] = list(answers)
+        return [answer.error for answer in answers if answer.error]
+
+    async def run_at_place(
+        self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
+    ) -> StepAnswer:
+        place = task.share.node.name if isinstance(task, NodeStepInput) else task.member or "cluster"
+        started = workflow.time()
+        self.show_step(StepRecord(key, place, "running", started))
+        try:
+            receipt = await workflow.execute_activity(
+                verb,
+                task,
+                result_type=Receipt,
+                summary=f"{key} {place}",
+                **timeouts.build_step_options(step.patience_s),
+            )
+        except ActivityError as error:
+            failure = build_operation_error(place, error)
+            # The node belongs to another operation: there is nothing to undo.
+            is_foreign = verb != step.verb and failure.kind == Busy.kind
+            self.show_step(
+                StepRecord(key, place, "done" if is_foreign else "failed", started, workflow.time() - started)
+            )
+            return StepAnswer(place, error=None if is_foreign else failure)
+        self.show_step(StepRecord(key, place, "done", receipt.started or started, receipt.duration_s))
+        return StepAnswer(place, receipt)
+
+    async def wait_for_choice(
+        self, step: Step, errors: list[OperationError], choices: tuple[HoldChoice, ...], note: str
+    ) -> HoldChoice:
+        """Wait for a person's choice without a time limit."""
+        self.hold_count += 1
+        reason = "; ".join(dict.fromkeys(error.message for error in errors))
+        previous_phase, self.phase = self.phase, "held"
+        self.hold_choice = asyncio.Future()
+        self.show_hold(
+            Hold(
+                self.hold_count,
+                step.key,
+                reason,
+                choices,
+                workflow.time(),
+                self.describe_data_locations(),
+                self.list_hold_notes(note),
+            )
+        )
+        choice = await self.hold_choice
+        self.phase = previous_phase
+        return choice
+
+    def list_hold_notes(self, note: str) -> tuple[str, ...]:
+        """Return the notes that a person needs for the choice."""
+        return (note,) if note else ()
+
+    def describe_data_locations(self) -> tuple[str, ...]:
+        """Return where the data is now, if the runbook moves data."""
+        return ()
+
+    def show_hold(self, hold: Hold | None) -> None:
+        """Write the hold to the memo, which can be read while no worker runs.
+
+        This must be a command. Otherwise an Update in the same task as the last answers would be judged before them
+        after a restart, and a valid resolution rejected.
+        """
+        self.hold = hold
+        workflow.upsert_memo({"hold": hold})
+
+    def show_awaited_approval(self, awaiting: AwaitedApproval | None) -> None:
+        """Write the awaited approval to the memo. This is a command for the same reason as in `show_hold`."""
+        self.awaited_approval = awaiting
+        self.phase = "approval" if awaiting else self.phase
+        workflow.upsert_memo({"awaiting": awaiting})
+
+    def show_step(self, record: StepRecord) -> None:
+        others = [each for each in self.steps if (each.id, each.host) != (record.id, record.host)]
+        self.steps = [*others, record]
+        workflow.set_current_details(f"**{self.title}** ({self.phase})")
+
+    def mark_skipped(self, step: Step) -> None:
+        self.steps = [
+            replace(each, state="skipped") if (each.id, each.state) == (step.key, "failed") else each
+            for each in self.steps
+        ]
+
+    @workflow.update
+    def resolve(self, resolution: HoldResolution) -> None:
+        assert self.hold is not None
+        self.decisions.append(f"{resolution.choice} at step {self.hold.step} by {resolution.actor}")
+        self.show_hold(None)
+        self.hold_choice.set_result(resolution.choice)
+
+    @resolve.validator
+    def validate_resolution(self, resolution: HoldResolution) -> None:
+        raise_refusal(find_resolution_refusal(resolution, self.hold))
+
+    @workflow.update
+    async def approve(self, approval: GivenApproval) -> str:
+        """Check and record an approval in an activity."""
+        assert self.awaited_approval is not None
+        verdict = await self.check_approval(approval, self.awaited_approval)
+        raise_refusal(verdict.why_not, NotApproved.kind)
+        # Another approval arrived during the check.
+        if self.awaited_approval is None or verdict.name in self.awaited_approval.approved_by:
+            raise_refusal("no approval of this person is awaited any more", NotApproved.kind)
+        self.decisions.append(str(verdict))
+        self.has_waited = bool(approval.until)
+        self.show_awaited_approval(
+            replace(self.awaited_approval, approved_by=(*self.awaited_approval.approved_by, verdict.name))
+        )
+        return str(verdict)
+
+    @approve.validator
+    def validate_approval(self, approval: GivenApproval) -> None:
+        raise_refusal(find_approval_defect(approval, self.awaited_approval))
+
+    async def check_approval(self, approval: GivenApproval, awaiting: AwaitedApproval) -> ApprovalVerdict:
+        assert self.plan is not None
+        check = ApprovalCheck(self.operation, self.plan.chosen.cluster, awaiting, approval, self.actor)
+        try:
+            verdict: ApprovalVerdict = await workflow.execute_activity(
+                "approvals.check", check, result_type=ApprovalVerdict, **timeouts.build_step_options(timeouts.CHECK_S)
+            )
+        except ActivityError as error:
+            return ApprovalVerdict(
+                approval.actor, f"it could not be checked: {build_operation_error(check.cluster, error).message}"
+            )
+        return verdict
+
+    @workflow.update
+    def cancel(self, actor: str) -> str:
+        """Stop between steps, and only before the point of no return. Return what will happen."""
+        self.record_cancel(actor)
+        return describe_cancel(self.phase, self.title)
+
+    @cancel.validator
+    def validate_cancel(self, actor: str) -> None:  # noqa: ARG002 - a validator has the parameters of its Update
+        raise_refusal(self.find_cancel_refusal())
+
+    def find_cancel_refusal(self) -> str:
+        return find_cancel_refusal(self.phase, committed=self.is_committed, taken_over=self.is_taken_over)
+
+    def record_cancel(self, actor: str) -> None:
+        self.decisions.append(f"cancelled by {actor}")
+        self.cancelled_by = self.cancelled_by or actor
+
+    async def run_despite_cancel(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run `work` despite a cancel by Temporal.
+
+        That cancel arrives once, in the main task. It is handled like the Update `cancel`, and interrupts no step.
+        """
+        task = asyncio.create_task(work)
+        while not task.done():
+            try:
+                await asyncio.shield(task)
+            except asyncio.CancelledError:
+                if self.find_cancel_refusal():
+                    self.decisions.append("a cancel by Temporal has no effect")
+                else:
+                    self.record_cancel("Temporal")
+        return task.result()
+
+    @workflow.query
+    def progress(self) -> OperationProgress:
+        steps = self.plan.chosen.steps if self.plan else ()
+        adoption_titles = {ADOPT_KEY: ADOPT_TITLE} if any(each.id == ADOPT_KEY for each in self.steps) else {}
+        return OperationProgress(
+            operation=self.operation,
+            phase=self.phase,
+            title=self.title,
+            steps=tuple(self.steps),
+            titles={**adoption_titles, **{step.key: step.title for step in steps}},
+            hold=self.hold,
+            awaiting=self.awaited_approval,
+            digest=self.plan.chosen.digest() if self.plan else "",
+        )
+
+
+def add_left_files(
+    tasks: tuple[NodeStepInput | ClusterStepInput, ...], files: tuple[tuple[str, str], ...]
+) -> tuple[NodeStepInput | ClusterStepInput, ...]:
+    """Add the files that a node keeps, so that a takeover is possible from the nodes alone."""
+    return tuple(replace(task, leaves=files) if isinstance(task, NodeStepInput) else task for task in tasks)
+
+
+def build_adopted_error(step: Step, adopted: AdoptedOperation) -> OperationError:
+    position = "the undo of" if adopted.undoing else "step"
+    return OperationError("adopted", f"adopted at {position} {step.key}; the reason why it had stopped is unknown")
+
+
+def raise_refusal(reason: str, kind: str = "refused") -> None:
+    if reason:
+        raise ApplicationError(reason, type=kind, non_retryable=True)
+
+
+def build_operation_error(place: str, error: FailureError) -> OperationError:
+    """Build the error from the message of the innermost cause."""
+    cause: BaseException = error
+    while not isinstance(cause, ApplicationError) and cause.__cause__ is not None:
+        cause = cause.__cause__
+    if isinstance(cause, ApplicationError):
+        details = [*cause.details, 10, ""]
+        message = cause.message if cause.message.startswith(place) else f"{place}: {cause.message}"
+        return OperationError(cause.type or "internal", message, str(details[1] or ""), int(details[0]))
+    if is_cancelled_exception(error):
+        return OperationError("cancelled", f"{place}: cancelled")
+    return OperationError("timeout", f"{place}: {timeouts.describe_failure(cause)}")
