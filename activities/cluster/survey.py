@@ -7,7 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from threading import Timer
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 from urllib.parse import urlsplit
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
@@ -42,7 +42,6 @@ from quorate.runbooks.prove import get_last_proof_time
 from quorate.runbooks.restore import build_survey_probe, get_wal_directory
 from quorate.text.control_characters import show_on_one_line
 
-T = TypeVar("T")
 ELECTION_S = 5.0  # an election timeout of one to two seconds, and a second vote after a split one
 POLL_S = 0.2
 LATE_S = 10.0  # after that a waiting user is told which part is slow

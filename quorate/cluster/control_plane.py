@@ -35,10 +35,10 @@ def find_stopped_kubelets(cluster: Cluster, seen: ClusterState) -> dict[str, str
     processes = (cluster.etcd.process, *(each.process for each in cluster.control_plane))
     if not any(get_process(name).is_run_by_kubelet for name in processes):
         return {}
-    found = {name: node.units.get(KUBELET_UNIT) for name, node in sorted(seen.reachable.items())}
+    kubelets = {name: node.units.get(KUBELET_UNIT) for name, node in sorted(seen.reachable.items())}
     return {
         name: f"the kubelet of {name} does not run ({unit.unit} is {unit.state}, {unit.sub})"
-        for name, unit in found.items()
+        for name, unit in kubelets.items()
         if unit and unit.load == "loaded" and unit.state not in {"active", "reloading"}
     }
 
@@ -62,12 +62,12 @@ def is_same_pod(one: PodManifest, other: PodManifest) -> bool:
     return one.program == other.program and (one.pod == other.pod or bool(shared))
 
 
-def describe_duplicate_manifests(cluster: Cluster, found: dict[str, tuple[str, ...]]) -> str:
+def describe_duplicate_manifests(cluster: Cluster, copies: dict[str, tuple[str, ...]]) -> str:
     """Describe the copies, with the command that removes each."""
     return "; ".join(
         f"the kubelet of {name} would start {', '.join(paths)} as soon as the original is moved away "
         f"(`{advise_manifest_removal(cluster, name, paths)}`)"
-        for name, paths in found.items()
+        for name, paths in copies.items()
     )
 
 

@@ -93,14 +93,14 @@ class SuspectMember:
 def find_expired_certificates(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find expired and not yet valid certificates by the node's own clock, as etcd judges them."""
     now = suspect.node.now
-    for path, found in list_etcd_certificates(suspect.seen, suspect.member.name):
-        if found.expired(now):
-            what = f"the certificate {path} expired {-found.days_left(now):.1f} days ago"
-            if found.authority or suspect.settings.distribution:
+    for path, certificate in list_etcd_certificates(suspect.seen, suspect.member.name):
+        if certificate.expired(now):
+            what = f"the certificate {path} expired {-certificate.days_left(now):.1f} days ago"
+            if certificate.authority or suspect.settings.distribution:
                 yield suspect.cause("certificate", what, suspect.process.advise_renewal(path))
             else:
                 yield OutageCause(suspect.member.name, "certificate", what, advise_rotation(suspect.cluster))
-        elif found.early(now):
+        elif certificate.early(now):
             clock = Advice("timedatectl set-ntp true", comment="or issue a new certificate")
             yield suspect.cause("certificate", f"the certificate {path} is not yet valid by the node's clock", clock)
     for path in suspect.node.signs.absent:
@@ -133,15 +133,15 @@ def list_control_plane_files(seen: ClusterState, name: str) -> frozenset[str]:
 
 def find_missing_addresses(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find addresses that etcd should listen on and that no interface has."""
-    there, gone = suspect.node.signs.addresses, set[str]()
-    if not there:
+    addresses, gone = suspect.node.signs.addresses, set[str]()
+    if not addresses:
         return
     for url in list_listen_urls(suspect):
         address = normalize_address(urlsplit(url).hostname or "")
-        if address and address not in there and address not in WILDCARD_ADDRESSES and not is_loopback(address):
+        if address and address not in addresses and address not in WILDCARD_ADDRESSES and not is_loopback(address):
             gone.add(address)
     if gone:
-        has = ", ".join(sorted(each for each in there if not is_loopback(each)))
+        has = ", ".join(sorted(each for each in addresses if not is_loopback(each)))
         what = (
             f"no interface has the address {', '.join(sorted(gone))}; the node has "
             f"{has or 'only the loopback address'}"
@@ -177,11 +177,11 @@ def find_full_disk(suspect: SuspectMember) -> Iterator[OutageCause]:
     """
     free = suspect.node.spaces.get(suspect.data_dir)
     elsewhere = free is None or suspect.told("wal-dir")
-    said = suspect.said("no space left on device") if elsewhere else ""
-    if not suspect.silent or not (said or (free is not None and free < DISK_BYTES_MIN)):
+    log_line = suspect.said("no space left on device") if elsewhere else ""
+    if not suspect.silent or not (log_line or (free is not None and free < DISK_BYTES_MIN)):
         return
     room = f"{free // 2**20} MiB free at {suspect.data_dir}" if free is not None else ""
-    what = f"its disk is full: {'; '.join(filter(None, (room, said and f'last log line: {said}')))}"
+    what = f"its disk is full: {'; '.join(filter(None, (room, log_line and f'last log line: {log_line}')))}"
     yield suspect.cause(
         "disk", what, Advice(f"df -h {suspect.data_dir}", comment=f"free space, then start {suspect.process.name}")
     )
@@ -190,20 +190,20 @@ def find_full_disk(suspect: SuspectMember) -> Iterator[OutageCause]:
 def find_wrong_owner(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find data that does not belong to the unit's user. Root may read everything."""
     user = suspect.unit.user
-    said = suspect.said("permission denied")
+    log_line = suspect.said("permission denied")
     if not suspect.silent or suspect.process.is_run_by_kubelet or user in {"", "root", "0"}:
         return
     paths = (suspect.data_dir, f"{suspect.data_dir}/member/snap/db")
     wrong = [
-        f"{path} belongs to {there.owner}"
+        f"{path} belongs to {state.owner}"
         for path in paths
-        if (there := suspect.node.paths.get(path))
-        and there.kind in {"directory", "regular file"}
-        and there.owner.partition(":")[0] != user
+        if (state := suspect.node.paths.get(path))
+        and state.kind in {"directory", "regular file"}
+        and state.owner.partition(":")[0] != user
         and not user.isdigit()
     ]
-    if wrong or said:
-        what = "; ".join([*wrong, f"etcd runs as {user}", *([f"last log line: {said}"] if said else [])])
+    if wrong or log_line:
+        what = "; ".join([*wrong, f"etcd runs as {user}", *([f"last log line: {log_line}"] if log_line else [])])
         yield suspect.cause("owner", what, Advice(quote_script(format_ownership_fix(suspect))))
 
 
@@ -219,9 +219,9 @@ def format_ownership_fix(suspect: SuspectMember) -> str:
 
 
 def find_oom_kill(suspect: SuspectMember) -> Iterator[OutageCause]:
-    said = suspect.said(r"oom-kill|OOM killer")
-    if suspect.silent and (suspect.unit.result == "oom-kill" or said):
-        what = "etcd was killed because memory ran out" + (f": {said}" if said else "")
+    log_line = suspect.said(r"oom-kill|OOM killer")
+    if suspect.silent and (suspect.unit.result == "oom-kill" or log_line):
+        what = "etcd was killed because memory ran out" + (f": {log_line}" if log_line else "")
         yield suspect.cause(
             "memory",
             what,
@@ -231,30 +231,30 @@ def find_oom_kill(suspect: SuspectMember) -> Iterator[OutageCause]:
 
 def find_downgrade(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find data that a newer etcd has written than the one that is to serve it."""
-    if suspect.silent and (said := suspect.said("invalid downgrade|cannot be downgraded|cannot downgrade")):
+    if suspect.silent and (log_line := suspect.said("invalid downgrade|cannot be downgraded|cannot downgrade")):
         look = Advice(
             f"journalctl -u {suspect.process.name} -n 50", comment="install the etcd version that ran before"
         )
-        yield suspect.cause("version", f"an upgrade has stopped halfway, last log line: {said}", look)
+        yield suspect.cause("version", f"an upgrade has stopped halfway, last log line: {log_line}", look)
 
 
 def find_invalid_flags(suspect: SuspectMember) -> Iterator[OutageCause]:
     """Find flags that this etcd does not have, and contradictory settings: with either it exits."""
     if not suspect.silent:
         return
-    there = effective_flags.parse_arguments(suspect.unit.argv)
-    known = [(flag, right) for flag, right in list_unknown_flags(suspect.unit) if flag in there]
+    flags = effective_flags.parse_arguments(suspect.unit.argv)
+    invalid = [(flag, right) for flag, right in list_unknown_flags(suspect.unit) if flag in flags]
     if (
         (refused := re.search(UNDEFINED_FLAG_ERROR, suspect.said(UNDEFINED_FLAG_ERROR)))
-        and refused[1] in there
-        and not known
+        and refused[1] in flags
+        and not invalid
     ):
-        known = [(refused[1], f"last log line: {refused[0]}; an upgrade removes old flags")]
-    for flag, right in known:
+        invalid = [(refused[1], f"last log line: {refused[0]}; an upgrade removes old flags")]
+    for flag, right in invalid:
         what = f"etcd does not start, since it has no flag --{flag}: {right}"
         yield suspect.cause("flag", what, suspect.process.advise_flag_removal(flag), terminal=True)
-    if not known and (said := suspect.said(CONFLICTING_SETTINGS_ERROR)):
-        what = f"etcd does not start with its settings, last log line: {said}"
+    if not invalid and (log_line := suspect.said(CONFLICTING_SETTINGS_ERROR)):
+        what = f"etcd does not start with its settings, last log line: {log_line}"
         yield suspect.cause("settings", what, suspect.process.advise_flag_removal("the wrong setting"), terminal=True)
 
 
@@ -267,9 +267,9 @@ def find_blocked_ports(suspect: SuspectMember) -> Iterator[OutageCause]:
     shut: dict[str, list[str]] = {}
     if suspect.node.claim or suspect.unit.state == "deactivating":
         return
-    for other, found in get_connection_results(suspect.seen, suspect.member).items():
+    for other, results in get_connection_results(suspect.seen, suspect.member).items():
         for host, port in list_member_ports(suspect.member):
-            how = found.get(f"{host}:{port}", "open")
+            how = results.get(f"{host}:{port}", "open")
             if port in suspect.node.listening and how not in {"open", "untried"}:
                 shut.setdefault(f"{host}:{port}", []).append(f"{other} {DIAL_ANSWERS[how]}")
     if shut:

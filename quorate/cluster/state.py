@@ -83,10 +83,6 @@ class ClusterState:
         return bool(self.reads)
 
     @property
-    def healthy_voters(self) -> int:
-        return len([seen for seen in self.answering.values() if seen.leader and not seen.learner])
-
-    @property
     def now(self) -> float:
         """The latest time on the nodes' own clocks; 0 if no node answers."""
         return max((node.now for node in self.reachable.values()), default=0.0)

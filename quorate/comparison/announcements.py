@@ -27,12 +27,6 @@ class Announcement:
         )
 
 
-def announce_loss(kind: Kind, node: str, name: str, *, old: str, new: str) -> Announcement:
-    """Announce a worse value. `Kind` says what the name and the values of each kind are."""
-    place = f"{node}: " if node else ""
-    return Announcement(kind, node, name, new, f"{place}{kind} {name} changes from {old} to {new}")
-
-
 def announce_certificate_end(node: str, path: str, *, old: float, new: float) -> Announcement:
     """Announce that the certificate in a file will end earlier. The times are seconds since 1970."""
     loss = f"{node}: {path} will end on {format_time(new)}; the present one ends on {format_time(old)}"

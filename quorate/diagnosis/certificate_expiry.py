@@ -22,12 +22,12 @@ def find_first_expiry(seen: ClusterState, name: str) -> tuple[str, Certificate] 
     return next(iter(ends), None)
 
 
-def advise_etcd_renewal(case: DiagnosisContext, name: str, path: str, found: Certificate) -> Advice:
+def advise_etcd_renewal(case: DiagnosisContext, name: str, path: str, certificate: Certificate) -> Advice:
     """Advise the command that renews a certificate in etcd's flags."""
     if case.settings.distribution:
         renewal = case.process.advise_renewal(path)
         return case.advise_on_node(name, renewal.command, comment=renewal.comment)
-    if needs_new_authority(case.seen, name, found):
+    if needs_new_authority(case.seen, name, certificate):
         return advise("rotate-authority", case.name)
     return advise_rotation(case.name)
 
@@ -50,9 +50,9 @@ def describe_renewal(seen: ClusterState, name: str, found: Certificate) -> str:
 def diagnose_certificate_expiry(case: DiagnosisContext) -> Iterator[Finding]:
     """Advise to renew certificates that expire within 30 days; below a week it is a finding, after expiry a cause."""
     for name, node in sorted(case.seen.reachable.items()):
-        for path, found in list_etcd_certificates(case.seen, name):
-            if CERTIFICATE_DAYS_MIN <= (left := found.days_left(node.now)) < EXPIRY_NOTICE_DAYS:
+        for path, certificate in list_etcd_certificates(case.seen, name):
+            if CERTIFICATE_DAYS_MIN <= (left := certificate.days_left(node.now)) < EXPIRY_NOTICE_DAYS:
                 message = f"{name}: {path} expires in {left:.0f} days"
-                evidence = describe_renewal(case.seen, name, found)
-                advice = advise_etcd_renewal(case, name, path, found)
+                evidence = describe_renewal(case.seen, name, certificate)
+                advice = advise_etcd_renewal(case, name, path, certificate)
                 yield Finding("certificate-soon", "NOTE", message, evidence, advice)

@@ -63,11 +63,13 @@ LATENCY_LIMITS = (
 
 def diagnose_latency(case: DiagnosisContext) -> Iterator[Finding]:
     """Report slow members. The percentiles count since each member's start; the alerts use the last five minutes."""
-    told = case.seen.vitals.members
+    latencies = case.seen.vitals.members
     for mark in LATENCY_LIMITS:
-        found = {name: took for name, each in sorted(told.items()) if (took := mark.of(each)) and took > mark.good_s}
-        if found:
-            each = ", ".join(f"{name} {1000 * took:.0f} ms" for name, took in found.items())
+        slow = {
+            name: took for name, each in sorted(latencies.items()) if (took := mark.of(each)) and took > mark.good_s
+        }
+        if slow:
+            each = ", ".join(f"{name} {1000 * took:.0f} ms" for name, took in slow.items())
             message = f"{mark.what} is slow: {each}"
             evidence = (
                 f"99th percentile since the member started; up to {1000 * mark.good_s:.0f} ms is good, above "

@@ -79,12 +79,12 @@ def advise_flag_removal(case: DiagnosisContext, name: str, flag: str) -> Advice:
 
 def diagnose_ignored_flags(case: DiagnosisContext) -> Iterator[Finding]:
     """Report unknown settings. etcd ignores them in its environment or file, so they have no effect."""
-    found: dict[tuple[str, str], list[str]] = {}
+    members_by_flag: dict[tuple[str, str], list[str]] = {}
     for name, unit in get_etcd_units(case).items():
         version = get_etcd_versions(case).get(name, "")
         for flag, right in list_unknown_flags(unit, version) if version else ():
-            found.setdefault((flag, right), []).append(name)
-    for (flag, right), names in found.items():
+            members_by_flag.setdefault((flag, right), []).append(name)
+    for (flag, right), names in members_by_flag.items():
         message = f"etcd does not know the setting `{flag}`: {join_names(names)}"
         advice = advise_flag_removal(case, names[0], flag)
         yield Finding("flag-ignored", "NOTE", message, f"etcd ignores it: {right}", advice)
@@ -99,18 +99,18 @@ def diagnose_dropped_flags(case: DiagnosisContext) -> Iterator[Finding]:
         for name, unit in get_etcd_units(case).items()
         if name in versions
     }
-    if found := {name: each for name, each in flags.items() if each}:
-        first = next(iter(found))
+    if affected := {name: each for name, each in flags.items() if each}:
+        first = next(iter(affected))
         at = parse_vendor_version(versions[first])
-        names = {flag for each in found.values() for flag in each}
+        names = {flag for each in affected.values() for flag in each}
         message = f"etcd {at[0]}.{at[1] + 1} does not start with these flags: {join_names(names)}"
         later = (
             "; the renamed ones are only accepted under their new names"
             if at[:2] == (3, 6) and all(map(is_renamed_flag, names))
             else ""
         )
-        evidence = f"on {join_names(found)}; {at[0]}.{at[1]} still accepts them{later}"
-        yield Finding("flag-ending", "NOTE", message, evidence, advise_flag_removal(case, first, found[first][0]))
+        evidence = f"on {join_names(affected)}; {at[0]}.{at[1]} still accepts them{later}"
+        yield Finding("flag-ending", "NOTE", message, evidence, advise_flag_removal(case, first, affected[first][0]))
 
 
 def diagnose_v2_api(case: DiagnosisContext) -> Iterator[Finding]:
@@ -207,16 +207,16 @@ def diagnose_compaction(case: DiagnosisContext) -> Iterator[Finding]:
     """Check that exactly one of etcd and kube-apiserver compacts."""
     units = get_complete_units(case)
     own = {
-        name: said
+        name: retention
         for name, unit in units.items()
-        if not is_zero_duration(said := unit.flags.get("auto-compaction-retention", "0"))
+        if not is_zero_duration(retention := unit.flags.get("auto-compaction-retention", "0"))
     }
     apis = get_api_server_flags(case)
     off = sorted(
         name for name, flags in apis.items() if is_zero_duration(flags.get("etcd-compaction-interval", "5m"))
     )
     if apis and own and not off:
-        each = ", ".join(f"{name} {said}" for name, said in own.items())
+        each = ", ".join(f"{name} {retention}" for name, retention in own.items())
         message = f"etcd and kube-apiserver both compact: auto-compaction-retention {each}"
         evidence = "kube-apiserver already compacts every 5 minutes: one of the two is enough"
         advice = advise_flag_removal(case, next(iter(own)), "auto-compaction-retention")
@@ -255,7 +255,9 @@ def diagnose_flag_limits(case: DiagnosisContext) -> Iterator[Finding]:
     units = get_complete_units(case)
     quotas = {name: get_numeric_flag(unit, "quota-backend-bytes", 0) for name, unit in units.items()}
     if len(set(quotas.values())) > 1:
-        each = ", ".join(f"{name} {said / GIB:.1f} GiB" if said else f"{name} unset" for name, said in quotas.items())
+        each = ", ".join(
+            f"{name} {quota / GIB:.1f} GiB" if quota else f"{name} unset" for name, quota in quotas.items()
+        )
         message = f"quota-backend-bytes differs between members: {each}"
         yield Finding(
             "quota-differs",

@@ -80,7 +80,7 @@ def diagnose_stopped_kubelets(case: DiagnosisContext) -> Iterator[Finding]:
     """Report stopped kubelets of members that answer. For a lost member it is a cause of the outage."""
     if case.claim:
         return
-    for name, said in find_stopped_kubelets(case.settings, case.seen).items():
+    for name, message in find_stopped_kubelets(case.settings, case.seen).items():
         if name not in case.gone:
             evidence = (
                 "its static pods still run, but after a reboot they do not start, and etcd stays down; a restore "
@@ -89,7 +89,7 @@ def diagnose_stopped_kubelets(case: DiagnosisContext) -> Iterator[Finding]:
             yield Finding(
                 "kubelet-stopped",
                 "WARN",
-                said,
+                message,
                 evidence,
                 case.advise_on_node(name, f"systemctl start {KUBELET_UNIT}"),
             )
@@ -111,9 +111,9 @@ def diagnose_control_plane_certificates(case: DiagnosisContext) -> Iterator[Find
     """Report expiring control plane certificates; apiserver-etcd-client.crt is the one most often forgotten."""
     for name, node in sorted(case.seen.reachable.items()):
         for_etcd = {each.cert for each in list_leaf_places(case.settings, node) if not case.settings.distribution}
-        for path, found in list_control_plane_certificates(case.seen, name):
-            if said := describe_certificate_end(path, found, node.now, CERTIFICATE_DAYS_MIN):
-                expired = found.expired(node.now)
+        for path, certificate in list_control_plane_certificates(case.seen, name):
+            if problem := describe_certificate_end(path, certificate, node.now, CERTIFICATE_DAYS_MIN):
+                expired = certificate.expired(node.now)
                 evidence = (
                     "a new one takes no restart"
                     if path in for_etcd
@@ -130,7 +130,7 @@ def diagnose_control_plane_certificates(case: DiagnosisContext) -> Iterator[Find
                     else case.advise_on_node(name, renewal.command, comment=renewal.comment)
                 )
                 level: Literal["FAIL", "WARN"] = "FAIL" if expired else "WARN"
-                yield Finding("control-plane-certificate", level, f"{name}: {said}", evidence, advice)
+                yield Finding("control-plane-certificate", level, f"{name}: {problem}", evidence, advice)
 
 
 def get_api_server_process(case: DiagnosisContext) -> str:

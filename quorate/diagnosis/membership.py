@@ -82,6 +82,6 @@ def diagnose_moved_members(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def diagnose_zones(case: DiagnosisContext) -> Iterator[Finding]:
-    if said := describe_deciding_zones([each.zone or "" for each in case.settings.members]):
+    if message := describe_deciding_zones([each.zone or "" for each in case.settings.members]):
         evidence = "with members in three zones the cluster survives the loss of any one"
-        yield Finding("zone-majority", "NOTE", said, evidence, advise("page", "migrate"))
+        yield Finding("zone-majority", "NOTE", message, evidence, advise("page", "migrate"))

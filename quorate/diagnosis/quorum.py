@@ -55,8 +55,8 @@ def diagnose_mixed_cluster_ids(case: DiagnosisContext) -> Iterator[Finding]:
         return
     evidence = ", ".join(f"{name} in {etcd.cluster_id}" for name, etcd in sorted(case.seen.answering.items()))
     message = "the members are in different clusters"
-    if found := tuple(way for way in find_recovery_options(case) if way.id == "replace-member"):
-        yield Finding("mixed-ids", "FAIL", message, f"{evidence}; a majority serves", found[0].advice, found)
+    if ways := tuple(way for way in find_recovery_options(case) if way.id == "replace-member"):
+        yield Finding("mixed-ids", "FAIL", message, f"{evidence}; a majority serves", ways[0].advice, ways)
         return
     yield Finding(
         "mixed-ids", "FAIL", message, f"{evidence}. {format_freeze_advice(case)}", advise("freeze", case.name)
@@ -87,9 +87,9 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
             yield Finding(FROZEN_STATE, "FAIL", message, harm, advise("freeze", case.name))
             return
         if harm := find_thaw_problem(case):
-            found = find_recovery_options(case)
-            advice = found[0].advice if found else advise("plan restore", case.name)
-            yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}; do not thaw it: {harm}", advice, found)
+            ways = find_recovery_options(case)
+            advice = ways[0].advice if ways else advise("plan restore", case.name)
+            yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}; do not thaw it: {harm}", advice, ways)
             return
         restores = f"; to restore from a backup instead: quorate plan restore {case.name}"
         yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}{restores}", advise("thaw", case.name))
@@ -145,9 +145,9 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         advice = timeouts.advise_longer_inspection(case) if undecided else advise("doctor", case.name)
         yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice)
         return
-    message, found = f"quorum is lost: {answer}", find_recovery_options(case)
-    advice = found[0].advice if found else advise("doctor", case.name)
-    yield Finding("quorum-lost", "FAIL", message, evidence, advice, found)
+    message, ways = f"quorum is lost: {answer}", find_recovery_options(case)
+    advice = ways[0].advice if ways else advise("doctor", case.name)
+    yield Finding("quorum-lost", "FAIL", message, evidence, advice, ways)
 
 
 def count_answering_voters(seen: ClusterState) -> int:

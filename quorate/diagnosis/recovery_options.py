@@ -50,10 +50,10 @@ def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
 
 def offer_file_restore(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     """Offer to lay missing files first: without them a restore is refused and a control plane does not start."""
-    known = {cause.advice for cause in case.causes}
+    offered = {cause.advice for cause in case.causes}
     for name in sorted(case.seen.reachable):
         advice = advise_lay(case.name, case.settings, case.seen, name)
-        if advice and advice not in known:
+        if advice and advice not in offered:
             yield build_option("lay", f"restore the files that {name} has lost from a backup", NO_LOSS, advice, name)
 
 
@@ -80,16 +80,16 @@ def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
             yield build_option(
                 "reach", f"find out why {name} does not answer", NO_LOSS, advise("doctor", case.name), name
             )
-        elif mine := [cause for cause in case.causes if cause.member == name]:
-            yield build_option("remove-cause", f"remove the cause: {mine[0]}", NO_LOSS, mine[0].advice, name)
+        elif causes := [cause for cause in case.causes if cause.member == name]:
+            yield build_option("remove-cause", f"remove the cause: {causes[0]}", NO_LOSS, causes[0].advice, name)
         elif name in apart:
             yield offer_replacement(case, name, f"which is in another cluster, {apart[name]}")
         elif case.wiped(name):
             yield offer_replacement(case, name, "whose data is missing")
         elif why := find_rejoin_problem(case, name):
             yield offer_replacement(case, name, f"which cannot rejoin the cluster ({why})")
-        elif said := find_damage_message(case.seen.reachable[name]):
-            yield offer_replacement(case, name, f"whose data is damaged ({said})")
+        elif damage := find_damage_message(case.seen.reachable[name]):
+            yield offer_replacement(case, name, f"whose data is damaged ({damage})")
         elif case.stopped(name):
             yield offer_start(case, (name,))
         elif name in list_restarting_members(case):
@@ -214,26 +214,26 @@ def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:
 
 
 def offer_hanging_member(
-    case: DiagnosisContext, taken: tuple[MemberSource, MemberHoldings] | None
+    case: DiagnosisContext, chosen: tuple[MemberSource, MemberHoldings] | None
 ) -> RecoveryOption | None:
     """Offer to freeze the cluster if a member that runs without answering has the furthest log.
 
     It cannot answer without the others, so its data is taken after it was stopped.
     """
-    known, there, out = (
+    history, member_data, out = (
         build_cluster_history(case.seen),
         collect_member_data(case.seen),
         find_foreign_members(case.seen),
     )
     starting = [
-        there[member.name]
+        member_data[member.name]
         for member in case.settings.members
         if is_member_starting(case.settings, member, case.seen)
-        and member.name in there
+        and member.name in member_data
         and member.name not in out
-        and is_comparable(case, known, there[member.name])
+        and is_comparable(case, history, member_data[member.name])
     ]
-    rivals = [data for name, data in there.items() if taken and name == taken[0].member]
+    rivals = [data for name, data in member_data.items() if chosen and name == chosen[0].member]
     best = find_furthest_data(case.seen, [*rivals, *starting])
     if best is None or best not in starting:
         return None

@@ -107,11 +107,11 @@ def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
     for member in case.settings.members:
         if isinstance(node := case.seen.nodes.get(member.name), NodeState):
             files = dict(list_etcd_certificates(case.seen, member.name))
-            for said in find_certificate_problems(case.settings, member, node, case.seen):
+            for problem in find_certificate_problems(case.settings, member, node, case.seen):
                 evidence = "without a valid one the member cannot talk to other members or to clients"
-                path = said.split()[0]
+                path = problem.split()[0]
                 advice = certificate_expiry.advise_etcd_renewal(case, member.name, path, files[path])
-                yield Finding("certificate", "WARN", f"{member.name}: {said}", evidence, advice)
+                yield Finding("certificate", "WARN", f"{member.name}: {problem}", evidence, advice)
 
 
 def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
@@ -220,16 +220,16 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     since their bar would refuse it.
     """
     members = membership.select_members(case)
-    found = [
+    findings = [
         *left_out_nodes.diagnose_left_out_nodes(case),
         *membership.diagnose_future_members(case),
         *attach_remedies(members, [finding for rule in FINDING_RULES for finding in rule(members)]),
     ]
     if case.claim:
-        found = [replace(finding, advice=advise("watch", case.claim)) for finding in found]
-    if frozen := next((finding for finding in found if finding.id == FROZEN_STATE), None):
-        found = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in found]
-    ranked = sorted(found, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
+        findings = [replace(finding, advice=advise("watch", case.claim)) for finding in findings]
+    if frozen := next((finding for finding in findings if finding.id == FROZEN_STATE), None):
+        findings = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in findings]
+    ranked = sorted(findings, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
     return merge_findings(ranked)
 
 

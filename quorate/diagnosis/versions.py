@@ -76,10 +76,10 @@ def advise_upgrade(case: DiagnosisContext, version: str) -> Advice:
 
 def diagnose_mixed_versions(case: DiagnosisContext) -> Iterator[Finding]:
     """Report mixed etcd versions. During an upgrade a lost member cannot be replaced by one of the other version."""
-    found = get_etcd_versions(case)
-    if len({get_minor_version(each) for each in found.values()}) > 1:
-        newest = next(iter(group_by_version(found)))
-        message = f"an upgrade of etcd has stopped halfway: {describe_versions(found)}"
+    versions = get_etcd_versions(case)
+    if len({get_minor_version(each) for each in versions.values()}) > 1:
+        newest = next(iter(group_by_version(versions)))
+        message = f"an upgrade of etcd has stopped halfway: {describe_versions(versions)}"
         evidence = (
             "the cluster uses the older version's features until every member has the newer one; once all run "
             f"{newest}, the way back is a downgrade or a backup"
@@ -89,10 +89,10 @@ def diagnose_mixed_versions(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def diagnose_corrupting_versions(case: DiagnosisContext) -> Iterator[Finding]:
-    if found := {
+    if versions := {
         name: version for name, version in get_etcd_versions(case).items() if version in CORRUPTING_VERSIONS
     }:
-        message = f"this version of etcd can damage its data: {describe_versions(found)}"
+        message = f"this version of etcd can damage its data: {describe_versions(versions)}"
         evidence = "3.5.0 to 3.5.2 can leave members with different data after a crash; fixed in 3.5.3"
         advice = advise_upgrade(case, FIXED_VERSIONS["3.5"])
         yield Finding("version-corrupts", "WARN", message, evidence, advice)
@@ -100,8 +100,10 @@ def diagnose_corrupting_versions(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_old_versions(case: DiagnosisContext) -> Iterator[Finding]:
     """Report etcd versions with known faults, and those too old for their Kubernetes."""
-    found = {name: version for name, version in get_etcd_versions(case).items() if version not in CORRUPTING_VERSIONS}
-    below = {name: each for name, each in found.items() if is_outdated_patch(each)}
+    versions = {
+        name: version for name, version in get_etcd_versions(case).items() if version not in CORRUPTING_VERSIONS
+    }
+    below = {name: each for name, each in versions.items() if is_outdated_patch(each)}
     if below:
         marks = join_names({FIXED_VERSIONS[get_minor_version(each)] for each in below.values()})
         message = f"a later patch of etcd fixes faults that damage members: {describe_versions(below)}"
@@ -128,10 +130,10 @@ def diagnose_old_versions(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def diagnose_mixed_kubernetes(case: DiagnosisContext) -> Iterator[Finding]:
-    found = get_kubernetes_versions(case)
-    if len({get_minor_version(each) for each in found.values()}) > 1:
-        lowest, *_, highest = sorted(chain(found.values()), key=parse_vendor_version)
-        message = f"an upgrade of Kubernetes has stopped halfway: {describe_versions(found)}"
+    versions = get_kubernetes_versions(case)
+    if len({get_minor_version(each) for each in versions.values()}) > 1:
+        lowest, *_, highest = sorted(chain(versions.values()), key=parse_vendor_version)
+        message = f"an upgrade of Kubernetes has stopped halfway: {describe_versions(versions)}"
         evidence = (
             f"API servers may differ by one minor version, and only during an upgrade; here they are {lowest} and "
             f"{highest}"

@@ -168,8 +168,8 @@ def select_current_members(met: tuple[VisitedNode, ...], who: MemberRoster) -> t
     first, *others = met
     names = {each.name for each in who.members}
     check_member(first, names)
-    there = [each for each in others if (each.expected or each.name) in names]
-    for each in there:
+    current = [each for each in others if (each.expected or each.name) in names]
+    for each in current:
         if each.there and find_supervisor(each, ETCD_PROGRAM) and each.name != each.expected:
             raise Refusal(
                 f"{each.host} was given as member {each.expected}, but the name of its etcd is {each.name}",
@@ -177,7 +177,7 @@ def select_current_members(met: tuple[VisitedNode, ...], who: MemberRoster) -> t
             )
     return first, *(
         each if find_supervisor(each, ETCD_PROGRAM) else replace(each, seen=explain_missing_etcd(each))
-        for each in there
+        for each in current
     )
 
 

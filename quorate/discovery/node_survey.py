@@ -16,7 +16,7 @@ from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM, PodManifest
 from quorate.node.supervised_processes import build_process_probe
 from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
-from quorate.node.unit_command import is_program as is_named
+from quorate.node.unit_command import is_program
 
 KUBE_PKI = "/etc/kubernetes/pki"
 ADMIN_KUBECONFIG = "/etc/kubernetes/admin.conf"
@@ -141,17 +141,17 @@ def find_supervisor(met: VisitedNode, program: str) -> str:
     units = {each.unit for each in running} or {
         unit.unit for unit in met.there.units.values() if not manifests and is_unit_of_program(unit, program)
     }
-    found = sorted(units | manifests)
-    if program == ETCD_PROGRAM and met.chosen in found:
+    supervisors = sorted(units | manifests)
+    if program == ETCD_PROGRAM and met.chosen in supervisors:
         return met.chosen
-    if len(found) > 1:
+    if len(supervisors) > 1:
         raise Refusal(
-            f"{met.host}: {program} is run by {' and by '.join(found)}; Quorate supports one on each node",
-            next=advise("init …", "--etcd", found[0], comment="or another one")
+            f"{met.host}: {program} is run by {' and by '.join(supervisors)}; Quorate supports one on each node",
+            next=advise("init …", "--etcd", supervisors[0], comment="or another one")
             if program == ETCD_PROGRAM
             else NO_ADVICE,
         )
-    return found[0] if found else ""
+    return supervisors[0] if supervisors else ""
 
 
 def describe_cgroup(cgroup: str) -> str:
@@ -179,8 +179,8 @@ def is_unit_of_program(unit: UnitState, program: str) -> bool:
     """Whether a unit starts this program. A unit that starts a script may be recognised only by its name."""
     if unit.load != "loaded" or not unit.argv:
         return False
-    other = any(is_named(unit.argv[0], (each,)) for each in CLUSTER_PROGRAMS)
-    return is_named(unit.argv[0], (program,)) or (unit.unit == f"{program}.service" and not other)
+    other = any(is_program(unit.argv[0], (each,)) for each in CLUSTER_PROGRAMS)
+    return is_program(unit.argv[0], (program,)) or (unit.unit == f"{program}.service" and not other)
 
 
 def get_program_flags(met: VisitedNode, program: str) -> Mapping[str, str]:
@@ -254,15 +254,15 @@ class MemberRoster:
 
 def build_roster(met: tuple[VisitedNode, ...]) -> MemberRoster:
     """Build the list from etcd's own if a member answers, else from databases or the flags of the first start."""
-    asked = {each.name: each.members for each in met if each.members}
-    lists = {tuple(sorted((m.id, m.name, m.peer_urls) for m in members)) for members in asked.values()}
+    member_lists = {each.name: each.members for each in met if each.members}
+    lists = {tuple(sorted((m.id, m.name, m.peer_urls) for m in members)) for members in member_lists.values()}
     if len(lists) > 1:
         raise Refusal(
-            f"{' and '.join(sorted(asked))} have different member lists",
+            f"{' and '.join(sorted(member_lists))} have different member lists",
             next=advise_etcdctl(met, "member", "list"),
         )
-    if asked:
-        name, members = next(iter(asked.items()))
+    if member_lists:
+        name, members = next(iter(member_lists.items()))
         return MemberRoster(
             tuple(name_member(each, met) for each in members), f"etcd's member list, from {name}", proven=True
         )
@@ -301,8 +301,8 @@ def name_member(member: ListedMember, met: tuple[VisitedNode, ...]) -> ListedMem
     """Add a missing name: a member that has never started has none in etcd's list, but its node may know it."""
     if member.name:
         return member
-    told = {url: name for each in met for name, url in parse_initial_cluster(each)}
-    name = next((told[url] for url in member.peer_urls if url in told), "")
+    names_by_url = {url: name for each in met for name, url in parse_initial_cluster(each)}
+    name = next((names_by_url[url] for url in member.peer_urls if url in names_by_url), "")
     if not name:
         raise Refusal(
             f"member {member.id} ({', '.join(member.peer_urls)}) was added but never started, so it has no name",

@@ -71,20 +71,20 @@ class Cluster(StrictModel):
     def check_managed(self, cluster: str) -> None:
         """Raise Refusal if a distribution starts and stops etcd itself: it would undo Quorate's changes."""
         if self.distribution:
-            found = DISTRIBUTION_BY_ID[self.distribution]
+            distribution = DISTRIBUTION_BY_ID[self.distribution]
             raise Refusal(
-                f"{cluster}: {describe_distribution_support(found)}; nothing was done",
+                f"{cluster}: {describe_distribution_support(distribution)}; nothing was done",
                 next=advise("page", "distributions"),
             )
 
     def member(self, name: str, cluster: str) -> Member:
         """Return a member; BadInput lists the known names."""
-        known = {member.name: member for member in self.members}
-        if name not in known:
+        members = {member.name: member for member in self.members}
+        if name not in members:
             raise BadInput(
-                f"{cluster} has no member {name!r}; members: {', '.join(known)}", next=advise("inspect", cluster)
+                f"{cluster} has no member {name!r}; members: {', '.join(members)}", next=advise("inspect", cluster)
             )
-        return known[name]
+        return members[name]
 
     @model_validator(mode="after")
     def check_names(self) -> Self:

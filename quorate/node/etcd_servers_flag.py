@@ -39,8 +39,8 @@ def find_listed_urls(settings: Cluster, node: NodeState, gone: tuple[Member, ...
     if not left:
         return ()
     process = get_process(keeper)
-    found = (TextSearch(process.locate_while_fenced(each.where), each.text) for each in node.mentions)
-    return tuple(sorted(each for each in found if each.text in list_removed_urls(gone)))
+    mentions = (TextSearch(process.locate_while_fenced(each.where), each.text) for each in node.mentions)
+    return tuple(sorted(each for each in mentions if each.text in list_removed_urls(gone)))
 
 
 def get_etcd_servers(unit: UnitState) -> tuple[str, ...]:

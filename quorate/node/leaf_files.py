@@ -46,15 +46,15 @@ class LeafPlace:
 
 def list_leaf_places(settings: Cluster, node: NodeState) -> tuple[LeafPlace, ...]:
     """List the pairs named by the flags of etcd and of the API server, and kubeadm's client for health checks."""
-    found = [*list_etcd_pairs(get_unit(settings.etcd.process, node))]
+    places = [*list_etcd_pairs(get_unit(settings.etcd.process, node))]
     for unit in (get_unit(process, node) for process in settings.api_processes):
-        found += _build_place(unit, CLIENT, unit.flags.get("etcd-certfile", ""), unit.flags.get("etcd-keyfile", ""))
+        places += _build_place(unit, CLIENT, unit.flags.get("etcd-certfile", ""), unit.flags.get("etcd-keyfile", ""))
     if get_etcd_process(settings).may_be_from_kubeadm:
         stems = {
             f"{PurePosixPath(path).parent}/{HEALTH_CHECK_CLIENT}" for path in list_authority_files(settings, node)
         }
-        found += (LeafPlace(CLIENT, f"{stem}.crt", f"{stem}.key", certain=False) for stem in sorted(stems))
-    return tuple(dict.fromkeys(found))
+        places += (LeafPlace(CLIENT, f"{stem}.crt", f"{stem}.key", certain=False) for stem in sorted(stems))
+    return tuple(dict.fromkeys(places))
 
 
 def list_authority_files(settings: Cluster, node: NodeState) -> tuple[str, ...]:

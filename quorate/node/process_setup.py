@@ -11,6 +11,7 @@ from quorate.node.effective_flags import parse_arguments
 from quorate.node.probe import UnitState
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.node.restore_tool import parse_image_version
+from quorate.node.supervised_processes import get_process
 from quorate.remote.command import Command
 
 MISSING, NOT_MOUNTED = "is missing", "is not mounted into the pod"  # in place of a file's hash
@@ -87,7 +88,7 @@ def build_process_setup(
 
 def get_program_key(role: str, unit: UnitState) -> str:
     """Return the query for the version of a Kubernetes program; "" for etcd, a pod, or a wrapper."""
-    program = unit.argv[0] if unit.argv and not unit.manifest else ""
+    program = unit.argv[0] if unit.argv and not get_process(unit.unit).runs_from_image else ""
     return f"program:{program}" if role != ETCD_PROGRAM and PurePosixPath(program).name == role else ""
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.comparison.announcements import Announcement, announce_certificate_end, announce_loss
+from quorate.comparison.announcements import Announcement, announce_certificate_end
 from quorate.comparison.descriptions import describe_difference
 from quorate.comparison.kubernetes_observations import (
     list_unasked_api_servers,
@@ -146,7 +146,8 @@ def test_announcement_covers_only_its_node_and_nothing_worse_than_its_value(
 
 
 def test_announced_loss_is_in_the_plan_with_both_values_and_keeps_the_digest() -> None:
-    announcing = plan().announce([announce_loss(Kind.QUOTA, "a", "etcd.service", old="8", new="2")])
+    loss = Announcement(Kind.QUOTA, "a", "etcd.service", "2", "a: quota etcd.service changes from 8 to 2")
+    announcing = plan().announce([loss])
     assert announcing.losses == ("a: quota etcd.service changes from 8 to 2",)
     assert announcing.chosen.digest() == plan().chosen.digest()
     assert judge(QUOTA, replace(QUOTA, value="2"), *list_announcements(announcing)) is Verdict.FINE
