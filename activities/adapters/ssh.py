@@ -17,7 +17,8 @@ from activities.adapters.ssh_keepalive import KeepaliveCheck
 from quorate.converge import ActRun, ActsDone, Heartbeat
 from quorate.errors import CommandFailed, QuorateError, Unreachable
 from quorate.inventory.machines import Ssh
-from quorate.node.probe import NodeState, Probe, build_probe_script, parse_probe_output
+from quorate.node.probe import NodeState, Probe, parse_probe_output
+from quorate.node.probe_script import build_probe_script
 from quorate.ports import RemoteNode
 from quorate.remote import batch, guard
 from quorate.remote.command import Command, Node, Ticket

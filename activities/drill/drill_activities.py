@@ -24,7 +24,8 @@ from quorate.etcd.membership import order_leader_last
 from quorate.monitoring.metrics import estimate_snapshot_loss
 from quorate.node.client_firewall import NFT_PATH
 from quorate.node.data_directory import NodeClaim
-from quorate.node.probe import NodeState, Probe, build_process_probe
+from quorate.node.probe import NodeState, Probe
+from quorate.node.supervised_processes import build_process_probe
 from quorate.ports import EtcdClient, EtcdClients, RevisionSamples
 from quorate.remote.command import Command, Ticket
 from quorate.restore.node_plans import build_supervised_process, list_url_ports

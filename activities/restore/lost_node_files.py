@@ -15,8 +15,8 @@ from quorate.node import missing_files
 from quorate.node.missing_files import MissingFiles
 from quorate.node.probe import NodeState, Probe
 from quorate.node.processes import KUBELET_UNIT
-from quorate.node.static_pod import STOPPED_STATES, StaticPod
-from quorate.node.systemd import SupervisedProcess, SystemdUnit, build_stop_command, merge_acts
+from quorate.node.static_pod import STOPPED_STATES
+from quorate.node.supervised_processes import NodeServices, SupervisedProcess
 from quorate.node.tar_archive import PackedFile, unpack_tar
 from quorate.remote.command import Command, Ticket
 
@@ -75,7 +75,7 @@ class LostFilesActivities:
         wanted.check(held, done.seen, read)
         facts = {"laid": str(len(wanted.files)), "unlike": missing_files.compare_files(there, held, done.seen, read)}
         ran = done.receipt.ran
-        if any(isinstance(unit, StaticPod) for unit in task.everything.units):
+        if any(unit.is_run_by_kubelet for unit in task.everything.units):
             ran += require_success(host.do((START_WAITING_KUBELET,), tick)).ran
         return Receipt(ran, started, self.services.clock.monotonic() - began, facts)
 
@@ -109,9 +109,7 @@ def stop_started_units(
         for each in units
         if each.unit in moved or (each.before in STOPPED_STATES and each.seen(seen).state in RUNNING_STATES)
     ]
-    systemd = [each for each in started if isinstance(each, SystemdUnit)]
-    pods = (each.fence(seen, waited_s) for each in started if isinstance(each, StaticPod))
-    return merge_acts([*pods, (build_stop_command(systemd),) if systemd else ()])
+    return NodeServices(tuple(started)).stop(seen, waited_s)
 
 
 def strip_directory(path: str, top: str) -> str:

@@ -24,7 +24,7 @@ from quorate.node.authority_files import (
     drop_authority,
     format_staged_key,
 )
-from quorate.node.flag_edit import build_file_listing, parse_file_listing
+from quorate.node.file_listing import build_file_listing, parse_file_listing
 from quorate.node.leaf_files import CLIENT, PEER, PEER_CLIENT, SERVER
 from quorate.node.leaf_renewal import LeafRenewal, RenewedPair
 from quorate.node.process_restart import ProcessRestart, build_file_write

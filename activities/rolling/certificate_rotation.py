@@ -33,7 +33,6 @@ from quorate.node.leaf_renewal import (
 )
 from quorate.node.probe import NodeState
 from quorate.node.processes import API_SERVER_PROGRAM
-from quorate.node.static_pod import StaticPod
 from quorate.ports import CertificateComposer, CredentialFiles, SecretResolver, UnsignedCertificate
 from quorate.remote.command import Command, Node, Ticket, get_reference_path
 
@@ -233,8 +232,8 @@ def is_kubeadm(task: ClusterStepInput, old: Certificate) -> bool:
     apis = (each for share in task.shares for each in share.control if each.role == API_SERVER_PROGRAM)
     return is_from_kubeadm(
         old,
-        static_etcd=any(isinstance(share.etcd, StaticPod) for share in task.shares),
-        static_api=any(isinstance(each, StaticPod) for each in apis),
+        static_etcd=any(share.etcd.may_be_from_kubeadm for share in task.shares),
+        static_api=any(each.may_be_from_kubeadm for each in apis),
     )
 
 

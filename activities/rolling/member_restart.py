@@ -12,7 +12,7 @@ from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Refusal
 from quorate.etcd.readiness import SETTLED_S
-from quorate.node.flag_edit import build_file_listing, parse_file_listing
+from quorate.node.file_listing import build_file_listing, parse_file_listing
 from quorate.node.flag_values import is_same_value
 from quorate.node.log_errors import build_error_query, choose_cause_line, format_log_line
 from quorate.node.probe import Probe

@@ -9,8 +9,9 @@ from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT, Lock
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
-from quorate.node.probe import Probe, build_process_probe
+from quorate.node.probe import Probe
 from quorate.node.processes import KUBELET_UNIT
+from quorate.node.supervised_processes import build_process_probe
 from quorate.remote.command import Node, build_node
 
 NO_RECIPIENTS = (

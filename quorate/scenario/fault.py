@@ -6,7 +6,7 @@ continues or a person puts them back.
 """
 
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from quorate.converge import RemainingActs, Wait
@@ -14,15 +14,13 @@ from quorate.errors import Refusal
 from quorate.node.client_firewall import NFT_PATH
 from quorate.node.data_directory import NodeClaim
 from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.static_pod import StaticPod
-from quorate.node.systemd import NodeServices, SupervisedProcess
+from quorate.node.supervised_processes import NodeServices, SupervisedProcess
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
 
 DRILL_OPERATION = "drill"  # cluster name in a drill's claim, so that it does not conflict with claims of operations
 DRILL_TABLE = "inet quorate_drill"
 REPLACED_FILE_NOTE = "was another one: "  # printed if the file in place differs from the one that was put aside
 TIMER_MARGIN_S = 30.0  # how much longer the timer waits than the drill
-POLL_S = 0.2
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,12 +82,7 @@ class StoppedProcess:
     @property
     def script(self) -> str:
         """The script that starts the process again, unless an operation claims the node: then its fence decides."""
-        if isinstance(self.process, StaticPod):
-            there, away = shlex.quote(self.process.manifest), shlex.quote(self.process.parked)
-            start = f"[ -e {there} ] || mv -T {away} {there}"
-        else:
-            start = f"systemctl start {self.process.unit}"
-        return f"[ -e {shlex.quote(self.claim)} ] || {{ {start}; }}"
+        return f"[ -e {shlex.quote(self.claim)} ] || {{ {self.process.build_revival_script()}; }}"
 
     @property
     def back(self) -> RemovalTimer:
@@ -101,29 +94,12 @@ class StoppedProcess:
     def lay(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         if timer := self.back.set(seen):
             return timer
-        if isinstance(self.process, StaticPod):
-            return self._parked.fence(seen, waited_s)
-        if not self.process.seen(seen).gone:
-            return self._stop(self.process.unit)
-        return Wait(f"{self.process.unit} still answers", POLL_S) if self.process.answers(seen) else ()
-
-    @property
-    def _parked(self) -> StaticPod:
-        """The static pod to stop; a killed one gets no grace period."""
-        assert isinstance(self.process, StaticPod)
-        return self.process if self.how == "stop" else replace(self.process, grace_s=0.0)
-
-    def _stop(self, unit: str) -> tuple[Command, ...]:
-        """Return the commands that stop a unit. After a kill it is stopped too, since `Restart=` would revive it."""
-        stop = Command(("systemctl", "stop", unit))
-        return (stop,) if self.how == "stop" else (Command(("systemctl", "kill", "--signal=SIGKILL", unit)), stop)
+        return self.process.interrupt(seen, waited_s, kill=self.how == "kill")
 
     def lift(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Start the process, then remove the timer that would have started it."""
-        mine = self.claim not in seen.paths and not (
-            self.process.frozen(seen) and not isinstance(self.process, StaticPod)
-        )
-        left = NodeServices((self.process,)).start(seen, waited_s) if mine else ()
+        may_start = self.claim not in seen.paths and self.process.may_revive(seen)
+        left = NodeServices((self.process,)).start(seen, waited_s) if may_start else ()
         if left and not isinstance(left, Wait):
             return left
         return self.back.clear(seen) or left
