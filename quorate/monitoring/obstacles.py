@@ -24,10 +24,6 @@ class BackupObstacle:
     restart_helps: bool = False
     operation: str = ""  # the backup that failed, which has a notification of its own
 
-    @property
-    def next(self) -> str:
-        return str(self.advice)
-
 
 def encode_obstacle(obstacle: BackupObstacle) -> dict[str, Any]:
     """Return the row for the daemon's health file, which holds the advice as one line under `next`."""

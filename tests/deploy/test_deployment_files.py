@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from quorate.advice import advise
 from quorate.monitoring.obstacles import BackupObstacle
 from tests.support.deployment_tools import CHART, COMPOSE_FILE, WORKFLOW
 from tests.support.e2e.quorate_cli import install_for_one_member
@@ -77,7 +78,7 @@ class TestHealthCheck:
         settings = load_settings(config)
         with daemon_status.lock_state_directory(settings), open_health_file(settings) as write_obstacles:
             daemon_status.write_ready(settings)
-            write_obstacles([BackupObstacle("store", "the store does not answer", "quorate doctor")])
+            write_obstacles([BackupObstacle("store", "the store does not answer", advise("doctor"))])
             assert find_problem() == ""
             write_obstacles([build_stuck_obstacle(70)])
             assert find_problem() == "the daemon has been stuck for 70 s"

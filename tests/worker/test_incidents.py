@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from quorate.advice import Advice
 from quorate.errors import Unreachable
 from quorate.monitoring.obstacles import BackupObstacle
 from quorate.operation_ids import format_operation_id
@@ -16,7 +17,7 @@ from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster, Unre
 from tests.support.webhook_server import WebhookServer, run_webhook_server
 from worker.runtime.inventory_status import APPLIED, BROKEN, InventoryStatus, write_inventory_status
 
-FULL_DISK = BackupObstacle("state-disk", "the disk is full", "df -h")
+FULL_DISK = BackupObstacle("state-disk", "the disk is full", Advice("df -h"))
 SUCCESS = {"backup": "verified", "verify": "sound", "prune": "pruned"}
 
 

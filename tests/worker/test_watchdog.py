@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.advice import NO_ADVICE, advise
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.obstacles import BackupObstacle
@@ -84,7 +85,7 @@ async def test_daemon_that_cannot_write_says_so_and_is_not_restarted(
 
 @pytest.mark.parametrize(
     ("embedded", "machine", "restarts"),
-    [(True, None, True), (False, None, False), (True, BackupObstacle("state-disk", "full", ""), False)],
+    [(True, None, True), (False, None, False), (True, BackupObstacle("state-disk", "full", NO_ADVICE), False)],
 )
 def test_silent_temporal_restarts_daemon_only_where_that_helps(
     embedded: bool, machine: BackupObstacle | None, restarts: bool
@@ -114,7 +115,7 @@ def test_obstacle_of_the_daemon_is_a_finding_of_the_clusters_concerned(
     seen = ClusterState({}, {}, store=store_error)
     case = DiagnosisContext(name="demo", settings=settings.cluster("demo"), seen=seen, now=datetime.now(UTC))
     with lock_state_directory(settings), open_health_file(settings) as write_obstacles:
-        write_obstacles([BackupObstacle("store", "the key is wrong", "quorate doctor", cluster)])
+        write_obstacles([BackupObstacle("store", "the key is wrong", advise("doctor"), cluster)])
         (health,) = add_daemon_obstacles(settings, [ClusterHealth(case, ())])
     expected = [("daemon-blocked", "the key is wrong", "quorate doctor")] if is_shown else []
     assert [(each.id, each.evidence, each.next) for each in health.findings] == expected
