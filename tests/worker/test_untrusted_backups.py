@@ -81,7 +81,7 @@ def test_finding_and_doctor_give_the_line_to_paste(case: DiagnosisContext) -> No
     (finding,) = (each for each in diagnose_backups(case) if each.id == "manifest-unsigned")
     (check,) = check_other_signers("demo", case.settings, case.seen)
     assert read_trust_line(finding.evidence) == read_trust_line(check.evidence) == BOTH_KEYS
-    assert (check.state, check.add) == ("WARN", ())
+    assert (check.state, check.additions) == ("WARN", ())
 
 
 def test_false_signature_offers_no_key_and_hides_no_other_backup() -> None:
