@@ -62,3 +62,19 @@ WaitTimeoutOption = Annotated[
         help="Stop waiting after this time, such as 90s or 30m. The operation itself continues.",
     ),
 ]
+OptionalCluster = Annotated[
+    str,
+    typer.Argument(
+        metavar="[CLUSTER]",
+        help="Look only at this cluster. The default is all clusters.",
+        autocompletion=completion.complete_clusters,
+    ),
+]
+SnapshotId = Annotated[
+    str,
+    typer.Argument(
+        metavar="SNAPSHOT",
+        help="This is an id from `quorate snapshots ls`, or CLUSTER/latest.",
+        autocompletion=completion.complete_snapshots,
+    ),
+]
