@@ -93,7 +93,3 @@ def list_external_api_followups(settings: Cluster) -> Iterator[str]:
             "stopped. Restart kube-apiserver on each of their machines, then kube-controller-manager, "
             "kube-scheduler and every kubelet: their caches are from before the restore"
         )
-
-
-def format_manifest_removal(cluster: Cluster, name: str, paths: tuple[str, ...]) -> str:
-    return str(advise_manifest_removal(cluster, name, paths))

@@ -21,11 +21,6 @@ def advise_longer_look(command: str, *arguments: str, comment: str = "") -> Advi
     return advise(f"--timeout {ADVISED_TIMEOUT_S:g}s {command}", *arguments, comment=comment)
 
 
-def format_longer_look(command: str) -> str:
-    """Format a command of Quorate, such as `inspect demo`, so that it waits longer for every answer."""
-    return f"quorate --timeout {ADVISED_TIMEOUT_S:g}s {command}"
-
-
 def has_waited_long(seen: ClusterState) -> bool:
     return seen.timeout_s >= LONGER_LOOK_S
 

@@ -43,10 +43,6 @@ class OutageCause:
     what: str
     advice: Advice
 
-    @property
-    def remedy(self) -> str:
-        return str(self.advice)
-
     def __str__(self) -> str:
         return f"{self.member}: {self.what}"
 

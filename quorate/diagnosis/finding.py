@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
 
-from quorate.advice import Advice, decode_advice
+from quorate.advice import Advice
 from quorate.engine.plan import RecoveryOption
 from quorate.inventory.remedy_policy import FaultKind
 
@@ -23,10 +23,6 @@ class Remedy:
     earliest_at: datetime | None = None  # when the daemon may start it; None if no daemon has seen the fault
     waits_for: str = ""  # the guards or gates that kept the daemon from starting it at its last look
 
-    @property
-    def command(self) -> str:
-        return str(self.advice)
-
 
 @dataclass(frozen=True, slots=True)
 class Finding:
@@ -37,13 +33,6 @@ class Finding:
     advice: Advice
     ways: tuple[RecoveryOption, ...] = ()  # recovery options, the least loss first
     remedy: Remedy | None = None
-
-    def __post_init__(self) -> None:
-        object.__setattr__(self, "advice", decode_advice(self.advice) if type(self.advice) is str else self.advice)
-
-    @property
-    def next(self) -> str:
-        return str(self.advice)
 
 
 def join_names(names: Iterable[str]) -> str:

@@ -6,7 +6,6 @@ from quorate.advice import advise
 
 RUNTIMES = ("docker", "docker-compose", "podman", "nerdctl", "ctr", "rkt")
 NEEDS_PAGE = advise("page", "needs", comment="says how etcd has to be run")
-PAGE_COMMAND = str(NEEDS_PAGE)
 
 # The command of each unit, and the scripts in it without comments, are searched for a line that starts a container.
 _SEARCH = r"""

@@ -5,10 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from quorate.node.effective_flags import CONFIG_FILE_FLAG, ENVIRONMENT_PREFIX
-from quorate.node.file_listing import (
-    build_file_listing,
-    parse_file_listing,  # noqa: F401
-)
+from quorate.node.file_listing import build_file_listing
 from quorate.node.probe import UnitState
 from quorate.node.supervised_processes import get_process
 from quorate.remote.command import Command

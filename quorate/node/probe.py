@@ -4,7 +4,6 @@ import posixpath
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any
 
 from quorate.node import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
 from quorate.node.diagnostics import DiagnosticsRequest, NodeDiagnostics
@@ -405,11 +404,3 @@ def _parse_exec_start(value: str) -> tuple[str, ...]:
     _, _, rest = value.partition("argv[]=")
     whole, known, _ = rest.partition(" ; ignore_errors=")
     return tuple((whole if known else re.split(r" ; (?=\w+=)", rest)[0]).split())
-
-
-def __getattr__(name: str) -> Any:
-    """Forward the names that have moved, until every importer has followed."""
-    module = {"build_process_probe": "supervised_processes", "build_probe_script": "probe_script"}.get(name)
-    if module is None:
-        raise AttributeError(name)
-    return getattr(__import__(f"quorate.node.{module}", fromlist=[name]), name)

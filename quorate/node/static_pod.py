@@ -11,8 +11,7 @@ from quorate.errors import Refusal
 from quorate.node.file_listing import build_file_listing
 from quorate.node.file_users import FileUser
 from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.process_kind import FROZEN_STATE as FROZEN_STATE  # noqa: PLC0414
-from quorate.node.process_kind import ProcessGroup, ProcessKind
+from quorate.node.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.node.processes import ETCD_PROGRAM, FENCED_SUFFIX, KUBELET_UNIT
 from quorate.node.static_pod_state import (
     NAMESPACE_LABEL,

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Self
 
 from quorate.advice import Advice
 from quorate.converge import RemainingActs, Wait
@@ -375,10 +375,3 @@ def merge_acts(lefts: list[RemainingActs[Command]]) -> RemainingActs[Command]:
 def _build_reload(acts: tuple[Command, ...]) -> tuple[Command, ...]:
     """One reload for all units, after their files are written."""
     return (Command(("systemctl", "daemon-reload")),) if any(a.argv[-1] == "daemon-reload" for a in acts) else ()
-
-
-def __getattr__(name: str) -> Any:
-    """Forward the names that have moved, until every importer has followed."""
-    if name not in {"NodeServices", "SupervisedProcess", "RUNNING_STATES", "is_stop_command"}:
-        raise AttributeError(name)
-    return getattr(__import__("quorate.node.supervised_processes", fromlist=[name]), name)

@@ -15,7 +15,8 @@ from quorate.engine.runbook import Outcome
 from quorate.errors import Busy, NoAnswer, Refusal
 from quorate.node.freeze_note import FreezeNote, format_freeze_note, parse_freeze_note
 from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.static_pod import FROZEN_STATE, StaticPod
+from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.static_pod import StaticPod
 from quorate.node.systemd import SystemdUnit
 from quorate.runbooks import freeze, get_exit_code, thaw
 from quorate.runbooks.adopt import find_adoption_point
@@ -283,7 +284,7 @@ class TestFreezeAndThaw:
 class TestInspect:
     def found(self, offline: OperationsOnFakes, seen: ClusterState) -> dict[str, str]:
         return {
-            each.id: each.next
+            each.id: str(each.advice)
             for each in collect_findings(DiagnosisContext("demo", offline.settings, seen, BACKUP_TIME))
         }
 
@@ -303,9 +304,9 @@ class TestInspect:
         for name in "abc":
             bar(offline, name)
         first, *others = collect_findings(DiagnosisContext("demo", offline.settings, offline.seen, BACKUP_TIME))
-        assert (first.id, first.next) == ("frozen", "quorate thaw demo")
+        assert (first.id, str(first.advice)) == ("frozen", "quorate thaw demo")
         assert "a: etcd.service" in first.evidence
-        assert {each.id: each.next for each in others} == {"quorum-lost": "quorate thaw demo"}
+        assert {each.id: str(each.advice) for each in others} == {"quorum-lost": "quorate thaw demo"}
 
     def test_inspect_names_nodes_missing_from_partial_freeze(self, offline: OperationsOnFakes) -> None:
         bar(offline, "b")

@@ -14,7 +14,8 @@ from activities.adapters.x509 import X509Reader
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.pki import create_authority
 from quorate.node.diagnostics import DiagnosticsRequest, NodeDiagnostics, SecretFile
-from quorate.node.probe import DirectoryState, NodeState, Probe, build_probe_script, parse_probe_output
+from quorate.node.probe import DirectoryState, NodeState, Probe, parse_probe_output
+from quorate.node.probe_script import build_probe_script
 
 
 def run(look: Probe) -> NodeState:

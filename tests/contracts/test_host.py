@@ -17,7 +17,8 @@ from quorate.inventory.machines import Jump
 from quorate.node.data_directory import NodeClaim
 from quorate.node.free_space import build_receive_command, build_space_check
 from quorate.node.probe import Probe
-from quorate.node.systemd import NodeServices, SystemdUnit
+from quorate.node.supervised_processes import NodeServices
+from quorate.node.systemd import SystemdUnit
 from quorate.ports import RemoteNode, RemoteNodes
 from quorate.remote.command import Command, Node, Ticket, build_rename_command
 from tests.fakes.machine import FakeHosts, Machine, Unit

@@ -7,6 +7,8 @@ import pytest
 
 from quorate.errors import CommandFailed
 from quorate.node import diagnostics
+from quorate.node.probe import Probe
+from quorate.node.probe_script import build_probe_script
 from quorate.remote.output_markers import OutputMarkers
 
 MARKS = OutputMarkers("quorate-0123")
@@ -54,7 +56,7 @@ def test_stream_without_answer_marks_is_an_error() -> None:
 
 
 def test_client_address_is_passed_through_sudo() -> None:
-    look = diagnostics.build_diagnostics_script(diagnostics.DiagnosticsRequest("etcd.service", (2379,)))
+    look = build_probe_script(Probe(signs=diagnostics.DiagnosticsRequest("etcd.service", (2379,))))
     line = MARKS.enclose(shlex.join(("sh", "-c", look)))
     cleared = f"env -i PATH=/usr/bin:/bin sh -c {shlex.quote(f'{line}; true')}; true"
     environment = {"PATH": "/usr/bin:/bin", "SSH_CONNECTION": "192.0.2.7 50000 192.0.2.1 22"}

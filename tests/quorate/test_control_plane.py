@@ -21,7 +21,8 @@ from quorate.inventory.stores import Store
 from quorate.node import static_pod_state
 from quorate.node.certificates import Certificate
 from quorate.node.diagnostics import NodeDiagnostics
-from quorate.node.probe import NodeState, Probe, UnitState, build_probe_script, parse_probe_output
+from quorate.node.probe import NodeState, Probe, UnitState, parse_probe_output
+from quorate.node.probe_script import build_probe_script
 from quorate.node.processes import KUBELET_UNIT
 from quorate.restore.gates import list_restore_gates
 from quorate.runbooks import freeze

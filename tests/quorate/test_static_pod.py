@@ -9,9 +9,11 @@ import pytest
 from quorate.converge import Wait
 from quorate.errors import Refusal
 from quorate.node import static_pod_state
-from quorate.node.probe import NodeState, PathState, Probe, UnitState, build_probe_script, parse_probe_output
+from quorate.node.probe import NodeState, PathState, Probe, UnitState, parse_probe_output
+from quorate.node.probe_script import build_probe_script
 from quorate.node.static_pod import StaticPod
-from quorate.node.systemd import NodeServices, SystemdUnit
+from quorate.node.supervised_processes import NodeServices
+from quorate.node.systemd import SystemdUnit
 
 ETCD = StaticPod("etcd", "/etc/kubernetes/manifests/etcd.yaml", (2379,))
 FILE = PathState("regular file", "root:root", "600", "1", 2732)

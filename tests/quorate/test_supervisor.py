@@ -4,7 +4,8 @@ import pytest
 
 from quorate.converge import Wait
 from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.systemd import NodeServices, SystemdUnit, build_stop_command
+from quorate.node.supervised_processes import NodeServices
+from quorate.node.systemd import SystemdUnit, build_stop_command
 
 ETCD = SystemdUnit("etcd", "etcd.service", (2379,), grace_s=0.5)
 ALONE = NodeServices((ETCD,))

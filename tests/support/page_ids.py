@@ -6,7 +6,7 @@ from functools import cache
 
 from quorate.diagnosis.cluster_size import LATENCY_LIMITS
 from quorate.diagnosis.config_advice import DANGEROUS_FLAGS, FLAG_LIMITS
-from quorate.node.static_pod import FROZEN_STATE
+from quorate.node.process_kind import FROZEN_STATE
 from quorate.restore.gates import RESTORE_GATES
 from quorate.restore.replace_gates import REPLACE_GATES
 from quorate.rolling.address_gates import ADDRESS_GATES

@@ -109,7 +109,7 @@ def test_adoption_is_not_offered_for_an_operation_that_runs(
     case = build_case(tmp_path, replace(SERVING, nodes=dict.fromkeys("abc", NodeState(claim="restore-1 4 1"))))
     health = ServerState(runs).add_findings(ClusterHealth(case, collect_findings(case)))
     (claimed,) = (each for each in health.findings if each.id == "claimed")
-    assert ("quorate adopt demo" in claimed.evidence, claimed.next) == (offered, "quorate watch restore-1")
+    assert ("quorate adopt demo" in claimed.evidence, str(claimed.advice)) == (offered, "quorate watch restore-1")
 
 
 def test_hashes_name_their_compaction_in_words() -> None:

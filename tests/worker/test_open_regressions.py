@@ -45,7 +45,7 @@ def list_findings(root: Path, now: Look, later: timedelta = timedelta(0)) -> tup
 def test_finding_stays_until_it_is_seen_mended_and_does_not_come_back(tmp_path: Path) -> None:
     keep_result(tmp_path, worse=(EXPORTER,))
     (finding,) = list_findings(tmp_path, Look())
-    assert (finding.id, finding.next.endswith("systemctl start exporter.service")) == ("worse", True)
+    assert (finding.id, str(finding.advice).endswith("systemctl start exporter.service")) == ("worse", True)
     assert "it cannot be seen now" in list_findings(tmp_path, UNSEEN)[0].evidence
     assert list_findings(tmp_path, MENDED) == ()
     assert list_findings(tmp_path, Look()) == ()
@@ -56,7 +56,7 @@ def test_what_was_starting_becomes_a_finding_only_if_it_does_not_start(tmp_path:
     looping, late = Look((replace(EXPORTER.observation, value=STARTING),)), timedelta(minutes=7)
     assert list_findings(tmp_path, looping) == ()
     assert list_findings(tmp_path, UNSEEN, late) == ()
-    assert "journalctl" in list_findings(tmp_path, looping, late)[0].next
+    assert "journalctl" in str(list_findings(tmp_path, looping, late)[0].advice)
     assert list_findings(tmp_path, MENDED, late) == ()
 
 

@@ -241,7 +241,7 @@ class TestFindings:
         want = one(tmp_path)
         (found,) = find_schedule_findings(SCHEDULE_ID, want, replace(NOW, digest="other", timing=want.timing))
         assert "was changed after the daemon had read it" in found.message
-        assert found.next == "quorate reload  # if you intend the edit"
+        assert str(found.advice) == "quorate reload  # if you intend the edit"
 
     def test_schedule_removed_from_inventory_has_no_findings(self) -> None:
         assert find_schedule_findings(SCHEDULE_ID, None, replace(NOW, paused=True, note=ORPHANED_NOTE)) == ()
@@ -371,7 +371,7 @@ class TestDrills:
         assert there and there.next
         assert find_schedule_findings(id_, list_wanted_schedules(with_it)[id_], there) == ()
         (finding,) = find_schedule_findings(id_, list_wanted_schedules(with_it)[id_], replace(there, paused=True))
-        assert (finding.message, finding.next) == (
+        assert (finding.message, str(finding.advice)) == (
             "the schedule of demo's drill restore-sandbox is paused",
             "quorate schedule resume demo --drill restore-sandbox",
         )
@@ -468,7 +468,7 @@ class TestMaintenance:
         want, last = self.one(tmp_path), replace(LAST, result=DueResult("demo", outcome, reason="not-worth-it: …"))
         found = find_schedule_findings(MAINTENANCE_ID, want, replace(NOW, digest=want.digest, last=last))
         assert [each.message for each in found] == told
-        assert {each.next for each in found} <= {"quorate schedule history demo --maintenance"}
+        assert {str(each.advice) for each in found} <= {"quorate schedule history demo --maintenance"}
 
     def test_maintenance_that_is_held_beyond_its_run_is_no_second_finding(self, tmp_path: Path) -> None:
         want, last = self.one(tmp_path), replace(LAST, state="timed_out", result=None, operation="maintain-1")

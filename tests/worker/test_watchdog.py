@@ -118,4 +118,4 @@ def test_obstacle_of_the_daemon_is_a_finding_of_the_clusters_concerned(
         write_obstacles([BackupObstacle("store", "the key is wrong", advise("doctor"), cluster)])
         (health,) = add_daemon_obstacles(settings, [ClusterHealth(case, ())])
     expected = [("daemon-blocked", "the key is wrong", "quorate doctor")] if is_shown else []
-    assert [(each.id, each.evidence, each.next) for each in health.findings] == expected
+    assert [(each.id, each.evidence, str(each.advice)) for each in health.findings] == expected
