@@ -2,11 +2,7 @@
 
 import typer
 
-from worker.cli.common.operation_options import (
-    BREAK_GLASS_PARAMETERS,
-    SharedOptions,
-    add_shared_options,
-)
+from worker.cli.common.operation_options import BREAK_GLASS_PARAMETERS, SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName
 
 
@@ -19,4 +15,3 @@ def freeze(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) -
     from worker.cli.common.planned_command import run_planned_command
 
     return run_planned_command(ctx, "freeze", cluster, shared)
-from worker.cli.thaw import thaw  # noqa  TEMPORARY

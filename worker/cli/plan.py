@@ -142,4 +142,3 @@ def print_plan(here: CliContext, plan: "Plan", real_command: "Advice") -> None:
     print_text(render_plan(plan, here.style))
     next_command = choose_next_command(plan, here.typed()) if plan.refusals else NextCommand(real_command)
     print_text(f"\nnext: {next_command.format_line(here.format_advice)}")
-from worker.service.requester import check_gates  # noqa  TEMPORARY

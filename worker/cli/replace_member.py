@@ -35,4 +35,3 @@ def replace_member(
         shared,
         lambda: ReplacementOptions(select_replaced_member(member, odd_one_out=odd_one_out)),
     )
-from worker.cli.plan import replace_member as show_replace_plan; VERB = "replace-member"  # noqa  TEMPORARY

@@ -9,6 +9,7 @@ from quorate.advice import advise
 from quorate.errors import BadInput
 from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import advise_real_command, end_dry_run
+from worker.cli.common.follow import print_result
 from worker.cli.common.operation_options import OVERRIDE_PARAMETERS, SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName
 from worker.cli.common.output import OutputForm, print_json, print_text

@@ -1,14 +1,12 @@
 """Plan an operation that changes nodes, and run it with the approval of the plan that was shown."""
 
 import asyncio
-import threading
-from collections.abc import Callable
-from concurrent.futures import Future
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
 from quorate.engine.operation import AdoptedOperation, OperationRequest
+from quorate.engine.options import TidyOptions
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import RunbookResult
 from quorate.errors import Busy, QuorateError
@@ -19,12 +17,11 @@ from worker.runtime.wiring import Wiring
 from worker.service.changed_members import complete_member_change
 from worker.service.requests import approve_shown_plan, build_adoption_request
 from worker.service.server_query import list_open_operations
+from worker.service.threads import start_thread
 from worker.service.waiting import Waiting, run_operation
 
 if TYPE_CHECKING:
     from activities.cluster.plan_activities import TidySurvey
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,23 +34,23 @@ class PlannedOperation:
     timeout_s: float = 0.0  # how long the planning waited for each answer; the daemon plans again with the same
 
 
-def make_plan(wiring: Wiring, runbook: str, request: OperationRequest) -> Plan:
+def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
     if runbook == "restore":  # `wiring.planning` loads Temporal's library, which `plan restore` does not need
         return wiring.surveyor.plan(request)
     return wiring.planning.plan(get_runbook(runbook), request)
 
 
-async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest) -> PlannedOperation:
+async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> PlannedOperation:
     """Make the plan, and ask the server meanwhile whether a daemon is free.
 
     Busy if an operation runs on the cluster. It is the reason even if the plan failed too.
     """
     # This loads Temporal's library first, because two threads that do so at once can wait for each other.
-    planning = await run_in_daemon_thread(lambda: wiring.planning)
+    planning = await start_thread(lambda: wiring.planning)
     daemon_query = asyncio.create_task(has_free_daemon(wiring.settings, request.cluster))
     try:
-        plan = await run_in_daemon_thread(lambda: planning.plan(get_runbook(runbook), request))
+        plan = await start_thread(lambda: planning.plan(get_runbook(runbook), request))
     except QuorateError:
         await daemon_query
         raise
@@ -73,7 +70,7 @@ async def run_planned_operation(settings: Settings, planned: PlannedOperation, w
     return await asyncio.to_thread(complete_member_change, result, settings, planned.plan)
 
 
-def survey_kept_data(wiring: Wiring, request: OperationRequest) -> "TidySurvey":
+def survey_kept_data(wiring: Wiring, request: OperationRequest[TidyOptions]) -> "TidySurvey":
     """List the data that operations have kept on the nodes, and plan the removal of what is no longer needed."""
     return wiring.planning.tidy(request)
 
@@ -108,18 +105,3 @@ def check_daemon_runs(settings: Settings, *, has_daemon: bool) -> None:
         from worker.runtime.operations_client import build_no_daemon_error  # it loads Temporal's library
 
         raise build_no_daemon_error(settings)
-
-
-async def run_in_daemon_thread(work: Callable[[], T]) -> T:
-    """Run blocking work that only reads. Unlike with `asyncio.to_thread`, Ctrl-C does not wait for a silent node."""
-    future: Future[T] = Future()
-    future.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except BaseException as error:  # noqa: BLE001 - the caller raises it
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="planning", daemon=True).start()
-    return await asyncio.wrap_future(future)

@@ -120,7 +120,7 @@ def list_source_options(plan: Plan) -> tuple[str, ...]:
 def list_step_hosts(plan: Plan, key: str) -> list[str]:
     """List the hosts of a step; `cluster` if the step concerns the whole cluster."""
     step = next(step for step in plan.chosen.steps if step.key == key)
-    tasks = plan.tasks(step, 0, "")
+    tasks = plan.build_step_inputs(step, 0, "")
     return [task.share.node.name if isinstance(task, NodeStepInput) else task.member or "cluster" for task in tasks]
 
 

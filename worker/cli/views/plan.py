@@ -204,7 +204,10 @@ def render_lay_plan(plan: Plan, colour: TextColours) -> str:
 
 def format_steps(plan: Plan) -> str:
     steps = plan.chosen.steps
-    first_holding_step, final = next(filter(plan.choices, steps), None), next(filter(plan.final, steps), None)
+    first_holding_step, final = (
+        next(filter(plan.list_hold_choices, steps), None),
+        next(filter(plan.is_final, steps), None),
+    )
     rows = []
     for number, step in enumerate(steps, 1):
         mark = (
@@ -269,6 +272,6 @@ def format_override_advice(plan: Plan) -> str:
 
 
 def format_stopped_step(adopted: AdoptedOperation) -> str:
-    step = adopted.plan.at(adopted.step)
+    step = adopted.plan.get_step(adopted.step)
     step_name = f"step {step.key} ({reword_step_title(step.title)})"
     return f"the undo of {step_name}" if adopted.undoing else step_name

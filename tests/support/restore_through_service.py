@@ -1,0 +1,93 @@
+"""A front end that is not the command line: it restores machines of memory through `worker.service` alone.
+
+Run it with the path of Temporal's program and an empty directory. It prints what it has observed as JSON.
+"""
+
+import asyncio
+import json
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.testing import WorkflowEnvironment
+
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
+from quorate.engine.plan import Plan
+from quorate.engine.runbook import Runbook
+from quorate.errors import Busy, DidNotConverge, Held
+from tests.support.demo_cluster import inventory
+from tests.support.operations_on_fakes import OperationsOnFakes
+from worker.inventory_file import Settings
+from worker.runtime.wiring import CLI_CHAIN, Wiring
+from worker.service.json.plans import plan_json
+from worker.service.operations import plan_operation, run_planned_operation
+from worker.service.requester import Requester
+from worker.service.requests import build_request
+from worker.service.steering import control_operation
+from worker.service.waiting import Waiting, follow_operation
+
+WAITING = Waiting(timeout_s=90, poll_s=0.1)
+
+
+@dataclass(frozen=True)
+class PlanningOnFakes:
+    """The real planners, with a survey of the machines of memory."""
+
+    fakes: OperationsOnFakes
+
+    def plan(self, runbook: Runbook, request: OperationRequest) -> Plan:
+        return self.fakes.planned(runbook.name, request)
+
+
+def build_wiring(fakes: OperationsOnFakes, address: str) -> Wiring:
+    demo = inventory(fakes.root)
+    changes = {
+        "clusters": {"demo": fakes.settings},
+        "temporal": demo.temporal.model_copy(update={"address": address}),
+    }
+    wiring = Wiring(Settings(fakes.root / "quorate.yaml", demo.model_copy(update=changes)), chain=CLI_CHAIN)
+    wiring.planning = PlanningOnFakes(fakes)
+    return wiring
+
+
+async def restore_with_hold(fakes: OperationsOnFakes, wiring: Wiring) -> dict[str, Any]:
+    settings, requester = wiring.settings, Requester("ann", ("quorum-healthy",), "a test")
+    request = build_request(settings, "restore", "demo", requester, RestoreOptions())
+    planned = await plan_operation(wiring, "restore", request)
+    report: dict[str, Any] = {"operation": request.operation, "plan": plan_json(planned.plan, str)}
+
+    fakes.cluster.wrong["members.verify"] = DidNotConverge("the members elect no leader")
+    try:
+        await run_planned_operation(settings, planned, WAITING)
+    except Held as error:
+        report["held"] = {"message": str(error), "next": str(error.advice)}
+    try:
+        await plan_operation(wiring, "restore", request)
+    except Busy as error:
+        report["busy"] = str(error)
+
+    fakes.cluster.wrong.clear()
+    async with control_operation(settings, request.operation) as control:
+        report["resolution"] = await control.resolve_hold("retry", "kim")
+    report["outcome"] = (await follow_operation(settings, request.operation, WAITING)).outcome
+    return report
+
+
+async def main(temporal_binary: str, directory: str) -> None:
+    server = await WorkflowEnvironment.start_local(
+        dev_server_existing_path=temporal_binary, data_converter=pydantic_data_converter
+    )
+    async with server:
+        fakes = OperationsOnFakes(server.client, Path(directory))
+        wiring, data_before = build_wiring(fakes, server.client.service_client.config.target_host), fakes.live
+        async with fakes.worker():
+            report = await restore_with_hold(fakes, wiring)
+    restored_nodes = [name for name, data in fakes.live.items() if data != data_before[name]]
+    sys.stdout.write(json.dumps({**report, "restored_nodes": restored_nodes, "modules": sorted(sys.modules)}))
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))
