@@ -1,13 +1,13 @@
 """Check that new backups can be decrypted here, and that the inventory trusts this machine's signatures."""
 
 import os
-import shlex
 import stat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from activities.adapters.signing_key import load_signing_key
 from activities.streams.encryption import decrypt_stream
+from quorate.advice import Advice, advise
 from quorate.backup.untrusted_backups import format_trust_line
 from quorate.errors import Denied, QuorateError, Refusal
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
@@ -25,10 +25,10 @@ def check_encryption(cipher: "Cipher", policy: "Backup") -> str:
     if not policy.identities:
         raise Denied(
             "backup.identities is empty, so this machine cannot decrypt backups to verify or restore them",
-            next='quorate config validate  # after you added to `backup`: identities: ["file:/path/age.key"]',
+            next=advise("config validate", comment='after you added to `backup`: identities: ["file:/path/age.key"]'),
         )
-    sealed = cipher.encrypted((SAMPLE,), policy.recipients)
-    assert b"".join(decrypt_stream(cipher, sealed, policy.recipients, policy.identities, "a test text")) == SAMPLE
+    ciphertext = cipher.encrypted((SAMPLE,), policy.recipients)
+    assert b"".join(decrypt_stream(cipher, ciphertext, policy.recipients, policy.identities, "a test text")) == SAMPLE
     count = len(policy.recipients)
     return f"backups are encrypted for {count} key{'s' if count > 1 else ''}, and this machine can decrypt them"
 
@@ -41,9 +41,9 @@ def can_decrypt_sample(cipher: "Cipher", ciphertext: bytes, identity: str) -> bo
         return False
 
 
-def check_signing_key(signing: "KeySigner", trust: tuple[str, ...]) -> str:
+def check_signing_key(signer: "KeySigner", trust: tuple[str, ...]) -> str:
     """Refusal if readers with this inventory would not trust a manifest of this machine."""
-    key = signing.public_key
+    key = signer.public_key
     if trust and key not in trust:
         raise Refusal(f"this machine signs backups with {key}, which is not in `trust`, so they are not trusted")
     return f"this machine signs backups with {key}" + (
@@ -86,5 +86,5 @@ def describe_readable_key(path: Path) -> str:
     )
 
 
-def format_chmod_command(path: Path) -> str:
-    return f"chmod 600 {shlex.quote(str(path))}"
+def advise_chmod(path: Path) -> Advice:
+    return Advice("chmod 600", (str(path),))

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from activities.user_files import read_user_file
+from quorate.advice import advise
 from quorate.errors import BadInput
 from quorate.scenario.fields import Scenario, parse_scenario
 from quorate.text.encoding import decode_file_text
@@ -12,8 +13,8 @@ SCENARIO_SUFFIX = ".yaml"
 
 def list_shipped_scenarios() -> dict[str, Path]:
     """List the included scenarios by name, either beside the sources or in the installed package."""
-    here = Path(__file__).parent
-    for root in (here / "pages" / "drills", here.parent / "runbooks" / "drills"):
+    package = Path(__file__).parent
+    for root in (package / "pages" / "drills", package.parent / "runbooks" / "drills"):
         if root.is_dir():
             return {path.stem: path for path in sorted(root.glob(f"*{SCENARIO_SUFFIX}"))}
     raise BadInput("the scenarios are not installed with this Quorate; use the path of a scenario file")
@@ -28,14 +29,14 @@ def read_scenario(path: Path) -> Scenario:
     return parse_scenario(decode_file_text(data, str(path)), str(path))
 
 
-def find_scenario(wanted: str) -> Scenario:
+def find_scenario(name: str) -> Scenario:
     """Find a scenario by its name, or by the path of its file."""
-    if wanted.lower().endswith((SCENARIO_SUFFIX, ".yml", ".json")) or "/" in wanted:
-        return read_scenario(Path(wanted))
-    known = list_shipped_scenarios()
-    if wanted not in known:
+    if name.lower().endswith((SCENARIO_SUFFIX, ".yml", ".json")) or "/" in name:
+        return read_scenario(Path(name))
+    paths = list_shipped_scenarios()
+    if name not in paths:
         raise BadInput(
-            f"there is no scenario {wanted!r}; known: {', '.join(known)}, or the path of a file",
-            next="quorate drill ls",
+            f"there is no scenario {name!r}; known: {', '.join(paths)}, or the path of a file",
+            next=advise("drill ls"),
         )
-    return read_scenario(known[wanted])
+    return read_scenario(paths[name])

@@ -1,5 +1,6 @@
 """What `quorate snapshots extract` says to type next."""
 
+from functools import partial
 from typing import cast
 
 import pytest
@@ -8,7 +9,8 @@ import typer
 from quorate.backup.catalogue import BackupIndex
 from tests.support.manifests import manifest
 from worker.cli.common.context import CliContext
-from worker.cli.snapshots_extract import extract, format_older_backup_command
+from worker.cli.snapshots_extract import advise_same_command, extract
+from worker.service.backups.extract import advise_older_backup
 
 OLD, NEW = manifest(800), manifest(900)
 SHELF = BackupIndex((OLD, NEW), {})
@@ -19,6 +21,10 @@ def typed(*words: str) -> CliContext:
     app.command()(extract)
     context = typer.main.get_command(app).make_context("extract", list(words))
     return CliContext(context=cast("typer.Context", context))
+
+
+def format_older_backup_command(here: CliContext, index: BackupIndex, snapshot: str) -> str:
+    return str(advise_older_backup(index, snapshot, partial(advise_same_command, here)))
 
 
 @pytest.mark.parametrize("output", [(), ("-o", "json")])

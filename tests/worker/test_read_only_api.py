@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from quorate.sandbox.api_server import ApiAnswer
-from worker.cli.common.read_only_api import filter_accept_header, serve_read_only_api
+from worker.service.backups.read_only_api import filter_accept_header, serve_read_only_api
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from quorate.errors import BadInput, Corrupt, Denied, QuorateError
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import AGE_CIPHER, BackupRun, dump_snapshot, filled_cluster
-from worker.cli.snapshots_verify import write_new_file
+from worker.service.backups.pull import write_new_file
 
 
 @pytest.fixture

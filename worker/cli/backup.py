@@ -1,22 +1,16 @@
 """`quorate backup`: take a verified snapshot now, wait for it and print the result."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from quorate.errors import Detached, Failed, OtherInventory, QuorateError, StillRunning
+from quorate.errors import QuorateError
 from worker.cli.common.context import cli_context, json_errors
-from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm
-from worker.cli.views.results import print_result
-from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
+from worker.service.inputs import get_actor, parse_duration_option
 
-if TYPE_CHECKING:
-    from quorate.engine.runbook import RunbookResult
-    from worker.inventory_file import Settings
-
-UNFINISHED_ERRORS = (StillRunning, Detached)
 AcceptOption = Annotated[
     str,
     typer.Option(
@@ -25,7 +19,6 @@ AcceptOption = Annotated[
         "outcome `degraded`.",
     ),
 ]
-
 MemberOption = Annotated[
     str,
     typer.Option(
@@ -51,35 +44,18 @@ def backup(
     The daemon takes a snapshot, stores it, reads it back and publishes it. The exit code is 0 if the backup is
     verified, 3 if there are findings, and 10 if it failed.
     """
+    from worker.service.backups.requests import build_backup_failure, prepare_backup
+
     here = cli_context(ctx)
     with json_errors(here, output, {}, runbook="backup") as fields:
-        waiting = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-        result = take_backup(waiting, here.settings(), cluster, get_actor(who), accepted=accept, member=member)
-    return print_result(result, here, output)
-
-
-def take_backup(
-    waiting: OperationFollower, settings: "Settings", cluster: str, who: str, *, accepted: str, member: str
-) -> "RunbookResult":
-    """Run the backup. Any error after its start is a failed backup, exit 10; the error's kind says more."""
-    from quorate.backup.request import build_backup_request
-
-    settings.cluster(cluster)
-    try:
-        asked = build_backup_request(
-            settings.inventory, cluster, make_operation_id("backup"), who, accepted=accepted, member=member
-        )
-        return waiting.begin(settings, "backup", asked)
-    except (*UNFINISHED_ERRORS, OtherInventory):
-        raise
-    except QuorateError as error:
-        if "operation" not in waiting.fields:
+        follower = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
+        settings = here.settings()
+        request = prepare_backup(settings, cluster, get_actor(who), accept_reason=accept, member=member)
+        try:
+            result = follower.begin(settings, "backup", request)
+        except QuorateError as error:
+            if "operation" in fields and (failure := build_backup_failure(error)):
+                fields["outcome"] = "failed"
+                raise failure from error
             raise
-        waiting.fields["outcome"] = "failed"
-        raise build_backup_error(error) from error
-
-
-def build_backup_error(error: QuorateError) -> Failed:
-    out = Failed(str(error), next=error.next)
-    out.kind = error.kind  # type: ignore[misc]  # the contract wants the first cause, under the code of a failed backup
-    return out
+    return print_result(result, here, output)

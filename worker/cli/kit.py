@@ -9,8 +9,10 @@ import typer
 from worker.cli.common.context import cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.views.kit import render_kit_check, render_kit_export
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import parse_duration_option
+from worker.service.json.kit import kit_check_json, kit_export_json
 
 app = typer.Typer(help="Make a kit for recovery from an empty machine.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -30,26 +32,15 @@ def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = Out
     The kit has the inventory, the host keys, the restore tools, the runbooks, and Quorate with its libraries. It has
     no private key and no password.
     """
-    from quorate.text.quantities import format_size
-    from worker.service.kit_archive import export_kit as exported
-    from worker.service.kit_archive import sum_sizes
+    from worker.service.kit_archive import export_kit
 
     wiring = cli_context(ctx).wiring()
-    made = exported(wiring, file, datetime.now(UTC))
-    kit = made.kit
+    result = export_kit(wiring, file, datetime.now(UTC))
     if output is OutputForm.JSON:
-        said = {"file": str(file), "version": kit.version, "python": kit.python, "bring": dict(kit.bring)}
-        print_json({**said, "contents": sorted(kit.contents), "findings": made.findings})
+        print_json(kit_export_json(file, result))
     else:
-        print_text(f"{file}: {len(kit.contents)} files, {format_size(sum_sizes(kit.contents))}, for {kit.python}")
-        print_text("not in the kit, but also needed:")
-        for where, what in kit.bring.items():
-            print_text(f"  {what}  ({where})")
-        if not wiring.settings.inventory.temporal.address:
-            print_text("  the program `temporal` in PATH  (for the daemon, which a restore needs)")
-        for each in made.findings:
-            print_text(f"finding: {each}")
-    return FINDINGS if made.findings else 0
+        print_text(render_kit_export(file, result, needs_temporal=not wiring.settings.inventory.temporal.address))
+    return FINDINGS if result.findings else 0
 
 
 @app.command()
@@ -64,18 +55,12 @@ def check(
     A kit is up to date if a new one would have the same contents. The exit code is 3 if it is outdated, and 7 if it
     is damaged.
     """
-    from quorate.backup.recovery_kit import compare_kit
-    from worker.service.kit_archive import open_kit, read_current_contents
+    from worker.service.kit_archive import check_kit, open_kit
 
-    old_s = parse_duration_option(older_than)
-    kit = open_kit(file)
-    findings = list(compare_kit(kit, read_current_contents(cli_context(ctx).wiring(), datetime.now(UTC)), old_s))
+    older_than_s, kit = parse_duration_option(older_than), open_kit(file)
+    findings = check_kit(cli_context(ctx).wiring(), kit, datetime.now(UTC), older_than_s)
     if output is OutputForm.JSON:
-        print_json(
-            {"file": str(file), "made_at": kit.made_at.isoformat(), "version": kit.version, "findings": findings}
-        )
+        print_json(kit_check_json(file, kit, findings))
     else:
-        print_text(f"{file} is complete: {len(kit.contents)} files, made {kit.made_at:%Y-%m-%d %H:%M}Z")
-        for each in findings:
-            print_text(f"finding: {each}")
+        print_text(render_kit_check(file, kit, findings))
     return FINDINGS if findings else 0

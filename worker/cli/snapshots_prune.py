@@ -1,28 +1,20 @@
-"""`quorate snapshots prune`: show which backups retention removes and why it keeps the others; --confirm removes
-them.
-"""
-
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+"""`quorate snapshots prune`: show which backups the retention removes, and remove them with --confirm."""
 
 import typer
 
 from quorate.errors import BadInput
 from quorate.runbooks import get_runbook
-from quorate.text.control_characters import show_on_one_line
 from worker.cli.common.context import cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption
-from worker.cli.common.follow import HOUR, OperationFollower
+from worker.cli.common.follow import HOUR, OperationFollower, print_result
+from worker.cli.common.operation_options import ConfirmOption
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, StoreName, WaitTimeoutOption
 from worker.cli.common.output import OutputForm, print_json, print_text
-from worker.cli.common.planned_command import ConfirmOption
-from worker.cli.views.results import print_result
+from worker.cli.views.backups import render_prune_preview
 from worker.service.exit_codes import FINDINGS
-from worker.service.inputs import get_actor, make_operation_id, parse_duration_option
-
-if TYPE_CHECKING:
-    from quorate.backup.retention import RetentionDecision
-    from quorate.runbooks.prune import StrayDirectory
+from worker.service.inputs import get_actor, parse_duration_option
+from worker.service.json.backups import prune_preview_json
+from worker.service.requester import check_confirmed_name
 
 
 def prune(
@@ -41,74 +33,25 @@ def prune(
     Without --confirm, the command only shows which backups `backup.retention` removes, and why each other backup
     stays.
     """
-    from quorate.runbooks.prune import build_prune_request, describe_hidden_objects, list_retention_findings
+    from worker.service.backups.prune import preview_prune
 
     here = cli_context(ctx)
     with json_errors(here, output, {**get_runbook("prune").empty_result(), "backups": [], "found": []}) as fields:
-        if confirm and confirm != cluster:
-            raise BadInput(f"--confirm is {confirm!r}, but the cluster is {cluster!r}; nothing was started")
+        check_confirmed_name(cluster, confirm)
         if confirm and dry_run:
             raise BadInput("--dry-run only shows, --confirm removes: use one of them; nothing was started")
         wiring = here.wiring()
-        wiring.settings.cluster(cluster)
-        asked = build_prune_request(wiring.settings.inventory, cluster, make_operation_id("prune"), get_actor(who))
-        asked = replace(asked, store=wiring.settings.store(cluster, store))
-        there = wiring.stores.at(asked.store)
-        rows, strays, keys = wiring.pruning.look(there, replace(asked, shown=()))  # as a run that a person confirms
-        findings = (*list_retention_findings(rows), *describe_hidden_objects(keys))
-        fields.update(
-            backups=[prunable_backup_json(row) for row in rows], found=[stray_json(each) for each in strays]
-        )
+        preview = preview_prune(wiring, cluster, get_actor(who), store=store)
+        fields.update(prune_preview_json(preview))
         if output is OutputForm.TABLE:
-            print_text(render_prunable_backups(rows, strays, findings))
-        goes = tuple(row.manifest.id for row in rows if not row.stays)
+            print_text(render_prune_preview(preview))
         if not confirm:
             if output is OutputForm.JSON:
-                print_json({**fields, "findings": list(findings), "error": None})
-            elif goes or any(not each.stays for each in strays):
-                following = here.typed("--confirm", cluster, without=("confirm", "dry_run", "output"))
-                print_text(f"\nnext: {here.format_advice(following)}")
-            return FINDINGS if findings or any(each.alarming for each in strays) else 0
-        shown = replace(asked, shown=goes)
-        result = OperationFollower(here, output, parse_duration_option(wait_timeout), fields).begin(
-            wiring.settings, "prune", shown
-        )
+                print_json({**fields, "findings": list(preview.findings), "error": None})
+            elif preview.has_removals:
+                advice = here.typed("--confirm", cluster, without=("confirm", "dry_run", "output"))
+                print_text(f"\nnext: {here.format_advice(advice)}")
+            return FINDINGS if preview.has_findings else 0
+        follower = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
+        result = follower.begin(wiring.settings, "prune", preview.request)
     return print_result(result, here, output)
-
-
-def prunable_backup_json(row: "RetentionDecision") -> dict[str, Any]:
-    each = row.manifest
-    return {
-        "snapshot": each.id,
-        "created_at": each.created_at.isoformat(),
-        "stored_bytes": each.stored_bytes,
-        "remove": not row.stays,
-        "reasons": list(row.stays),
-    }
-
-
-def stray_json(each: "StrayDirectory") -> dict[str, Any]:
-    return {
-        "directory": each.directory,
-        "size_bytes": each.size_bytes,
-        "remove": not each.stays,
-        "reason": each.stays,
-    }
-
-
-def render_prunable_backups(
-    rows: "tuple[RetentionDecision, ...]", strays: "tuple[StrayDirectory, ...]", findings: tuple[str, ...]
-) -> str:
-    from quorate.text.quantities import format_size
-    from worker.cli.views.format import format_table
-
-    cells = [
-        [row.manifest.id, format_size(row.manifest.stored_bytes), "; ".join(row.stays) or "can be removed"]
-        for row in rows
-    ]
-    cells += [[each.directory, format_size(each.size_bytes), each.stays or STRAY_REASON] for each in strays]
-    text = format_table([["SNAPSHOT", "STORED", ""], *cells]) if cells else "there are no snapshots"
-    return "\n".join([text, *(f"finding: {show_on_one_line(each)}" for each in findings)])
-
-
-STRAY_REASON = "no snapshot: left by a dead attempt or an interrupted removal; can be removed"

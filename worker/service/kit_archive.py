@@ -3,7 +3,7 @@
 import hashlib
 import os
 import zipfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from activities.streams.compression import decompress_zstd
 from activities.user_files import read_user_file
+from quorate.advice import advise
 from quorate.backup.recovery_kit import (
     KIT_CONTENTS_FILE,
     KIT_FILES_FOLDER,
@@ -23,6 +24,7 @@ from quorate.backup.recovery_kit import (
     Kit,
     KitFile,
     check_no_private_key,
+    compare_kit,
     format_kit_readme,
     list_kit_files,
     list_secret_references,
@@ -43,6 +45,8 @@ if TYPE_CHECKING:
     from quorate.ports import ObjectStore
     from worker.runtime.wiring import Wiring
 
+EXPORT_ADVICE = advise("kit export", "FILE")
+
 
 @dataclass(frozen=True, slots=True)
 class ExportedKit:
@@ -57,9 +61,9 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
     contents, findings = collect_local_files(wiring)
     for name in list_distinct_readers(wiring):
         try:
-            signed, unsigned = list_kept_tools(wiring, name)
-            contents |= read_tools(wiring.stores.at(wiring.settings.store(name)), signed)
-            findings += [f"{each} is left out: no trusted key has signed it" for each in unsigned]
+            signed_tools, unsigned_names = list_kept_tools(wiring, name)
+            contents |= read_tools(wiring.stores.at(wiring.settings.store(name)), signed_tools)
+            findings += [f"{each} is left out: no trusted key has signed it" for each in unsigned_names]
         except QuorateError as error:
             findings.append(f"the tools in the store of {name} are missing: {error}")
     if not any(name.startswith(f"{KIT_TOOLS_FOLDER}/") for name in contents):
@@ -73,10 +77,11 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
         bring=list_secret_references(inventory),
         contents={name: describe_content(data) for name, data in contents.items()},
     )
-    told = format_kit_readme(kit, target.name).encode()
-    kit = kit.model_copy(update={"contents": {**kit.contents, KIT_README_FILE: describe_content(told)}})
+    readme = format_kit_readme(kit, target.name).encode()
+    kit = kit.model_copy(update={"contents": {**kit.contents, KIT_README_FILE: describe_content(readme)}})
     write_kit(
-        target, zip_files({**contents, KIT_README_FILE: told, KIT_CONTENTS_FILE: kit.encode()}, zipfile.ZIP_DEFLATED)
+        target,
+        zip_files({**contents, KIT_README_FILE: readme, KIT_CONTENTS_FILE: kit.encode()}, zipfile.ZIP_DEFLATED),
     )
     return ExportedKit(kit, tuple(findings))
 
@@ -109,9 +114,11 @@ def list_kept_tools(wiring: "Wiring", cluster: str) -> tuple[list[ToolManifest],
     """Return the signed tools in a cluster's store, and the names of the others. People run them as root."""
     store = wiring.stores.at(wiring.settings.store(cluster))
     sizes = list_object_sizes(store, f"{TOOLS_PREFIX}/")
-    signed = {each.manifest_key: each for each in read_signed_tools(store, sizes, wiring.find_signers(cluster))}
-    others = [key.removesuffix(".json") for key in sizes if MANIFEST_KEY.fullmatch(key) and key not in signed]
-    return list(signed.values()), others
+    signed_tools = {each.manifest_key: each for each in read_signed_tools(store, sizes, wiring.find_signers(cluster))}
+    unsigned_names = [
+        key.removesuffix(".json") for key in sizes if MANIFEST_KEY.fullmatch(key) and key not in signed_tools
+    ]
+    return list(signed_tools.values()), unsigned_names
 
 
 def format_tool_path(tool: ToolManifest) -> str:
@@ -119,30 +126,35 @@ def format_tool_path(tool: ToolManifest) -> str:
 
 
 def read_tools(store: "ObjectStore", tools: Iterable[ToolManifest]) -> dict[str, bytes]:
-    found = {}
+    programs = {}
     for tool in tools:
         data = b"".join(decompress_zstd(store.get(tool.key), tool.key))
         if hashlib.sha256(data).hexdigest() != tool.sha256:
             raise Corrupt(f"{tool.key} is not the program that {tool.manifest_key} describes")
-        found[format_tool_path(tool)] = data
-    return found
+        programs[format_tool_path(tool)] = data
+    return programs
+
+
+def check_kit(wiring: "Wiring", kit: Kit, now: datetime, older_than_s: float) -> list[str]:
+    """Return the findings of a kit: its age, and how it differs from one that would be exported now."""
+    return list(compare_kit(kit, read_current_contents(wiring, now), older_than_s))
 
 
 def read_current_contents(wiring: "Wiring", now: datetime) -> CurrentKitState:
     contents, _ = collect_local_files(wiring)
-    known: frozenset[str] | None = frozenset()
+    tool_paths: frozenset[str] | None = frozenset()
     for name in list_distinct_readers(wiring):
         try:
-            there = frozenset(map(format_tool_path, list_kept_tools(wiring, name)[0]))
-            known = None if known is None else known | there
+            stored_paths = frozenset(map(format_tool_path, list_kept_tools(wiring, name)[0]))
+            tool_paths = None if tool_paths is None else tool_paths | stored_paths
         except QuorateError:
-            known = None
+            tool_paths = None
     return CurrentKitState(
         now,
         get_version(),
         describe_python(),
         {name: describe_content(data) for name, data in contents.items()},
-        known,
+        tool_paths,
     )
 
 
@@ -155,16 +167,16 @@ def open_kit(path: Path) -> Kit:
     except FileNotFoundError as error:
         raise BadInput(f"{path} does not exist") from error
     except (OSError, KeyError, zipfile.BadZipFile, EOFError, ValueError) as error:
-        raise Corrupt(f"{path} is not a kit: {error}", next="quorate kit export FILE") from error
+        raise Corrupt(f"{path} is not a kit: {error}", next=EXPORT_ADVICE) from error
 
 
 def check_kit_contents(kit: Kit, archive: zipfile.ZipFile, path: Path) -> Kit:
-    there = set(archive.namelist()) - {KIT_CONTENTS_FILE}
-    changed = {
-        name for name in there & kit.contents.keys() if describe_content(archive.read(name)) != kit.contents[name]
+    names = set(archive.namelist()) - {KIT_CONTENTS_FILE}
+    changed_names = {
+        name for name in names & kit.contents.keys() if describe_content(archive.read(name)) != kit.contents[name]
     }
-    if wrong := sorted(changed | (there ^ kit.contents.keys())):
-        raise Corrupt(f"{path} was changed after it was written: {', '.join(wrong)}", next="quorate kit export FILE")
+    if wrong_names := sorted(changed_names | (names ^ kit.contents.keys())):
+        raise Corrupt(f"{path} was changed after it was written: {', '.join(wrong_names)}", next=EXPORT_ADVICE)
     return kit
 
 
@@ -185,7 +197,3 @@ def write_kit(target: Path, data: bytes) -> None:
         raise BadInput(f"{target}: {error.strerror}") from error
     finally:
         part.unlink(missing_ok=True)
-
-
-def sum_sizes(contents: Mapping[str, KitFile]) -> int:
-    return sum(each.size_bytes for each in contents.values())

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
@@ -16,6 +16,7 @@ from temporalio.client import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
+from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from quorate.schedule.due_runs import PLACE_ACTIVITY, SKIPPED_OUTCOME, DueResult
 from quorate.schedule.temporal_names import (
@@ -37,42 +38,42 @@ from worker.service.wanted_schedules import CATCHUP_MAX, WantedSchedule, list_wa
 GOOD_OUTCOMES = {"verified", "running", "passed", "maintained"}
 # The last code is the server's answer before the deadline if its own worker has not polled recently.
 TIMEOUT_CODES = (RPCStatusCode.DEADLINE_EXCEEDED, RPCStatusCode.CANCELLED, RPCStatusCode.FAILED_PRECONDITION)
-RETRY_DELAY = timedelta(seconds=1)
+FIRST_TRY_TIMEOUT = timedelta(seconds=1)
 
 
 async def list_schedule_ids(client: Client, names: ServerNames) -> tuple[str, ...]:
     """List the ids of schedules with these names. The server's list may lag for a moment."""
-    found = [each async for each in await client.list_schedules(rpc_timeout=RPC_TIMEOUT)]
-    return tuple(sorted(each.id for each in found if names.lays(each.id)))
+    schedules = [each async for each in await client.list_schedules(rpc_timeout=RPC_TIMEOUT)]
+    return tuple(sorted(each.id for each in schedules if names.lays(each.id)))
 
 
-async def describe_schedule(client: Client, id_: str) -> ScheduleDescription | None:
+async def describe_schedule(client: Client, schedule_id: str) -> ScheduleDescription | None:
     """Describe a schedule with a retry.
 
     The server loses about one request in some hundred, and answers it only after 5 s.
     """
-    for patience in (RETRY_DELAY, ANSWER_TIMEOUT):
+    for timeout in (FIRST_TRY_TIMEOUT, ANSWER_TIMEOUT):
         try:
-            return await client.get_schedule_handle(id_).describe(rpc_timeout=patience)
+            return await client.get_schedule_handle(schedule_id).describe(rpc_timeout=timeout)
         except RPCError as error:
             if error.status is RPCStatusCode.NOT_FOUND:
                 return None
-            if patience is ANSWER_TIMEOUT or error.status not in TIMEOUT_CODES:
+            if timeout is ANSWER_TIMEOUT or error.status not in TIMEOUT_CODES:
                 raise
     return None
 
 
-async def read_schedule_memo(seen: ScheduleDescription, key: str) -> str:
+async def read_schedule_memo(description: ScheduleDescription, key: str) -> str:
     """Read the memo of the schedule's action.
 
     The action is replaced with each change; a schedule's own memo never changes.
     """
-    action = seen.schedule.action
+    action = description.schedule.action
     memo: Mapping[str, Any] = (action.memo or {}) if isinstance(action, ScheduleActionStartWorkflow) else {}
     value = memo.get(key)
     if not isinstance(value, Payload):
         return ""
-    (text,) = await seen.data_converter.decode([value], [str])
+    (text,) = await description.data_converter.decode([value], [str])
     return str(text)
 
 
@@ -109,10 +110,7 @@ class ScheduleRun:
 
 @dataclass(frozen=True, slots=True)
 class ScheduleStatus:
-    """The state of a schedule on the server.
-
-    Missed: no server ran in time. Skipped: the previous run was not over.
-    """
+    """The state of a schedule on the server."""
 
     id: str
     timing: str
@@ -120,86 +118,94 @@ class ScheduleStatus:
     paused: bool
     note: str
     next: float | None
-    missed: int
-    skipped: int
+    missed: int  # number of runs that were due while no server ran
+    skipped: int  # number of runs that were due before the previous one had ended
     running: bool
     last: ScheduleRun | None = None
 
 
-def find_schedule_findings(id_: str, want: WantedSchedule | None, now: ScheduleStatus | None) -> tuple[Finding, ...]:
+def find_schedule_findings(
+    schedule_id: str, wanted: WantedSchedule | None, status: ScheduleStatus | None
+) -> tuple[Finding, ...]:
     """Return problems of a schedule. One that the inventory no longer has is paused, which is no problem."""
     return (
-        *find_schedule_differences(id_, want, now),
-        *find_stopped_schedules(id_, want, now),
-        *find_failed_runs(id_, want, now),
+        *find_schedule_differences(schedule_id, wanted, status),
+        *find_stopped_schedules(schedule_id, wanted, status),
+        *find_failed_runs(schedule_id, wanted, status),
     )
 
 
-def format_schedule_owner(id_: str) -> str:
+def format_schedule_owner(schedule_id: str) -> str:
     """Name the cluster, and the drill or the maintenance of the schedule."""
-    cluster, scenario = parse_schedule_cluster(id_), parse_schedule_scenario(id_)
-    if parse_schedule_task(id_) == MAINTAIN_TASK:
+    cluster, scenario = parse_schedule_cluster(schedule_id), parse_schedule_scenario(schedule_id)
+    if parse_schedule_task(schedule_id) == MAINTAIN_TASK:
         return f"{cluster}'s maintenance"
     return f"{cluster}'s drill {scenario}" if scenario else cluster
 
 
-def format_schedule_flags(id_: str) -> str:
-    """Return the command line options that select the schedule."""
-    cluster, scenario = parse_schedule_cluster(id_), parse_schedule_scenario(id_)
-    if parse_schedule_task(id_) == MAINTAIN_TASK:
-        return f"{cluster} --maintenance"
-    return f"{cluster} --drill {scenario}" if scenario else cluster
+def advise_schedule_command(verb: str, schedule_id: str) -> Advice:
+    """Advise `quorate schedule VERB` with the options that select the schedule."""
+    advice = advise(f"schedule {verb}", parse_schedule_cluster(schedule_id))
+    if parse_schedule_task(schedule_id) == MAINTAIN_TASK:
+        return advice.with_arguments("--maintenance")
+    scenario = parse_schedule_scenario(schedule_id)
+    return advice.with_arguments("--drill", scenario) if scenario else advice
 
 
-def find_schedule_differences(id_: str, want: WantedSchedule | None, now: ScheduleStatus | None) -> Iterator[Finding]:
+def find_schedule_differences(
+    schedule_id: str, wanted: WantedSchedule | None, status: ScheduleStatus | None
+) -> Iterator[Finding]:
     """Find differences between inventory and server; the server has the inventory that is in force."""
-    if (want.digest if want else None) == (now.digest if now else None) or (want is None and now and now.paused):
+    is_same = (wanted.digest if wanted else None) == (status.digest if status else None)
+    if is_same or (wanted is None and status and status.paused):
         return
     message = (
-        f"the schedule of {format_schedule_owner(id_)} differs from the inventory, which says: "
-        f"{want.timing if want else 'none'}"
+        f"the schedule of {format_schedule_owner(schedule_id)} differs from the inventory, which says: "
+        f"{wanted.timing if wanted else 'none'}"
     )
     evidence = (
-        f"the server has: {now.timing if now else 'none'}; the daemon has not read the present inventory, or its "
-        "log says why"
+        f"the server has: {status.timing if status else 'none'}; the daemon has not read the present "
+        "inventory, or its log says why"
     )
-    if want and now and want.timing == now.timing:
-        message = f"the inventory of {parse_schedule_cluster(id_)} was changed after the daemon had read it"
+    if wanted and status and wanted.timing == status.timing:
+        message = f"the inventory of {parse_schedule_cluster(schedule_id)} was changed after the daemon had read it"
         evidence = "the daemon has not put the edit in force; its log says why"
-    yield Finding("schedule-differs", "WARN", message, evidence, "quorate reload  # if you intend the edit")
+    yield Finding("schedule-differs", "WARN", message, evidence, advise("reload", comment="if you intend the edit"))
 
 
-def find_stopped_schedules(id_: str, want: WantedSchedule | None, now: ScheduleStatus | None) -> Iterator[Finding]:
-    if want and now and now.paused:
-        note = now.note or "no person and no reason are recorded"
-        resume = f"quorate schedule resume {format_schedule_flags(id_)}"
+def find_stopped_schedules(
+    schedule_id: str, wanted: WantedSchedule | None, status: ScheduleStatus | None
+) -> Iterator[Finding]:
+    if wanted and status and status.paused:
+        note = status.note or "no person and no reason are recorded"
+        resume = advise_schedule_command("resume", schedule_id)
         yield Finding(
-            "schedule-paused", "WARN", f"the schedule of {format_schedule_owner(id_)} is paused", note, resume
+            "schedule-paused", "WARN", f"the schedule of {format_schedule_owner(schedule_id)} is paused", note, resume
         )
 
 
-def find_failed_runs(id_: str, want: WantedSchedule | None, now: ScheduleStatus | None) -> Iterator[Finding]:
-    if want and now and now.last and needs_attention(id_, now.last):
-        what = (
-            f"scheduled backup of {format_schedule_owner(id_)}"
-            if parse_schedule_task(id_) == BACKUP_TASK
-            else f"{format_schedule_owner(id_)} on its schedule"
+def find_failed_runs(
+    schedule_id: str, wanted: WantedSchedule | None, status: ScheduleStatus | None
+) -> Iterator[Finding]:
+    if wanted and status and status.last and needs_attention(schedule_id, status.last):
+        subject = (
+            f"scheduled backup of {format_schedule_owner(schedule_id)}"
+            if parse_schedule_task(schedule_id) == BACKUP_TASK
+            else f"{format_schedule_owner(schedule_id)} on its schedule"
         )
-        message = f"the last {what}: {now.last.outcome}"
-        evidence = now.last.reason or "see its findings"
-        yield Finding(
-            "schedule-run", "WARN", message, evidence, f"quorate schedule history {format_schedule_flags(id_)}"
-        )
+        message = f"the last {subject}: {status.last.outcome}"
+        evidence = status.last.reason or "see its findings"
+        yield Finding("schedule-run", "WARN", message, evidence, advise_schedule_command("history", schedule_id))
 
 
-def needs_attention(id_: str, run: ScheduleRun) -> bool:
+def needs_attention(schedule_id: str, run: ScheduleRun) -> bool:
     """Tell whether somebody has to look at a run.
 
     A backup is skipped while another operation has the cluster; if that lasts, its age becomes a finding. A
     maintenance is skipped when there is little to free, or for a reason that is a finding itself. One that outlasts
-    its run is held, which is told as well.
+    its run is held, and a hold is reported anyway.
     """
-    task = parse_schedule_task(id_)
+    task = parse_schedule_task(schedule_id)
     if run.outcome == SKIPPED_OUTCOME:
         return task not in {BACKUP_TASK, MAINTAIN_TASK}
     if task == MAINTAIN_TASK and run.is_outlasted:
@@ -211,74 +217,74 @@ async def survey_schedules(
     settings: Settings, client: Client, cluster: str = ""
 ) -> dict[str, tuple[WantedSchedule | None, ScheduleStatus | None]]:
     """Return the wanted schedules and those on the server by id, of one cluster or of all."""
-    ours = read_ownership(settings)
-    want = list_wanted_schedules(settings, ours)
-    every = sorted({*want, *await list_schedule_ids(client, ours.names)})
-    ids = [each for each in every if parse_schedule_cluster(each) == cluster] if cluster else every
-    there = await ask_few_at_once(partial(read_schedule_status, client), ids)
-    return {each: (want.get(each), now) for each, now in zip(ids, there, strict=True)}
+    ownership = read_ownership(settings)
+    wanted = list_wanted_schedules(settings, ownership)
+    all_ids = sorted({*wanted, *await list_schedule_ids(client, ownership.names)})
+    ids = [each for each in all_ids if parse_schedule_cluster(each) == cluster] if cluster else all_ids
+    statuses = await ask_few_at_once(partial(read_schedule_status, client), ids)
+    return {each: (wanted.get(each), status) for each, status in zip(ids, statuses, strict=True)}
 
 
-async def read_schedule_status(client: Client, id_: str) -> ScheduleStatus | None:
-    seen = await describe_schedule(client, id_)
-    if seen is None:
+async def read_schedule_status(client: Client, schedule_id: str) -> ScheduleStatus | None:
+    description = await describe_schedule(client, schedule_id)
+    if description is None:
         return None
     recent = [
-        each for each in seen.info.recent_actions if isinstance(each.action, ScheduleActionExecutionStartWorkflow)
+        each
+        for each in description.info.recent_actions
+        if isinstance(each.action, ScheduleActionExecutionStartWorkflow)
     ]
     last = recent[-1] if recent else None
     return ScheduleStatus(
-        id=id_,
-        timing=await read_schedule_memo(seen, "timing"),
-        digest=await read_schedule_memo(seen, "digest"),
-        paused=seen.schedule.state.paused,
-        note=seen.schedule.state.note or "",
-        next=get_next_run(seen),
-        missed=seen.info.num_actions_missed_catchup_window,
-        skipped=seen.info.num_actions_skipped_overlap,
-        running=bool(seen.info.running_actions),
+        id=schedule_id,
+        timing=await read_schedule_memo(description, "timing"),
+        digest=await read_schedule_memo(description, "digest"),
+        paused=description.schedule.state.paused,
+        note=description.schedule.state.note or "",
+        next=get_next_run(description),
+        missed=description.info.num_actions_missed_catchup_window,
+        skipped=description.info.num_actions_skipped_overlap,
+        running=bool(description.info.running_actions),
         last=await read_schedule_run(client, last.action, last.started_at) if last else None,
     )
 
 
-def get_next_run(seen: ScheduleDescription) -> float | None:
+def get_next_run(description: ScheduleDescription) -> float | None:
     """Return the next run. The server reports one even for a paused schedule."""
-    times = seen.info.next_action_times
-    return None if seen.schedule.state.paused or not times else min(times).timestamp()
+    times = description.info.next_action_times
+    return None if description.schedule.state.paused or not times else min(times).timestamp()
 
 
-async def read_schedule_run(client: Client, run: Any, at: datetime) -> ScheduleRun:
+async def read_schedule_run(client: Client, run: Any, started_at: datetime) -> ScheduleRun:
     """Read the outcome of a run. Its state is `forgotten` if the server no longer has it."""
     handle = client.get_workflow_handle(run.workflow_id, run_id=run.first_execution_run_id, result_type=DueResult)
     try:
-        seen = await handle.describe(rpc_timeout=RPC_TIMEOUT)
-        state = seen.status.name.lower() if seen.status else "unknown"
-        over = seen.status is WorkflowExecutionStatus.COMPLETED
-        result = await handle.result(rpc_timeout=RPC_TIMEOUT) if over else None
+        description = await handle.describe(rpc_timeout=RPC_TIMEOUT)
+        state = description.status.name.lower() if description.status else "unknown"
+        is_completed = description.status is WorkflowExecutionStatus.COMPLETED
+        result = await handle.result(rpc_timeout=RPC_TIMEOUT) if is_completed else None
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
-        return ScheduleRun(run.workflow_id, run.first_execution_run_id, at.timestamp(), "forgotten")
-    operation = result.operation if result else str(await seen.memo_value("operation", default=""))
-    waits = (
+        return ScheduleRun(run.workflow_id, run.first_execution_run_id, started_at.timestamp(), "forgotten")
+    operation = result.operation if result else str(await description.memo_value("operation", default=""))
+    is_waiting = (
         state == "running"
         and not operation
-        and any(each.activity_type.name == PLACE_ACTIVITY for each in seen.raw_description.pending_activities)
+        and any(each.activity_type.name == PLACE_ACTIVITY for each in description.raw_description.pending_activities)
     )
-    return ScheduleRun(run.workflow_id, run.first_execution_run_id, at.timestamp(), state, result, operation, waits)
+    return ScheduleRun(
+        run.workflow_id, run.first_execution_run_id, started_at.timestamp(), state, result, operation, is_waiting
+    )
 
 
-async def read_schedule_history(client: Client, id_: str, limit: int) -> tuple[ScheduleRun, ...]:
+async def read_schedule_history(client: Client, schedule_id: str, limit: int) -> tuple[ScheduleRun, ...]:
     """List the runs, the newest first, as far back as the server keeps them."""
-    query = f"WorkflowType = '{get_run_workflow_type(id_)}' AND WorkflowId STARTS_WITH '{get_run_workflow_id(id_)}'"
-    found = [each async for each in client.list_workflows(query, limit=limit)]
+    workflow_type, id_prefix = get_run_workflow_type(schedule_id), get_run_workflow_id(schedule_id)
+    query = f"WorkflowType = '{workflow_type}' AND WorkflowId STARTS_WITH '{id_prefix}'"
+    executions = [each async for each in client.list_workflows(query, limit=limit)]
     runs = [
         await read_schedule_run(client, ScheduleActionExecutionStartWorkflow(each.id, each.run_id), each.start_time)
-        for each in found
+        for each in executions
     ]
     return tuple(sorted(runs, key=lambda each: each.at, reverse=True))
-
-
-def format_iso_time(at: float | None) -> str | None:
-    """ISO 8601, in UTC."""
-    return datetime.fromtimestamp(at, UTC).isoformat(timespec="seconds").replace("+00:00", "Z") if at else None

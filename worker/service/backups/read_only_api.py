@@ -16,22 +16,22 @@ from quorate.errors import QuorateError
 from quorate.sandbox.api_server import ApiAnswer
 
 JSON = "application/json"
-GetAnswer: TypeAlias = Callable[[str, str], ApiAnswer]  # arguments: path and Accept header
+FetchAnswer: TypeAlias = Callable[[str, str], ApiAnswer]  # arguments: path and Accept header
 
 
 @contextmanager
-def serve_read_only_api(get: GetAnswer) -> Iterator[str]:
+def serve_read_only_api(fetch_answer: FetchAnswer) -> Iterator[str]:
     """Serve on loopback, and return the URL. Requests without the random word get 404."""
-    word = secrets.token_urlsafe(24)
+    secret_word = secrets.token_urlsafe(24)
 
     class Handler(ReadOnlyHandler):
-        root = f"/{word}"
-        ask = staticmethod(get)
+        root = f"/{secret_word}"
+        fetch = staticmethod(fetch_answer)
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.1,), name="read-only API", daemon=True).start()
         try:
-            yield f"http://127.0.0.1:{server.server_address[1]}/{word}"
+            yield f"http://127.0.0.1:{server.server_address[1]}/{secret_word}"
         finally:
             server.shutdown()
 
@@ -39,35 +39,37 @@ def serve_read_only_api(get: GetAnswer) -> Iterator[str]:
 class ReadOnlyHandler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     root: str
-    ask: GetAnswer
+    fetch: FetchAnswer
 
     def do_GET(self) -> None:
         if not self.path.startswith(f"{self.root}/"):
-            return self.refuse(404, "this API server has no such path")
+            return self.send_refusal(404, "this API server has no such path")
         if parse_qs(urlsplit(self.path).query).get("watch", ["false"])[0] not in {"false", "0"}:
-            return self.refuse(405, "a backup does not change, so there is nothing to watch")
+            return self.send_refusal(405, "a backup does not change, so there is nothing to watch")
         try:
-            answer = self.ask(self.path.removeprefix(self.root), filter_accept_header(self.headers.get("Accept", "")))
+            answer = self.fetch(
+                self.path.removeprefix(self.root), filter_accept_header(self.headers.get("Accept", ""))
+            )
         except QuorateError as error:
-            return self.refuse(503, str(error))
+            return self.send_refusal(503, str(error))
         if not answer.status:
-            return self.refuse(502, "the answer of the API server in the sandbox was incomplete")
-        return self.answer(answer.status, answer.body, answer.content_type or JSON)
+            return self.send_refusal(502, "the answer of the API server in the sandbox was incomplete")
+        return self.send_answer(answer.status, answer.body, answer.content_type or JSON)
 
-    def refused(self) -> None:
+    def refuse_write(self) -> None:
         """Refuse every method that writes."""
         self.close_connection = True  # the request body is not read
-        self.refuse(405, "a backup is read-only")
+        self.send_refusal(405, "a backup is read-only")
 
-    do_POST = do_PUT = do_PATCH = do_DELETE = refused  # noqa: N815 - the library's names
+    do_POST = do_PUT = do_PATCH = do_DELETE = refuse_write  # noqa: N815 - the library's names
 
-    def refuse(self, code: int, message: str) -> None:
+    def send_refusal(self, code: int, message: str) -> None:
         """Answer with a Status as an API server does, so that `kubectl` prints the message."""
-        said = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "message": message}
-        self.answer(code, json.dumps(said).encode())
+        status = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "message": message}
+        self.send_answer(code, json.dumps(status).encode())
 
-    def answer(self, code: int, body: bytes, content_type: str = JSON) -> None:
-        """Clients tell one form of JSON from another by the content type."""
+    def send_answer(self, code: int, body: bytes, content_type: str = JSON) -> None:
+        """Send an answer. Clients tell one form of JSON from another by the content type."""
         self.send_response(code)
         self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(body)))

@@ -1,0 +1,68 @@
+"""`quorate snapshots pull`: write the snapshot or the bundle of a backup into a file."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from quorate.errors import BadInput
+from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.options import OutputOption, SnapshotId, StoreName
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.views.backups import render_pulled_files
+from worker.service.json.backups import VERIFY_FIELDS
+
+FileArgument = Annotated[
+    Path | None, typer.Argument(metavar="[FILE]", help="Write into this new file. Only its owner can read it.")
+]
+BundleOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--bundle",
+        metavar="FILE",
+        help="Write the bundle of the backup into this tar file. It contains private keys in plain text.",
+    ),
+]
+
+
+def pull(
+    ctx: typer.Context,
+    snapshot: SnapshotId,
+    to: FileArgument = None,
+    bundle: BundleOption = None,
+    store: StoreName = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Write the snapshot of a backup into a file.
+
+    The file is verified and has the bytes that etcd sent, so that you can use it with `etcdutl snapshot restore`.
+    With --bundle, you also get the files of the nodes: certificates, keys, units and settings.
+    """
+    from worker.cli.common.local_progress import open_local_progress
+    from worker.service.backups.pull import prepare_pull, pull_backup
+
+    here = cli_context(ctx)
+    snapshot_file, bundle_file = (path.absolute() if path else None for path in (to, bundle))
+    with json_errors(here, output, dict.fromkeys(VERIFY_FIELDS)) as fields:
+        if not (to or bundle):
+            raise BadInput("nothing to do: expected FILE, --bundle FILE or both")
+        wiring = here.wiring()
+        request = prepare_pull(
+            wiring,
+            snapshot,
+            snapshot_file=snapshot_file,
+            bundle_file=bundle_file,
+            store=store,
+            fields=fields,
+            warn=print_warning,
+        )
+        heading = f"PULL {request.manifest.id}"
+        with open_local_progress(
+            output, heading=heading, titles=request.step_titles, place=request.store
+        ) as progress:
+            pull_backup(wiring, request, progress, fields)
+    if output is OutputForm.JSON:
+        print_json(fields)
+    else:
+        print_text(render_pulled_files(request.manifest, snapshot_file=snapshot_file, bundle_file=bundle_file))
+    return 0

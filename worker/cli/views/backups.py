@@ -1,0 +1,102 @@
+"""Backups as text: the list, and the results of `verify`, `pull` and `prune`."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.advice import Advice
+from quorate.text.control_characters import show_on_one_line
+from quorate.text.quantities import format_seconds, format_size
+from worker.cli.views.format import format_table
+from worker.cli.views.terminal import join_lines
+
+if TYPE_CHECKING:
+    from quorate.backup.catalogue import Manifest
+    from quorate.backup.marks import MarkState
+    from worker.service.backups.listing import BackupList
+    from worker.service.backups.prune import PrunePreview
+
+REMOVING_NOTICE = "removing the backup from the sandbox; if this is interrupted, the sandbox does it by itself"
+STRAY_REASON = "no snapshot: left by a dead attempt or an interrupted removal; can be removed"
+
+
+def render_backup_list(backup_list: "BackupList") -> str:
+    now, untrusted_ids = datetime.now(UTC), backup_list.untrusted_ids
+    heading = ["SNAPSHOT", "AGE", "REVISION", "SIZE", "STORED", "ETCD", "CLUSTER ID", "OUTCOME", "PROVED"]
+    rows = [
+        [
+            manifest.id,
+            format_seconds((now - manifest.created_at).total_seconds()),
+            str(manifest.revision),
+            format_size(manifest.size_bytes),
+            format_size(manifest.stored_bytes),
+            manifest.source.version,
+            manifest.cluster_id,
+            "UNTRUSTED" if manifest.id in untrusted_ids else manifest.outcome,
+            format_proof(manifest, marks, now),
+        ]
+        for manifest, marks in backup_list.backups
+    ]
+    table = format_table([heading, *rows]) if rows else "there are no snapshots"
+    notes = join_lines(format_list_notes(backup_list, now))
+    return f"{table}\n{notes}" if notes else table
+
+
+def format_list_notes(backup_list: "BackupList", now: datetime) -> Iterator[str]:
+    """Say which backups do not count, how old the list is, and what is wrong with the cache."""
+    yield from (f"does not count: {id_}: {reason}" for id_, reason in backup_list.discount_reasons.items())
+    if backup_list.untrusted_ids:
+        yield "If one of your machines has signed a backup, `quorate snapshots show ID` shows how to trust it."
+    for key, reason in backup_list.damaged_objects.items():
+        yield f"invalid {'mark' if '/marks/' in key else 'manifest'}: {reason}"
+    if archive_errors := list(backup_list.archived_objects.values()):
+        yield f"archived by the store, and left out: {len(archive_errors)}, such as {archive_errors[0]}"
+    for cluster, backups in backup_list.clusters.items():
+        if backups.older_count:
+            yield f"{cluster}: {backups.older_count} older backups not shown; `--all` shows them"
+        if backups.is_from_cache:
+            age = format_seconds((now - backups.compared_at).total_seconds())
+            yield f"{cluster}: compared with the store {age} ago; `--fresh` compares again"
+        if backups.cache_error:
+            yield f"{cluster}: {backups.cache_error}"
+
+
+def format_proof(manifest: "Manifest", marks: "MarkState", now: datetime) -> str:
+    """Say how the backup was verified last, and when. Every backup was read back before it was published."""
+    times = {"restored": marks.restored, "verified": marks.verified, "read back": manifest.created_at}
+    if marks.restored == marks.verified:
+        del times["verified"]  # a restore includes a verification
+    proofs = [f"{kind} {format_seconds((now - time).total_seconds())} ago" for kind, time in times.items() if time]
+    return ", ".join((*proofs[: max(1, len(proofs) - 1)], *marks.words))
+
+
+def render_sound_snapshot(manifest: "Manifest") -> str:
+    size = format_size(manifest.size_bytes)
+    return f"{manifest.id} is sound: {size}, revision {manifest.revision}, sha256 {manifest.sha256}"
+
+
+def render_pulled_files(manifest: "Manifest", *, snapshot_file: Path | None, bundle_file: Path | None) -> str:
+    lines = []
+    if snapshot_file:
+        lines += [
+            render_sound_snapshot(manifest),
+            f"The snapshot is in {snapshot_file}.",
+            f"  To inspect it: {Advice('etcdutl snapshot status', (str(snapshot_file), '-w', 'table'))}",
+        ]
+    if bundle_file:
+        lines += [
+            f"The bundle of {manifest.id} is in {bundle_file}. It holds private keys in plain text.",
+            f"  To list its files: {Advice('tar tvf', (str(bundle_file),))}",
+        ]
+    return "\n".join(lines)
+
+
+def render_prune_preview(preview: "PrunePreview") -> str:
+    rows = [
+        [each.manifest.id, format_size(each.manifest.stored_bytes), "; ".join(each.stays) or "can be removed"]
+        for each in preview.decisions
+    ]
+    rows += [[each.directory, format_size(each.size_bytes), each.stays or STRAY_REASON] for each in preview.strays]
+    table = format_table([["SNAPSHOT", "STORED", ""], *rows]) if rows else "there are no snapshots"
+    return "\n".join([table, *(f"finding: {show_on_one_line(each)}" for each in preview.findings)])

@@ -1,0 +1,37 @@
+"""The pinned and the shown SSH host keys as text."""
+
+from activities.cluster.host_key_trust import HostKeyComparison
+from quorate.advice import AdviceFormat, advise
+from worker.cli.views.format import ViewStyle, format_table
+from worker.service.host_keys import TrustResult, advise_trust
+from worker.service.json.host_keys import format_node_name
+
+
+def render_host_keys(comparisons: list[HostKeyComparison], style: ViewStyle) -> str:
+    rows = [["", "CLUSTER", "NODE", "HOST", "TYPE", "PINNED", "SHOWN", ""]]
+    for each in comparisons:
+        node, error = each.node, each.said
+        machine = [
+            style.paint.state("OK" if each.equal else "FAIL"),
+            node.cluster,
+            format_node_name(node),
+            node.address,
+        ]
+        if not each.rows:
+            rows.append([*machine, "-", "-", "-", error])
+        for row in each.rows:
+            rows.append([*machine, row.type, " ".join(row.pinned) or "-", row.shown or "-", error or row.standing])
+            machine = [""] * len(machine)
+    next_lines = [f"next: {style.format_advice(advice)}" for advice in advise_trust(comparisons)]
+    return "\n".join([format_table(rows), *(["", *next_lines] if next_lines else [])])
+
+
+def render_trust_result(result: TrustResult, format_advice: AdviceFormat) -> str:
+    node, pin = result.node, result.pin
+    if not pin.changed:
+        return f"{node.name}: {pin.key} is already pinned; nothing was changed"
+    old_keys = ", ".join(each.fingerprint for each in pin.was) or "nothing"
+    lines = [f"{node.name}: {pin.key} is now pinned in {node.ssh.known_hosts}", f"  before     {old_keys}"]
+    if pin.kept:
+        lines.append(f"  kept       {pin.kept}")
+    return "\n".join([*lines, f"  on record  {format_advice(advise('audit show', result.operation))}"])

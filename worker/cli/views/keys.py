@@ -1,0 +1,54 @@
+"""The recipients of a cluster's backups, and the instructions for a new key, as text."""
+
+from typing import TYPE_CHECKING
+
+from quorate.advice import AdviceFormat
+from worker.cli.views.format import format_table
+
+if TYPE_CHECKING:
+    from worker.service.keys import KeyList, NewKey
+
+NOT_ENCRYPTED = (
+    "backups are not encrypted (backup.recipients is empty): everyone who can read the store can read every Secret"
+)
+
+
+def render_key_list(keys: "KeyList", format_advice: AdviceFormat) -> str:
+    text = render_recipients(keys) if keys.recipients else NOT_ENCRYPTED
+    return f"{text}\nnext: {format_advice(keys.advice)}" if keys.advice else text
+
+
+def render_recipients(keys: "KeyList") -> str:
+    rows = [
+        [
+            shorten_recipient(each.public_key),
+            each.error or ", ".join(each.identities) or "no identity here: an escrow key, or a lost one",
+            "-" if not keys.newest_backup else "yes" if each.has_newest_backup else "NO",
+        ]
+        for each in keys.recipients
+    ]
+    notes = (
+        f"{count} older backups can only be decrypted by {shorten_recipient(recipient)}"
+        for recipient, count in keys.former_recipients.items()
+    )
+    return "\n".join([format_table([["RECIPIENT", "DECRYPTED BY", "NEWEST BACKUP"], *rows]), *notes])
+
+
+def shorten_recipient(recipient: str) -> str:
+    return recipient if len(recipient) <= 72 else f"{recipient[:60]}…{recipient[-8:]}"
+
+
+def render_new_key(key: "NewKey", format_advice: AdviceFormat, *, is_replacement: bool) -> str:
+    count, place = len(key.encrypted_backups), " instead of the old one" * is_replacement
+    keep_note = f"keep the old keys: {count} backups need them until they are pruned"
+    return "\n".join(
+        [
+            f"a new key is in {key.file}: copy it to another site, so that it survives the loss of this machine",
+            f"1. in the inventory of {key.cluster}, add to backup.recipients{place}:",
+            f'     - "{key.recipient}"',
+            f"   and to backup.identities{', beside the old one' * is_replacement}:",
+            f'     - "file:{key.file}"',
+            f"2. quorate reload, then {format_advice(key.advice)}",
+            f"3. {keep_note if count else 'no backup needs the old keys'}",
+        ]
+    )

@@ -1,0 +1,66 @@
+"""Schedules and their runs as text."""
+
+from collections.abc import Sequence
+
+from quorate.advice import AdviceFormat
+from quorate.text.control_characters import show_on_one_line
+from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.service.json.schedules import format_iso_time
+from worker.service.schedule_status import ScheduleRun
+from worker.service.schedules import ScheduleEntry, TriggeredRun
+
+
+def render_schedules(entries: Sequence[ScheduleEntry], style: ViewStyle) -> str:
+    if not entries:
+        return "nothing is scheduled: no backup, drill or maintenance in the inventory has a schedule"
+    heading = ["CLUSTER", "WHAT", "WHEN", "NEXT", "LAST", "", "MISSED", "OVERLAPS"]
+    table = format_table([heading, *(list_schedule_cells(each, style.paint) for each in entries)])
+    return "\n".join(
+        [table, *(line for each in entries for line in format_schedule_notes(each, style.format_advice))]
+    )
+
+
+def list_schedule_cells(entry: ScheduleEntry, paint: TextColours) -> list[str]:
+    cells, status = [entry.cluster, entry.id.partition(f"/{entry.cluster}/")[2], entry.timing], entry.status
+    if status is None:
+        return [*cells, "-", "-", paint.state("-"), "0", "0"]
+    run = status.last
+    outcome = "-" if run is None else "waiting" if run.outcome == "running" and run.reason else run.outcome
+    return [
+        *cells,
+        paint("paused", "yellow") if status.paused else format_iso_time(status.next) or "-",
+        format_iso_time(run.at if run else None) or "-",
+        paint.state(outcome),
+        str(status.missed),
+        str(status.skipped),
+    ]
+
+
+def format_schedule_notes(entry: ScheduleEntry, format_advice: AdviceFormat) -> list[str]:
+    """Return the findings of a schedule with their next commands, or else why it has not run."""
+    status = entry.status
+    if entry.findings or status is None:
+        return [f"{each.message}: {each.evidence}\n  next: {format_advice(each.advice)}" for each in entry.findings]
+    if status.paused:
+        return [show_on_one_line(f"{entry.cluster}: {status.note or 'paused'}")]
+    if status.last and status.last.outcome == "skipped":
+        return [f"{entry.cluster}: the last run was skipped: {status.last.reason}"]
+    return []
+
+
+def render_triggered_run(trigger: TriggeredRun, format_advice: AdviceFormat) -> str:
+    run = trigger.run
+    state = f"{run.operation} has started" if run.operation else f"{run.outcome}: {run.reason or 'see below'}"
+    return f"{state}\nnext: {format_advice(trigger.advice)}"
+
+
+def render_schedule_runs(runs: Sequence[ScheduleRun], paint: TextColours) -> str:
+    if not runs:
+        return "no run is on record"
+    rows = [["AT", "OUTCOME", "OPERATION", "SNAPSHOT", ""]]
+    for run in runs:
+        snapshot, findings = (run.result.snapshot, run.result.findings) if run.result else ("", ())
+        reason = "; ".join(filter(None, (run.reason, *findings)))
+        started_at = format_iso_time(run.at) or "-"
+        rows.append([started_at, paint.state(run.outcome), run.operation or "-", snapshot or "-", reason])
+    return format_table(rows)

@@ -1,0 +1,155 @@
+"""Write one namespace of a backup as files for `kubectl apply`. An API server in the sandbox reads the objects."""
+
+import os
+import shutil
+from collections.abc import Callable, Iterable
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from activities.drill.sandbox_objects import NamespaceObjects
+from activities.drill.sandbox_session import SESSION_TITLES
+from quorate.advice import NO_ADVICE, Advice
+from quorate.backup.catalogue import BackupIndex
+from quorate.errors import BadInput
+from quorate.runbooks.extract import (
+    EXTRACT_VERB,
+    NamespaceExtract,
+    ObjectRemark,
+    build_extract_request,
+    extract_namespace,
+)
+from quorate.runbooks.prove import ProveRequest
+from worker.runtime.wiring import Wiring
+from worker.service.backups.lookup import find_snapshot, read_backup_index
+from worker.service.backups.progress import Progress
+from worker.service.backups.pull import map_write_errors
+from worker.service.inputs import make_operation_id
+from worker.service.record_lookup import record_outcome
+
+EXTRACTED = "extracted"
+EXTRACT_TITLES = {
+    **{key: title for key, title in SESSION_TITLES.items() if key != "remove"},
+    "read": "Read the objects and write the files",
+    "remove": SESSION_TITLES["remove"],
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Extraction:
+    """What to take out of which backup, and the new directory for it."""
+
+    request: ProveRequest
+    store: str
+    namespace: str
+    selectors: tuple[str, ...]  # `KIND` or `KIND/NAME`; none selects the whole namespace
+    directory: Path
+
+
+@dataclass(frozen=True, slots=True)
+class ExtractResult:
+    """The objects that were written. `advice` applies them."""
+
+    objects: NamespaceExtract
+    directory: Path
+    findings: tuple[str, ...]
+
+    @property
+    def advice(self) -> Advice:
+        return Advice(f"kubectl apply {'--server-side ' * self.objects.large}-f", (str(self.directory),))
+
+
+def prepare_sandbox_session(
+    wiring: Wiring, snapshot: str, actor: str, *, kind: str, store: str, warn: Callable[[str], None]
+) -> ProveRequest:
+    """Find the snapshot, and prepare a session in which the sandbox serves it. `kind` begins the operation's id."""
+    cluster = snapshot.partition("/")[0]
+    request = build_extract_request(wiring.settings.inventory, cluster, make_operation_id(kind), actor)
+    store_settings = wiring.settings.store(cluster, store)
+    return replace(request, store=store_settings, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id)
+
+
+def prepare_extraction(
+    wiring: Wiring,
+    snapshot: str,
+    actor: str,
+    *,
+    namespace: str,
+    selectors: tuple[str, ...],
+    directory: Path | None,
+    store: str,
+    warn: Callable[[str], None],
+) -> Extraction:
+    """Find the snapshot. BadInput if the directory exists; its default is ./NAMESPACE-TIME."""
+    request = prepare_sandbox_session(wiring, snapshot, actor, kind=EXTRACT_VERB, store=store, warn=warn)
+    directory = (directory or Path(f"{namespace}-{request.snapshot.partition('/')[2]}")).absolute()
+    if directory.exists():
+        raise BadInput(f"{directory} already exists; nothing was read")
+    return Extraction(request, store, namespace, selectors, directory)
+
+
+def extract_objects(
+    wiring: Wiring,
+    extraction: Extraction,
+    progress: Progress,
+    *,
+    fields: dict[str, Any],
+    advise_other_backup: Callable[[str], Advice],
+) -> ExtractResult:
+    """Run the steps of `EXTRACT_TITLES`. `advise_other_backup` repeats the extraction for the id that it gets."""
+    request, namespace, directory = extraction.request, extraction.namespace, extraction.directory
+    fields.update(operation=request.operation, cluster=request.cluster, snapshot=request.snapshot)
+    fields.update(namespace=namespace)
+    with record_outcome(wiring, request.operation, EXTRACTED, fields):
+        session = wiring.sandbox_session(
+            warn=progress.show_note, track_step=progress.track_step, tick=progress.report_activity
+        )
+        with session.served(request) as backup, progress.track_step("read"):
+            index = read_backup_index(wiring, request.cluster, extraction.store)
+            reader = NamespaceObjects(backup, advise_older_backup(index, request.snapshot, advise_other_backup))
+            objects = extract_namespace(*reader.read(namespace, extraction.selectors))
+            files = objects.files()
+            secrets = (f"secret/{namespace}/{name}" for name in objects.secrets)
+            backup.record(str(directory), ("write", *files, *secrets), lambda: write_files(directory, files))
+        findings = (*format_remarks(objects.unread), *filter(None, (session.left,)))
+        result = ExtractResult(objects, directory, findings)
+        fields.update(
+            outcome=EXTRACTED,
+            directory=str(directory),
+            files=sorted(files),
+            objects=objects.kinds,
+            secrets=list(objects.secrets),
+            changed=[asdict(each) for each in objects.changed],
+            left_out=[asdict(each) for each in objects.left_out],
+            findings=list(findings),
+            next=str(result.advice),
+        )
+    return result
+
+
+def advise_older_backup(index: BackupIndex, snapshot: str, advise_other_backup: Callable[[str], Advice]) -> Advice:
+    """Advise the previous backup, which may contain what is missing in this one."""
+    ids = [each.id for each in index.manifests]
+    position = ids.index(snapshot)
+    return advise_other_backup(ids[position - 1]) if position else NO_ADVICE
+
+
+def write_files(directory: Path, files: dict[str, str]) -> int:
+    """Write all files, readable only by their owner, or leave no directory. Returns the number of files."""
+    with map_write_errors(directory):
+        directory.mkdir(mode=0o700)
+        try:
+            for name, text in files.items():
+                path = directory / name
+                path.parent.mkdir(mode=0o700, exist_ok=True)
+                descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+                with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+                    file.write(text)
+        except BaseException:
+            shutil.rmtree(directory, ignore_errors=True)
+            raise
+    return len(files)
+
+
+def format_remarks(remarks: Iterable[ObjectRemark]) -> list[str]:
+    return [f"{'/'.join(filter(None, (each.kind, each.name)))}: {each.reason}" for each in remarks]

@@ -1,0 +1,131 @@
+"""List the backups in a store: from the cache, compared with the store, or read again completely."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from enum import Enum, auto
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from activities.cluster.cached_backup_index import ComparedIndex
+from quorate.backup.catalogue import BackupIndex, Manifest
+from quorate.backup.mark_signatures import MarkCheck
+from quorate.backup.marks import MarkState
+from worker.inventory_file import Settings
+from worker.service.settings import gc_disabled
+from worker.state.store_cache import open_backup_index
+
+if TYPE_CHECKING:
+    from worker.runtime.wiring import Wiring
+
+
+class ReadMode(Enum):
+    """How a store is read. With thousands of backups, a fresh cache is shown without asking the store."""
+
+    CACHE = auto()
+    COMPARE = auto()
+    REBUILD = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterBackups:
+    """The backups of one cluster."""
+
+    index: BackupIndex
+    distrust_reasons: Mapping[str, str]  # by backup id
+    compared_at: datetime
+    cache_error: str  # why the cache cannot be used; "" if it can
+    is_from_cache: bool
+    older_count: int  # of the backups that were left out
+
+
+@dataclass(frozen=True, slots=True)
+class BackupList:
+    """The backups of one or more clusters, by the name of the cluster."""
+
+    clusters: Mapping[str, ClusterBackups]
+
+    @property
+    def backups(self) -> list[tuple[Manifest, MarkState]]:
+        """Each backup with its marks: cluster by cluster, the newest first."""
+        indexes = (each.index for each in self.clusters.values())
+        return [(manifest, index.standing(manifest)) for index in indexes for manifest in reversed(index.manifests)]
+
+    @property
+    def untrusted_ids(self) -> set[str]:
+        return {id_ for each in self.clusters.values() for id_ in each.distrust_reasons}
+
+    @property
+    def discount_reasons(self) -> dict[str, str]:
+        """Why backups are quarantined or untrusted, by id. Manifests that say so themselves are left out."""
+        return merge_reasons({**each.index.quarantined, **each.distrust_reasons} for each in self.clusters.values())
+
+    @property
+    def damaged_objects(self) -> dict[str, str]:
+        """What is wrong with invalid manifests and marks, by key."""
+        return merge_reasons(each.index.damaged for each in self.clusters.values())
+
+    @property
+    def archived_objects(self) -> dict[str, str]:
+        """The errors of manifests that the store has archived, by key."""
+        return merge_reasons(each.index.archived for each in self.clusters.values())
+
+    @property
+    def has_findings(self) -> bool:
+        return bool(self.damaged_objects or self.archived_objects or self.discount_reasons)
+
+
+def list_backups(settings: Settings, cluster: str, store: str, *, mode: ReadMode, limit: int = 0) -> BackupList:
+    """List the backups of one cluster, or of all. With a `limit`, list only so many of the newest of each.
+
+    Garbage collection is off: with thousands of backups it takes a third of the time.
+    """
+    reader, names = BackupReader(settings, store, mode), [cluster] if cluster else settings.inventory.clusters
+    with gc_disabled():
+        return BackupList({name: reader.read_cluster(name, limit) for name in names})
+
+
+@dataclass(frozen=True)
+class BackupReader:
+    """Reads backups through the cache. Its late imports load heavy modules only when the cache is not enough."""
+
+    settings: Settings
+    store: str
+    mode: ReadMode
+
+    @cached_property
+    def wiring(self) -> "Wiring":
+        from worker.runtime.wiring import Wiring
+
+        return Wiring(self.settings, chain="cli")
+
+    def read_cluster(self, cluster: str, limit: int) -> ClusterBackups:
+        cache = open_backup_index(self.settings, cluster, self.store)
+        if self.mode is ReadMode.REBUILD:
+            cache.forget()
+        comparison = cache.glance(last=limit) if self.mode is ReadMode.CACHE else None
+        if comparison is None:
+            cache.marks = MarkCheck(lambda: self.wiring.find_signers(cluster))
+            index = cache.look(self.wiring.stores.at(self.settings.store(cluster, self.store)))
+            older_count = max(0, len(index.manifests) - limit) if limit else 0
+            comparison = ComparedIndex(replace(index, manifests=index.manifests[older_count:]), 0.0, older_count)
+        trust = self.settings.cluster(cluster).trust
+        distrust_reasons = cache.doubted(comparison.shelf, trust, lambda each: self._explain_distrust(each, trust))
+        is_from_cache = bool(comparison.compared)
+        return ClusterBackups(
+            index=comparison.shelf,
+            distrust_reasons=distrust_reasons,
+            compared_at=datetime.fromtimestamp(comparison.compared, UTC) if is_from_cache else datetime.now(UTC),
+            cache_error=cache.said,
+            is_from_cache=is_from_cache,
+            older_count=comparison.older,
+        )
+
+    def _explain_distrust(self, manifest: Manifest, trust: tuple[str, ...]) -> str:
+        from quorate.backup.manifest_signature import find_signature_problem
+
+        return find_signature_problem(manifest, trust, self.wiring.signatures)
+
+
+def merge_reasons(parts: Iterable[Mapping[str, str]]) -> dict[str, str]:
+    return {key: reason for part in parts for key, reason in part.items()}

@@ -1,0 +1,70 @@
+"""Find the backup that a person names, and tell whether it counts."""
+
+import time
+from collections.abc import Callable, Mapping
+
+from quorate.advice import advise
+from quorate.backup.catalogue import LATEST, BackupIndex, Manifest, find_backup
+from quorate.backup.manifest_signature import find_untrusted_backups
+from quorate.backup.marks import MarkState
+from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
+from quorate.errors import BadInput
+from quorate.text.control_characters import show_on_one_line
+from worker.runtime.wiring import Wiring
+
+
+def find_snapshot(wiring: Wiring, snapshot: str, store: str, *, warn: Callable[[str], None]) -> Manifest:
+    """Find a snapshot by its id or by `CLUSTER/latest`. BadInput lists the newest.
+
+    `warn` receives a line for each newer backup that `latest` skips because it is not trusted.
+    """
+    cluster, slash, name = snapshot.partition("/")
+    if not slash:
+        example = cluster if cluster in wiring.settings.inventory.clusters else "CLUSTER"
+        raise BadInput(
+            f"{snapshot!r} is not a snapshot: write {example}/{LATEST} for the newest usable backup, "
+            f"or an id of the form {example}/TIME-REVISION",
+            next=advise("snapshots ls"),
+        )
+    index = read_backup_index(wiring, cluster, store)
+    if name != LATEST:  # an explicit id needs no check of other signatures
+        return find_backup(index.manifests, snapshot, cluster, ())
+    discount_reasons = find_discount_reasons(wiring, cluster, index)
+    latest = find_backup(index.manifests, LATEST, cluster, (), discount_reasons)
+    distrust_reasons = {id_: reason for id_, reason in discount_reasons.items() if id_ not in index.quarantined}
+    for each in list_untrusted_backups(index.manifests, distrust_reasons, (latest,)):
+        description = show_on_one_line(each.describe_with_hint(time.time()))
+        warn(f"warning: {snapshot} is {latest.id}. The newer backup {description}.")
+    return latest
+
+
+def find_discount_reasons(wiring: Wiring, cluster: str, index: BackupIndex) -> Mapping[str, str]:
+    """Return why backups are quarantined or untrusted, by id.
+
+    Manifests that themselves say they do not count are left out.
+    """
+    trust = wiring.settings.cluster(cluster).trust
+    return {**index.quarantined, **find_untrusted_backups(index.manifests, trust, wiring.signatures)}
+
+
+def find_distrust(wiring: Wiring, manifest: Manifest) -> UntrustedBackup | None:
+    """Return why the signature of a backup does not count; None if it counts."""
+    trust = wiring.settings.cluster(manifest.cluster).trust
+    reason = find_untrusted_backups((manifest,), trust, wiring.signatures).get(manifest.id)
+    return UntrustedBackup(manifest, reason) if reason else None
+
+
+def list_counting_backups(wiring: Wiring, cluster: str) -> list[Manifest]:
+    """List the backups in the primary store that count, the oldest first."""
+    index = read_backup_index(wiring, cluster, "")
+    discount_reasons = find_discount_reasons(wiring, cluster, index)
+    return [each for each in index.manifests if each.counts and each.id not in discount_reasons]
+
+
+def read_marks(wiring: Wiring, manifest: Manifest, store: str) -> MarkState:
+    return read_backup_index(wiring, manifest.cluster, store).standing(manifest)
+
+
+def read_backup_index(wiring: Wiring, cluster: str, store: str) -> BackupIndex:
+    store_settings = wiring.settings.store(cluster, store)
+    return wiring.catalogued(store_settings, cluster).look(wiring.stores.at(store_settings))

@@ -1,0 +1,95 @@
+"""Fetch the snapshot or the bundle of a backup, verify it, and write it into a new file."""
+
+import os
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from activities.backup.bundle_reader import read_bundle
+from activities.streams.snapshot_reader import read_snapshot
+from quorate.backup.catalogue import Manifest
+from quorate.errors import BadInput
+from worker.runtime.wiring import Wiring
+from worker.service.backups.progress import Progress
+from worker.service.backups.verify import find_trusted_snapshot, list_sound_fields
+
+
+@dataclass(frozen=True, slots=True)
+class Pull:
+    """A trusted backup, the name of its store, and the files to write by the key of their step."""
+
+    manifest: Manifest
+    store: str
+    files: Mapping[str, Path]
+
+    @property
+    def step_titles(self) -> dict[str, str]:
+        return {step: f"Fetch and verify the {step}" for step in self.files}
+
+
+def prepare_pull(
+    wiring: Wiring,
+    snapshot: str,
+    *,
+    snapshot_file: Path | None,
+    bundle_file: Path | None,
+    store: str,
+    fields: dict[str, Any],
+    warn: Callable[[str], None],
+) -> Pull:
+    """Find the backup. BadInput if one of the files exists."""
+    manifest = find_trusted_snapshot(wiring, snapshot, store, fields=fields, warn=warn)
+    fields["file"] = str(snapshot_file) if snapshot_file else None
+    files = {step: path for step, path in (("bundle", bundle_file), ("snapshot", snapshot_file)) if path}
+    for path in files.values():
+        require_new_file(path)
+    return Pull(manifest, store or wiring.settings.cluster(manifest.cluster).backup.stores[0], files)
+
+
+def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str, Any]) -> None:
+    """Write the files. The snapshot has the bytes that etcd sent."""
+    cluster = pull.manifest.cluster
+    identities = wiring.settings.cluster(cluster).backup.identities
+    for step, path in pull.files.items():
+        with progress.track_step(step):
+            read = read_bundle if step == "bundle" else read_snapshot
+            store = wiring.stores.at(wiring.settings.store(cluster, pull.store))
+            pieces = read(store, wiring.cipher, pull.manifest, identities)
+            write_new_file(path, progress.count_bytes(pieces, "written"))
+        if step == "bundle":
+            fields["bundle"] = str(path)
+    fields.update(list_sound_fields(pull.manifest))
+
+
+def write_new_file(path: Path, pieces: Iterator[bytes]) -> None:
+    """Write the file to disk completely before it gets its name; never overwrite another."""
+    require_new_file(path)
+    part = path.with_name(f".{path.name}.part")
+    with map_write_errors(path):
+        try:
+            with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+                for piece in pieces:
+                    file.write(piece)
+                file.flush()
+                os.fsync(file.fileno())
+        except BaseException:
+            with suppress(OSError):
+                part.unlink()
+            raise
+        os.link(part, path)
+        part.unlink()
+
+
+def require_new_file(path: Path) -> None:
+    if path.exists():
+        raise BadInput(f"{path} already exists; nothing was written")
+
+
+@contextmanager
+def map_write_errors(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise BadInput(f"{path} cannot be written: {error.strerror}") from error

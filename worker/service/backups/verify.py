@@ -1,0 +1,53 @@
+"""Verify one backup in this process, and mark it as verified or as quarantined."""
+
+from collections.abc import Callable
+from typing import Any
+
+from quorate.advice import advise
+from quorate.backup.catalogue import Manifest
+from quorate.backup.manifest_signature import find_signature_problem
+from quorate.errors import Corrupt, Failed, Refusal
+from quorate.remote.command import Ticket
+from worker.runtime.wiring import Wiring
+from worker.service.backups.lookup import find_snapshot
+from worker.service.inputs import make_operation_id
+from worker.service.record_lookup import record_outcome
+
+
+def verify_snapshot(
+    wiring: Wiring, snapshot: str, actor: str, *, store: str, fields: dict[str, Any], warn: Callable[[str], None]
+) -> Manifest:
+    """Verify a snapshot and its bundle. Corrupt if the snapshot is damaged; `latest` then skips it."""
+    manifest = find_trusted_snapshot(wiring, snapshot, store, fields=fields, warn=warn)
+    cluster, ticket = manifest.cluster, Ticket(make_operation_id("verify"), 1, 1, "verify", actor)
+    identities = wiring.settings.cluster(cluster).backup.identities
+    fields.update(operation=ticket.operation, cluster=cluster)
+    try:
+        with record_outcome(wiring, ticket.operation, "sound", fields):
+            audited_store = wiring.marking(cluster, store, ticket)
+            wiring.verifying.proved(audited_store, manifest, identities, ticket)
+            if problem := wiring.verifying.bundle(audited_store, manifest, identities):
+                message = f"{manifest.id} is sound, but its bundle is not: {problem}"
+                raise Failed(message, next=advise("backup", cluster))
+    except Corrupt as error:
+        message = f"{manifest.id} is quarantined, and `latest` skips it: {error}"
+        raise Corrupt(message, next=advise("snapshots ls", cluster)) from error
+    fields.update(list_sound_fields(manifest))
+    return manifest
+
+
+def find_trusted_snapshot(
+    wiring: Wiring, snapshot: str, store: str, *, fields: dict[str, Any], warn: Callable[[str], None]
+) -> Manifest:
+    """Find a snapshot. Refusal if its signature is not trusted."""
+    manifest = find_snapshot(wiring, snapshot, store, warn=warn)
+    fields.update(snapshot=manifest.id, ok=False, encrypted=manifest.encryption is not None)
+    trust = wiring.settings.cluster(manifest.cluster).trust
+    if trust and (problem := find_signature_problem(manifest, trust, wiring.signatures)):
+        raise Refusal(f"{manifest.id}: {problem}", next=advise("snapshots ls", manifest.cluster))
+    return manifest
+
+
+def list_sound_fields(manifest: Manifest) -> dict[str, Any]:
+    """Return the fields of a snapshot that was verified completely."""
+    return {"ok": True, "size_bytes": manifest.size_bytes, "sha256": manifest.sha256, "revision": manifest.revision}

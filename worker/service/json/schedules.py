@@ -1,0 +1,65 @@
+"""The JSON of `quorate schedule`."""
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from typing import Any
+
+from quorate.advice import AdviceFormat
+from worker.service.json.health import finding_json
+from worker.service.schedule_status import ScheduleRun
+from worker.service.schedules import ScheduleEntry, TriggeredRun
+
+STATE_FIELDS = ("timing", "next", "last", "paused", "note", "missed", "skipped", "findings")
+LS_FIELDS = ("cluster", "schedule", *STATE_FIELDS)  # fields of each entry of `schedules`
+RUN_FIELDS = ("cluster", "schedule", "operation", "outcome", "next")
+SWITCH_FIELDS = ("cluster", "schedule", "operation", "paused", "note")
+HISTORY_FIELDS = ("cluster", "schedule", "runs")
+
+
+def schedule_list_json(entries: Iterable[ScheduleEntry]) -> dict[str, Any]:
+    return {"schedules": [schedule_json(each) for each in entries]}
+
+
+def schedule_json(entry: ScheduleEntry) -> dict[str, Any]:
+    status = entry.status
+    return {
+        "cluster": entry.cluster,
+        "schedule": entry.id,
+        "timing": entry.timing,
+        "next": format_iso_time(status.next) if status else None,
+        "last": schedule_run_json(status.last) if status and status.last else None,
+        "paused": bool(status and status.paused),
+        "note": (status.note if status else "") or None,
+        "missed": status.missed if status else 0,
+        "skipped": status.skipped if status else 0,
+        "findings": [finding_json(each, str) for each in entry.findings],
+    }
+
+
+def triggered_run_json(cluster: str, trigger: TriggeredRun, format_advice: AdviceFormat) -> dict[str, Any]:
+    return {
+        "cluster": cluster,
+        "schedule": trigger.schedule_id,
+        **schedule_run_json(trigger.run),
+        "next": format_advice(trigger.advice),
+    }
+
+
+def schedule_history_json(cluster: str, schedule_id: str, runs: Iterable[ScheduleRun]) -> dict[str, Any]:
+    return {"cluster": cluster, "schedule": schedule_id, "runs": [schedule_run_json(each) for each in runs]}
+
+
+def schedule_run_json(run: ScheduleRun) -> dict[str, Any]:
+    return {
+        "at": format_iso_time(run.at),
+        "outcome": run.outcome,
+        "operation": run.operation or None,
+        "snapshot": (run.result.snapshot if run.result else "") or None,
+        "reason": run.reason or None,
+        "findings": list(run.result.findings) if run.result else [],
+    }
+
+
+def format_iso_time(timestamp: float | None) -> str | None:
+    """Format a time in ISO 8601, in UTC."""
+    return f"{datetime.fromtimestamp(timestamp, UTC):%Y-%m-%dT%H:%M:%SZ}" if timestamp else None
