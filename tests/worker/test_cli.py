@@ -31,9 +31,9 @@ from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.signing import SIGNING_KEY
 from worker.__main__ import answer
 from worker.cli.plan import REPLACEMENT_FIELDS, RESTORE_FIELDS
-from worker.cli.schedule import HISTORY_FIELDS, RUN_FIELDS, SWITCH_FIELDS
 from worker.runtime.operations_client import OperationRun
 from worker.service.inputs import make_operation_id
+from worker.service.json.schedules import HISTORY_FIELDS, RUN_FIELDS, SWITCH_FIELDS
 from worker.service.overview import choose_shown_operations
 
 pytestmark = pytest.mark.slow
