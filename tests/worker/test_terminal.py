@@ -20,9 +20,9 @@ from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from worker.__main__ import report_error
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_document, print_json, print_text, print_warning
-from worker.cli.snapshots import render_bundle_files
 from worker.cli.views.findings import render_finding
 from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.cli.views.manifest import render_bundle_files
 from worker.cli.views.open_operation import format_approval, format_waiting
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import render_operation_result
