@@ -14,7 +14,8 @@ from tests.support.interface import commands
 from worker.cli.adopt import show_adoption
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import OutputForm
-from worker.cli.views.drill_plan import render_drill_plan
+from worker.cli.views.drills import render_drill_plan
+from worker.cli.views.format import TextColours
 from worker.scenarios import list_shipped_scenarios, read_scenario
 
 PLANNED = (
@@ -84,7 +85,7 @@ def test_drill_dry_run_shows_faults_without_a_daemon(cli: InProcessCli) -> None:
 
 def test_every_stage_of_shipped_scenarios_is_shown_in_its_plan() -> None:
     for scenario in map(read_scenario, list_shipped_scenarios().values()):
-        text = render_drill_plan("demo", scenario)
+        text = render_drill_plan("demo", scenario, TextColours())
         assert [stage.title for stage in scenario.stages if stage.title not in text] == []
 
 
