@@ -22,14 +22,17 @@ from quorate.diagnosis.rules import collect_findings
 from quorate.errors import NoAnswer
 from quorate.inventory.remedy_policy import FaultKind
 from quorate.remote.command import Command, build_node
+from quorate.schedule.due_runs import DueResult
 from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import etcd_node, observe, settings
 from worker.cli.common.context import CliContext
-from worker.cli.schedule import format_schedule_notes
 from worker.cli.views.findings import render_remedy
 from worker.cli.views.format import ViewStyle
+from worker.cli.views.schedules import format_schedule_notes
 from worker.runtime.activity_status import read_activity
 from worker.service.doctor.node import advise_on_silent_node
+from worker.service.schedule_status import ScheduleRun, ScheduleStatus
+from worker.service.schedules import ScheduleEntry
 from worker.state.remedy_waits import FRESH_S, read_remedy_waits, write_remedy_waits
 from workflows.child_operations import format_error
 
@@ -83,8 +86,11 @@ def test_error_quotes_a_command_but_no_long_script() -> None:
 
 
 def test_schedule_says_why_its_last_run_was_skipped() -> None:
-    last = {"outcome": "skipped", "reason": "restore-1 runs"}
-    notes = format_schedule_notes({"cluster": "demo", "findings": [], "paused": False, "last": last}, CliContext())
+    last = ScheduleRun("w", "r", 1.0, "completed", DueResult("demo", "skipped", reason="restore-1 runs"))
+    status = ScheduleStatus(
+        "quorate/demo/backup", "", "", paused=False, note="", next=1.0, missed=0, skipped=0, running=False, last=last
+    )
+    notes = format_schedule_notes(ScheduleEntry(status.id, status.timing, status), str)
     assert notes == ["demo: the last run was skipped: restore-1 runs"]
 
 
