@@ -18,18 +18,11 @@ from tests.support.interface import promised_answers
 from tests.support.released import SAMPLES, sample
 from tests.support.repository import ROOT
 from worker.cli import (
-    defrag,
-    drill,
-    keys,
     plan,
     preflight,
-    schedule,
-    snapshots_extract,
-    snapshots_protect,
-    snapshots_verify,
 )
 from worker.cli.views import results
-from worker.service.json import reports
+from worker.service.json import backups, defrag, drills, keys, reports, schedules
 from worker.service.kit_wheels import list_pages
 from worker.service.page_index import read_page_index
 
@@ -187,22 +180,22 @@ class TestCommands:
             ("preflight", preflight.FIELDS),
             ("plan replace-member", plan.REPLACEMENT_FIELDS),
             ("plan restore", plan.RESTORE_FIELDS),
-            ("defrag", defrag.FIELDS),
+            ("defrag", defrag.DEFRAG_FIELDS),
             ("snapshots prune", get_runbook("prune").json_fields),
-            ("snapshots verify", (*get_runbook("verify").json_fields, *snapshots_verify.FIELDS)),
-            ("snapshots pull", snapshots_verify.FIELDS),
-            ("snapshots protect", snapshots_protect.FIELDS),
-            ("snapshots extract", snapshots_extract.FIELDS),
+            ("snapshots verify", (*get_runbook("verify").json_fields, *backups.VERIFY_FIELDS)),
+            ("snapshots pull", backups.VERIFY_FIELDS),
+            ("snapshots protect", backups.PROTECT_FIELDS),
+            ("snapshots extract", backups.EXTRACT_FIELDS),
             ("keys ls", keys.LS_FIELDS),
             ("keys test", keys.TEST_FIELDS),
             ("keys rotate", keys.ROTATE_FIELDS),
             ("drill start", get_runbook("drill").json_fields),
-            ("drill ls", (*drill.LS_FIELDS, *drill.DUE_FIELDS, *drill.VALIDATE_FIELDS)),
+            ("drill ls", (*drills.LS_FIELDS, *drills.DUE_FIELDS, *drills.VALIDATE_FIELDS)),
             ("report verify", reports.VERIFY_FIELDS),
-            ("schedule ls", schedule.LS_FIELDS),
-            ("schedule run-now", schedule.RUN_FIELDS),
-            ("schedule pause", schedule.SWITCH_FIELDS),
-            ("schedule history", schedule.HISTORY_FIELDS),
+            ("schedule ls", schedules.LS_FIELDS),
+            ("schedule run-now", schedules.RUN_FIELDS),
+            ("schedule pause", schedules.SWITCH_FIELDS),
+            ("schedule history", schedules.HISTORY_FIELDS),
         ],
     )
     def test_json_page_lists_fields_of_every_command(self, command: str, fields: tuple[str, ...]) -> None:
