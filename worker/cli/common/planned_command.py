@@ -91,5 +91,3 @@ def print_refusal(here: CliContext, output: OutputForm, fields: dict[str, Any], 
         print_warning(f"error: refused, nothing was changed: {', '.join(gate.id for gate in plan.refusals)}")
         print_warning(f"next: {next_command.format_line(here.format_advice)}")
     return REFUSED_EXIT
-from worker.cli.common.operation_options import ConfirmOption; from worker.service.requester import check_confirmed_name; from worker.service import operations  # noqa  TEMPORARY
-def has_free_daemon(*a, **k): return asyncio.run(operations.has_free_daemon(*a, **k))  # noqa  TEMPORARY
