@@ -24,7 +24,3 @@ def explain_full_disk(state: Path) -> str:
 
 def advise_freeing_disk(state: Path) -> Advice:
     return Advice(f"df -h {state}", comment="free space; then the daemon continues by itself")
-
-
-def format_disk_remedy(state: Path) -> str:
-    return str(advise_freeing_disk(state))
