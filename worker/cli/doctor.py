@@ -5,18 +5,9 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common import completion
 from worker.cli.common.context import cli_context
+from worker.cli.common.options import OptionalCluster
 from worker.cli.common.output import print_json, print_text
-
-OptionalCluster = Annotated[
-    str,
-    typer.Argument(
-        metavar="[CLUSTER]",
-        help="Look only at this cluster. The default is all clusters.",
-        autocompletion=completion.complete_clusters,
-    ),
-]
 
 
 class DoctorOutput(StrEnum):
