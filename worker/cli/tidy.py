@@ -68,7 +68,7 @@ def tidy(
             return 0
         has_daemon = asyncio.run(operations.has_free_daemon(settings, cluster))
         operations.check_daemon_runs(settings, has_daemon=has_daemon)
-        planned = operations.PlannedOperation(request, plan, has_daemon, wiring.timeout_s)
+        planned = operations.PlannedRequest(request, plan, has_daemon, wiring.timeout_s)
         result = follow_planned_operation(here, settings, planned, shared, fields)
     return print_result(result, here, output)
 

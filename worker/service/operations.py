@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class PlannedOperation:
+class PlannedRequest:
     """A request, and the plan that a person has to see before it runs."""
 
     request: OperationRequest
@@ -41,7 +41,7 @@ def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> P
     return wiring.planning.plan(get_runbook(runbook), request)
 
 
-async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> PlannedOperation:
+async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> PlannedRequest:
     """Make the plan, and ask the server meanwhile whether a daemon is free.
 
     Busy if an operation runs on the cluster. It is the reason even if the plan failed too.
@@ -55,12 +55,12 @@ async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest
         await daemon_query
         raise
     else:
-        return PlannedOperation(request, plan, await daemon_query, wiring.timeout_s)
+        return PlannedRequest(request, plan, await daemon_query, wiring.timeout_s)
     finally:
         daemon_query.cancel()
 
 
-async def run_planned_operation(settings: Settings, planned: PlannedOperation, waiting: Waiting) -> RunbookResult:
+async def run_planned_operation(settings: Settings, planned: PlannedRequest, waiting: Waiting) -> RunbookResult:
     """Start the operation with the requester's approval of exactly this plan, and wait for its end.
 
     If it has removed members, they are deleted from the inventory.

@@ -25,7 +25,7 @@ from worker.inventory_file import Settings
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.inputs import parse_duration_option
 from worker.service.json.plans import dry_run_plan_json, planned_result_json, refusal_json
-from worker.service.operations import PlannedOperation, check_daemon_runs, plan_operation, run_planned_operation
+from worker.service.operations import PlannedRequest, check_daemon_runs, plan_operation, run_planned_operation
 from worker.service.plans import choose_next_command, list_source_options, use_other_store
 from worker.service.requests import build_request
 
@@ -66,7 +66,7 @@ def run_planned_command(
 
 
 def follow_planned_operation(
-    here: CliContext, settings: Settings, planned: PlannedOperation, shared: SharedOptions, fields: dict[str, Any]
+    here: CliContext, settings: Settings, planned: PlannedRequest, shared: SharedOptions, fields: dict[str, Any]
 ) -> RunbookResult:
     """Start the confirmed operation, and show its progress until it ends."""
     follower = OperationFollower(here, shared.output, parse_duration_option(shared.wait_timeout), fields)
