@@ -12,7 +12,7 @@ from quorate.errors import NoAnswer, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.node.log_errors import find_exit_reason
 from quorate.node.probe import NodeState, UnitState
-from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process
+from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process, get_process
 from quorate.remote.command import format_root_shell
 from quorate.runbooks.freeze import find_frozen_processes, find_parked_manifests
 
@@ -78,7 +78,7 @@ class DiagnosisContext:
         if not isinstance(node, NodeState):
             return f"{name}: {node.reason if node else 'its node was not asked'}"
         unit = self.unit(node)
-        state = self.process.describe_bar() if unit.assert_failed and unit.gone else unit.state
+        state = get_process(unit.unit).describe_bar() if unit.assert_failed and unit.gone else unit.state
         data = "its data exists" if self.has_data(node) else f"no database in {self.settings.etcd.data_dir}"
         reason = find_exit_reason(node.signs.words) if unit.state in {"failed", "activating"} else ""
         verb = "has" if state == "failed" else "is"
