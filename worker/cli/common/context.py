@@ -76,7 +76,7 @@ def json_errors(
     fields: dict[str, Any],
     *,
     runbook: str = "",
-    after_refusal: Advice | str = NO_ADVICE,
+    after_refusal: Advice = NO_ADVICE,
 ) -> Iterator[dict[str, Any]]:
     """Print all promised JSON fields even after an error. The command fills in `fields` as it goes.
 
@@ -87,7 +87,7 @@ def json_errors(
         yield fields
     except QuorateError as error:
         if isinstance(error, Refusal) and not error.advice:
-            error.advice = decode_advice(after_refusal) if isinstance(after_refusal, str) else after_refusal
+            error.advice = after_refusal
         if output is OutputForm.JSON:
             from quorate.runbooks import get_runbook
 
