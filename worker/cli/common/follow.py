@@ -167,9 +167,3 @@ def print_result(result: "RunbookResult", here: CliContext, output: OutputForm) 
         elif data.get("next"):
             print_text(f"next: {data['next']}")
     return get_result_exit_code(result)
-
-
-def open_operations(settings: "Settings") -> Any:
-    from worker.service import server_query
-
-    return server_query.open_operations(settings, print_warning)

@@ -209,9 +209,3 @@ def format_objectives(result: "DrillResult") -> Iterator[str]:
 
 def format_optional_duration(seconds: float | None) -> str:
     return "-" if seconds is None else format_seconds(seconds)
-
-
-def print_result(result: Any, here: Any, output: Any) -> int:
-    from worker.cli.common import follow
-
-    return follow.print_result(result, here, output)
