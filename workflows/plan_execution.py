@@ -79,7 +79,8 @@ class PlanExecution:
         """Wait for enough approvals of this digest. Return an empty text, or why there is no approval."""
         digest, people = plan.chosen.digest(), plan.chosen.people
         if confirmed_digest and confirmed_digest != digest:
-            message = f"the plan has changed since it was shown: {confirmed_digest[:12]} was approved, now it is {digest[:12]}"
+            difference = f"{confirmed_digest[:12]} was approved, now it is {digest[:12]}"
+            message = f"the plan has changed since it was shown: {difference}"
             return "; ".join((message, *(compare_plans(shown_plan, plan.chosen) if shown_plan else ())))
         until = workflow.time() + self.approval_s
         if shown_plan and (refusal := await self.record_confirmation(AwaitedApproval(digest, people, (), until))):
@@ -113,9 +114,8 @@ class PlanExecution:
 
     async def record_confirmation(self, awaiting: AwaitedApproval) -> str:
         """Record the requester's confirmation like any other approval."""
-        return (
-            await self.check_approval(GivenApproval(awaiting.digest, self.actor, until=awaiting.until), awaiting)
-        ).why_not
+        approval = GivenApproval(awaiting.digest, self.actor, until=awaiting.until)
+        return (await self.check_approval(approval, awaiting)).why_not
 
     def list_approvers(self) -> tuple[str, ...]:
         return self.awaited_approval.approved_by if self.awaited_approval else ()

@@ -40,8 +40,8 @@ class PlannedOperation(PlanExecution):
 
     @workflow.init
     def __init__(self, request: OperationRequest) -> None:
-        self.request = request
         super().__init__(request.operation, request.actor, request.settings.approval.expires)
+        self.request = request
         self.is_taken_over = bool(request.adopted)
         self.comparison = BeforeAndAfter()
 
@@ -125,9 +125,8 @@ class PlannedOperation(PlanExecution):
             new_plan = await self.make_plan()
         except ActivityError as error:
             return build_operation_error(self.request.cluster, error)
-        if refusal := find_void_reason(approved_plan, new_plan) or (
-            f"cancelled by {self.cancelled_by}" if self.cancelled_by else ""
-        ):
+        cancellation = f"cancelled by {self.cancelled_by}" if self.cancelled_by else ""
+        if refusal := find_void_reason(approved_plan, new_plan) or cancellation:
             return build_not_approved(refusal)
         self.plan = new_plan
         await self.write_record("ledger.write", "plan-again.json", encode_plan(new_plan))

@@ -1,1 +1,1 @@
-"""The parts that every operation has: plan, digest, approval, step inputs, records, adoption."""
+"""The parts that every operation has: request, options, plan, digest, approval, step inputs, records, adoption."""

@@ -149,7 +149,8 @@ def test_backup_calls_the_quorum_lost_only_with_evidence(seen: ClusterState, slo
 )
 def test_gate_tells_a_slow_member_from_one_that_is_down(check, context, silent: dict, evidence: str) -> None:
     seen = observe("abcde")
-    case = context(request(settings("abcde"), MemberOptions("a")), replace(seen, etcd=seen.etcd | silent), {})
+    options = None if context is MembershipContext else MemberOptions("a")
+    case = context(request(settings("abcde"), options), replace(seen, etcd=seen.etcd | silent), {})
     assert check(case).startswith(evidence)
 
 
