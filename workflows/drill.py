@@ -184,7 +184,7 @@ class Drill(DrillStages):
                 return  # delete nothing that is not in a backup
             before = await self.run_key_step(number, stage, "fingerprint", KeyFingerprint)
             are_keys_missing = True
-            deleted = await self.run_key_step(number, stage, "delete", KeyFingerprint)
+            after_delete = await self.run_key_step(number, stage, "delete", KeyFingerprint)
             self.observations = replace(self.observations, declared=self.observations.declared or workflow.time())
             await self.run_operation(number, stage)
             after = await self.run_key_step(number, stage, "fingerprint", KeyFingerprint)
@@ -196,7 +196,7 @@ class Drill(DrillStages):
         finally:
             if are_keys_missing:
                 self.add_observations(findings=(describe_manual_restore(self.request, stage.mistake),))
-        self.add_observations(checks=check_keys_restored(f"stage {number}", before, deleted, after))
+        self.add_observations(checks=check_keys_restored(f"stage {number}", before, after_delete, after))
         self.add_observations(
             checks=await self.check_steady_state(f"after stage {number}", self.request.scenario.limits.recover)
         )

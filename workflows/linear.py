@@ -53,13 +53,13 @@ class LinearOperation:
     def build_progress(self) -> OperationProgress:
         """Return the progress: one step at a time, on one node or store."""
         turn = max(1, self.task.turn)
-        finished = tuple(StepRecord(step.key, "cluster", "done") for step in self.steps[: turn - 1])
+        records = tuple(StepRecord(step.key, "cluster", "done") for step in self.steps[: turn - 1])
         step = self.steps[turn - 1]
         return OperationProgress(
             operation=self.task.request.operation,
             phase="running",
             title=step.title,
-            steps=(*finished, StepRecord(step.key, "cluster", "running")),
+            steps=(*records, StepRecord(step.key, "cluster", "running")),
             titles={step.key: step.title for step in self.steps},
         )
 

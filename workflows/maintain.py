@@ -32,8 +32,8 @@ class Maintain(RollingOperation):
         facts = merge_facts(self.list_receipts(step.key))
         if step.key == "disarm":
             self.full_quota_finding, self.tight_quota_finding = facts.get("full", ""), facts.get("tight", "")
-        if undrained := facts.get("undrained"):
-            self.remarks = (*self.remarks, f"API servers waited while {step.member} was defragmented ({undrained})")
+        if reason := facts.get("undrained"):
+            self.remarks = (*self.remarks, f"API servers waited while {step.member} was defragmented ({reason})")
         return plan
 
     def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:

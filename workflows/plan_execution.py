@@ -149,11 +149,13 @@ class PlanExecution:
         """Raise the claims. They keep the recorded step and verb, from which the next takeover would start."""
         self.title = ADOPT_TITLE
         claim = plan.chosen.steps[0]
-        tasks = [
-            replace(task, step=step.key, verb=claim_verb)
-            for task in plan.build_step_inputs(claim, self.turn, self.actor)
+        step_inputs = [
+            replace(step_input, step=step.key, verb=claim_verb)
+            for step_input in plan.build_step_inputs(claim, self.turn, self.actor)
         ]
-        answers = await asyncio.gather(*(self.run_at_place(task, claim.verb, ADOPT_KEY, claim) for task in tasks))
+        answers = await asyncio.gather(
+            *(self.run_at_place(step_input, claim.verb, ADOPT_KEY, claim) for step_input in step_inputs)
+        )
         return [answer.error for answer in answers if answer.error]
 
     async def run_steps(self, plan: Plan, steps: tuple[Step, ...]) -> str:
@@ -218,25 +220,32 @@ class PlanExecution:
         self.turn += 1
         self.title = step.title if verb == step.verb else f"Undo: {step.title}"
         key = step.key if verb == step.verb else f"undo-{step.key}"
-        tasks = plan.build_step_inputs(step, self.turn, self.actor)
+        step_inputs = plan.build_step_inputs(step, self.turn, self.actor)
         if verb == step.verb:
-            tasks = add_left_files(tasks, list_step_files(plan, step.key))
+            step_inputs = add_left_files(step_inputs, list_step_files(plan, step.key))
         else:
-            tasks = tuple(replace(task, verb=format_undo_verb(verb, started=self.is_rolled_back)) for task in tasks)
-        answers = await asyncio.gather(*(self.run_at_place(task, verb, key, step) for task in tasks))
+            step_inputs = tuple(
+                replace(step_input, verb=format_undo_verb(verb, started=self.is_rolled_back))
+                for step_input in step_inputs
+            )
+        answers = await asyncio.gather(
+            *(self.run_at_place(step_input, verb, key, step) for step_input in step_inputs)
+        )
         self.answers[key] = list(answers)
         return [answer.error for answer in answers if answer.error]
 
     async def run_at_place(
-        self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
+        self, step_input: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
     ) -> StepAnswer:
-        place = task.share.node.name if isinstance(task, NodeStepInput) else task.member or "cluster"
+        place = (
+            step_input.share.node.name if isinstance(step_input, NodeStepInput) else step_input.member or "cluster"
+        )
         started = workflow.time()
         self.show_step(StepRecord(key, place, "running", started))
         try:
             receipt = await workflow.execute_activity(
                 verb,
-                task,
+                step_input,
                 result_type=Receipt,
                 summary=f"{key} {place}",
                 **timeouts.build_step_options(step.patience_s),
@@ -403,10 +412,13 @@ class PlanExecution:
 
 
 def add_left_files(
-    tasks: tuple[NodeStepInput | ClusterStepInput, ...], files: tuple[tuple[str, str], ...]
+    step_inputs: tuple[NodeStepInput | ClusterStepInput, ...], files: tuple[tuple[str, str], ...]
 ) -> tuple[NodeStepInput | ClusterStepInput, ...]:
     """Add the files that a node keeps, so that a takeover is possible from the nodes alone."""
-    return tuple(replace(task, leaves=files) if isinstance(task, NodeStepInput) else task for task in tasks)
+    return tuple(
+        replace(step_input, leaves=files) if isinstance(step_input, NodeStepInput) else step_input
+        for step_input in step_inputs
+    )
 
 
 def build_adopted_error(step: Step, adopted: AdoptedOperation) -> OperationError:

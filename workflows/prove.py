@@ -115,8 +115,8 @@ class Prove(LinearOperation):
 
     async def restore_and_compare(self) -> str:
         try:
-            restored = await self.run_cancellable_step("restore", RestoredBackup)
-            self.task = replace(self.task, restored=restored)
+            restored_backup = await self.run_cancellable_step("restore", RestoredBackup)
+            self.task = replace(self.task, restored=restored_backup)
             for key in ("read", "start"):
                 comparison = await self.run_cancellable_step(key, BackupComparison)
                 if comparison.differs:
@@ -192,12 +192,12 @@ class Prove(LinearOperation):
     @workflow.query
     def progress(self) -> OperationProgress:
         step = STEPS_BY_KEY[self.task.step]
-        finished = tuple(StepRecord(key, "cluster", "done") for key in self.finished_steps if key != step.key)
+        records = tuple(StepRecord(key, "cluster", "done") for key in self.finished_steps if key != step.key)
         return OperationProgress(
             operation=self.task.request.operation,
             phase="running",
             title=step.title,
-            steps=(*finished, StepRecord(step.key, "cluster", "running")),
+            steps=(*records, StepRecord(step.key, "cluster", "running")),
             titles={each.key: each.title for each in PROVE_STEPS},
         )
 

@@ -33,8 +33,8 @@ class RollingOperation(PlannedOperation):
     remarks: tuple[str, ...] = ()  # findings that do not make the operation fail
 
     def is_needless(self, step: Step) -> bool:
-        recent = step.key == BACKUP_STEP.key and bool(self.plan and self.plan.recent_backup)
-        return step.verb == BACKUP_STEP.verb and (recent or self.request.backup is None)
+        has_recent_backup = step.key == BACKUP_STEP.key and bool(self.plan and self.plan.recent_backup)
+        return step.verb == BACKUP_STEP.verb and (has_recent_backup or self.request.backup is None)
 
     def mark_skipped(self, step: Step) -> None:
         super().mark_skipped(step)
@@ -46,25 +46,25 @@ class RollingOperation(PlannedOperation):
         return super().find_cancel_refusal()
 
     async def run_at_place(
-        self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
+        self, step_input: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
     ) -> StepAnswer:
         if verb != BACKUP_STEP.verb:
-            return await super().run_at_place(task, verb, key, step)
-        assert isinstance(task, ClusterStepInput)
-        answer = await self.run_backup_step(key, task)
+            return await super().run_at_place(step_input, verb, key, step)
+        assert isinstance(step_input, ClusterStepInput)
+        answer = await self.run_backup_step(key, step_input)
         if answer.error and key == LAST_BACKUP_STEP.key:  # no reason to undo a change that was verified
             self.remarks = (*self.remarks, answer.error.message)
             return replace(answer, error=None)
         return answer
 
-    async def run_backup_step(self, key: str, task: ClusterStepInput) -> StepAnswer:
+    async def run_backup_step(self, key: str, step_input: ClusterStepInput) -> StepAnswer:
         """Run the usual backup as an operation of its own. Wait for one that runs already, then take another."""
         place, started_at = "cluster", workflow.time()
         self.show_step(StepRecord(key, place, "running", started_at))
         failure = OperationError(Busy.kind, "another backup has not ended in time")
         for _ in range(OTHER_BACKUP_TRIES):
             try:
-                result = await self.run_backup(task)
+                result = await self.run_backup(step_input)
             except WorkflowAlreadyStartedError:
                 await asyncio.sleep(OTHER_BACKUP.total_seconds())
                 continue
@@ -79,7 +79,7 @@ class RollingOperation(PlannedOperation):
         self.show_step(StepRecord(key, place, "failed", started_at, workflow.time() - started_at))
         return StepAnswer(place, error=failure)
 
-    async def run_backup(self, task: ClusterStepInput) -> BackupResult:
+    async def run_backup(self, step_input: ClusterStepInput) -> BackupResult:
         assert self.request.backup
         situation: ScheduleSituation = await workflow.execute_activity(
             "due.situation",
@@ -87,7 +87,9 @@ class RollingOperation(PlannedOperation):
             result_type=ScheduleSituation,
             **timeouts.build_step_options(SITUATION_S),
         )
-        request = replace(narrow_backup(self.request.backup, task), operation=make_operation_id(BACKUP_WORKFLOW))
+        request = replace(
+            narrow_backup(self.request.backup, step_input), operation=make_operation_id(BACKUP_WORKFLOW)
+        )
         version = str(workflow.memo_value("version", ""))
         return await (
             await start_child_operation(

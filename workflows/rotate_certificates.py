@@ -24,6 +24,6 @@ class RotateCertificates(PlannedOperation):
         """Add Quorate's own certificates that could not be renewed, and what the plan leaves to a person."""
         result = super().build_result(plan, outcome, started_at)
         receipts = self.list_receipts("own")
-        unrenewed = tuple(text for each in receipts if (text := each.facts.get("left")))
-        findings = (*result.findings, *unrenewed, *plan.afterwards)
+        leftovers = tuple(text for each in receipts if (text := each.facts.get("left")))
+        findings = (*result.findings, *leftovers, *plan.afterwards)
         return replace(result, findings=findings) if outcome == self.runbook.success else result

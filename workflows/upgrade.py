@@ -23,13 +23,13 @@ class Upgrade(RollingOperation):
         return await super().run(request)
 
     async def run_at_place(
-        self, task: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
+        self, step_input: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
     ) -> StepAnswer:
         if verb == SOAK_STEP.verb:
             await self.wait_for_soak(step)
-        if verb in SANDBOX_VERBS and isinstance(task, ClusterStepInput):
-            task = replace(task, settings=self.request.settings)
-        answer = await super().run_at_place(task, verb, key, step)
+        if verb in SANDBOX_VERBS and isinstance(step_input, ClusterStepInput):
+            step_input = replace(step_input, settings=self.request.settings)
+        answer = await super().run_at_place(step_input, verb, key, step)
         if answer.receipt and (member := answer.receipt.facts.get(V2_UNCHECKED)):
             remark = f"{member} was not checked for keys of the v2 API: no etcdutl there has `check v2store`"
             self.remarks = (*self.remarks, remark)

@@ -274,8 +274,8 @@ def find_resolution_refusal(resolution: HoldResolution, hold: Hold | None) -> st
     if resolution.hold != hold.number:
         return f"hold {resolution.hold} is over; the current one is {hold.number}"
     if resolution.choice not in hold.choices:
-        allowed = f"{resolution.choice} is not possible at step {hold.step}; possible: {', '.join(hold.choices)}"
-        return "; ".join((allowed, *hold.notes))
+        message = f"{resolution.choice} is not possible at step {hold.step}; possible: {', '.join(hold.choices)}"
+        return "; ".join((message, *hold.notes))
     return ""
 
 

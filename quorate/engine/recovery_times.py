@@ -76,7 +76,7 @@ class RecoveryTimes:
     def reached(self) -> tuple[tuple[str, float], ...]:
         """List the times that were reached by name, in order of time."""
         times = ((each.name, getattr(self, each.name)) for each in fields(self))
-        return tuple(sorted(((name, at) for name, at in times if at is not None), key=lambda pair: pair[1]))
+        return tuple(sorted(((name, time) for name, time in times if time is not None), key=lambda pair: pair[1]))
 
 
 @dataclass(frozen=True, slots=True)

@@ -149,7 +149,7 @@ def test_backup_calls_the_quorum_lost_only_with_evidence(seen: ClusterState, slo
 )
 def test_gate_tells_a_slow_member_from_one_that_is_down(check, context, silent: dict, evidence: str) -> None:
     seen = observe("abcde")
-    options = None if context is MembershipContext else MemberOptions("a")
+    options = None if context is membership_gates.MembershipContext else MemberOptions("a")
     case = context(request(settings("abcde"), options), replace(seen, etcd=seen.etcd | silent), {})
     assert check(case).startswith(evidence)
 

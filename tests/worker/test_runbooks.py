@@ -68,6 +68,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
         "before-and-after",
         "admission",
         "linear",
+        "plan-execution",
         "rolling-operation",
         "timeouts",
         "uncancellable",
