@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from quorate.advice import AdviceFormat
-from worker.service.json.health import finding_json
+from quorate.diagnosis.finding import Finding
 from worker.service.schedule_status import ScheduleRun
 from worker.service.schedules import ScheduleEntry, TriggeredRun
 
@@ -32,7 +32,20 @@ def schedule_json(entry: ScheduleEntry) -> dict[str, Any]:
         "note": (status.note if status else "") or None,
         "missed": status.missed if status else 0,
         "skipped": status.skipped if status else 0,
-        "findings": [finding_json(each, str) for each in entry.findings],
+        "findings": [schedule_finding_json(each) for each in entry.findings],
+    }
+
+
+def schedule_finding_json(finding: Finding) -> dict[str, Any]:
+    """Build the fields of a finding without loading the survey of clusters. A schedule has no recovery options."""
+    return {
+        "id": finding.id,
+        "level": finding.level,
+        "message": finding.message,
+        "evidence": finding.evidence,
+        "next": str(finding.advice),
+        "ways": [],
+        "remedy": None,
     }
 
 
