@@ -21,7 +21,7 @@ from worker.cli import (
     plan,
     preflight,
 )
-from worker.cli.views import results
+from worker.service.exit_codes import FINDINGS
 from worker.service.json import backups, defrag, drills, keys, reports, schedules
 from worker.service.kit_wheels import list_pages
 from worker.service.page_index import read_page_index
@@ -164,7 +164,7 @@ class TestCommands:
     def test_exit_code_page_lists_every_code_once(self) -> None:
         table = (ROOT / "docs/exit-codes.md").read_text()
         codes = [int(code) for code in re.findall(r"^\| (\d+) \|", table, re.MULTILINE)]
-        assert codes == sorted({0, results.FINDINGS, *(kind.exit_code for kind in list_error_kinds())})
+        assert codes == sorted({0, FINDINGS, *(kind.exit_code for kind in list_error_kinds())})
 
     @pytest.mark.parametrize(
         ("command", "fields"),
