@@ -34,7 +34,7 @@ A code never changes its meaning (docs/exit-codes.md); an unknown code is a fail
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from quorate.advice import NO_ADVICE, Advice, decode_advice
+from quorate.advice import NO_ADVICE, Advice
 
 
 class QuorateError(Exception):
@@ -44,9 +44,9 @@ class QuorateError(Exception):
     kind: ClassVar[str] = "internal"
     retryable: ClassVar[bool] = False
 
-    def __init__(self, message: str, *, next: Advice | str = NO_ADVICE) -> None:  # noqa: A002 - its name in the JSON
+    def __init__(self, message: str, *, next: Advice = NO_ADVICE) -> None:  # noqa: A002 - its name in the JSON
         super().__init__(message)
-        self.advice = decode_advice(next) if isinstance(next, str) else next
+        self.advice = next
 
     @property
     def next(self) -> str:
@@ -83,7 +83,7 @@ class Unreachable(QuorateError):
 
     exit_code, kind, retryable = 6, "unreachable", True
 
-    def __init__(self, message: str, *, next: Advice | str = NO_ADVICE, late: bool = False) -> None:  # noqa: A002
+    def __init__(self, message: str, *, next: Advice = NO_ADVICE, late: bool = False) -> None:  # noqa: A002
         super().__init__(message, next=next)
         self.late = late
 

@@ -12,7 +12,7 @@ from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
-from quorate.etcd.revision_clock import RevisionSample as ClockTick
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store as StoreSettings
@@ -260,11 +260,11 @@ class LatencyReader(Protocol):
 class RevisionSamples(Protocol):
     """Revisions of each cluster over time, as the revision clock sampled them."""
 
-    def add(self, cluster: str, ticks: tuple[ClockTick, ...]) -> None: ...
+    def add(self, cluster: str, ticks: tuple[RevisionSample, ...]) -> None: ...
 
-    def since(self, cluster: str, at: float) -> tuple[ClockTick, ...]: ...
+    def since(self, cluster: str, at: float) -> tuple[RevisionSample, ...]: ...
 
-    def last(self, cluster: str) -> ClockTick | None:
+    def last(self, cluster: str) -> RevisionSample | None:
         """Return the latest sample; if two cluster ids were sampled at once, the one with the higher revision."""
 
     def heights(self, cluster: str) -> dict[str, int]:
@@ -302,7 +302,7 @@ class ObjectStore(Protocol):
         `skip` is a folder directly below the prefix, with its final slash. It is left out, and costs no time.
         """
 
-    def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         """List every unfinished upload under the prefix: running ones, and those whose process was killed."""
 
     def abandon(self, upload: IncompleteUpload) -> None:
@@ -317,10 +317,10 @@ class ObjectStore(Protocol):
         Under governance, users with the bypass permission can still delete it. Never shortens.
         """
 
-    def locked(self, key: str) -> str:
+    def describe_lock(self, key: str) -> str:
         """Describe until when the object is locked; "" if it is not. Missing if there is none."""
 
-    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+    def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
         """List keys that were deleted by name but whose versions the store still holds, sorted. See `ls`."""
 
     def check(self) -> None:

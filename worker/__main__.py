@@ -35,7 +35,7 @@ def main() -> None:
     """
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # for an ASCII locale, as under some cron daemons
-    code = answer(sys.argv[1:])
+    code = run_command_line(sys.argv[1:])
     if {"temporalio", "grpc"} & set(sys.modules):
         logging.shutdown()
         with suppress(OSError, ValueError):
@@ -45,18 +45,18 @@ def main() -> None:
     sys.exit(code)
 
 
-def answer(words: list[str]) -> int:
+def run_command_line(words: list[str]) -> int:
     """Run the command and return its exit code.
 
     The codes are those of quorate/errors.py, 1 for a defect of Quorate, and 130 for an interrupt.
     """
     from worker.cli.common.context import CliContext
 
-    here = CliContext()
+    cli = CliContext()
     try:
-        return run_app(words, here)
+        return run_app(words, cli)
     except QuorateError as error:
-        report_error(error, here, json=wants_json(words))
+        report_error(error, cli, json=wants_json(words))
         return error.exit_code
     except KeyboardInterrupt:
         return DETACHED_EXIT
@@ -66,19 +66,19 @@ def answer(words: list[str]) -> int:
         return DEFECT_EXIT
     except Exception as error:  # noqa: BLE001 - whatever else is raised is a defect, and said to be one
         if refusal := convert_temporal_refusal(error):
-            report_error(refusal, here, json=wants_json(words))
+            report_error(refusal, cli, json=wants_json(words))
             return refusal.exit_code
-        return report_defect(error, here, json=wants_json(words))
+        return report_defect(error, cli, json=wants_json(words))
 
 
-def run_app(words: list[str], here: "CliContext") -> int:
+def run_app(words: list[str], cli: "CliContext") -> int:
     import typer
 
     from worker.cli.app import app
     from worker.cli.common.output import print_warning
 
     try:
-        return int(app(words, standalone_mode=False, obj=here, prog_name="quorate") or 0)
+        return int(app(words, standalone_mode=False, obj=cli, prog_name="quorate") or 0)
     except typer.TyperException as error:
         context, message = getattr(error, "ctx", None), error.format_message()
         # A group that is given no command raises its help as the error.
@@ -100,16 +100,16 @@ def wants_json(words: list[str]) -> bool:
     return any(form in f"{text} " for form in ("-o json ", "-ojson ", "--output json ", "--output=json "))
 
 
-def report_error(error: QuorateError, here: "CliContext", *, json: bool) -> None:
+def report_error(error: QuorateError, cli: "CliContext", *, json: bool) -> None:
     """Print the error: one JSON object for scripts; the message and the next command for people."""
     from worker.cli.common.output import print_json, print_warning
     from worker.cli.views.terminal import format_error_lines
     from worker.service.json.values import error_json
 
     if json:
-        print_json({"error": error_json(error, here.format_advice)})
+        print_json({"error": error_json(error, cli.format_advice)})
         return
-    lines = format_error_lines(str(error), here.format_advice(error.advice))
+    lines = format_error_lines(str(error), cli.format_advice(error.advice))
     print_warning(lines.removeprefix("error: ") if isinstance(error, Detached) else lines)
 
 
@@ -121,12 +121,12 @@ def convert_temporal_refusal(error: Exception) -> Unreachable | None:
     return Unreachable(f"Temporal server: {error.message or error.status.name}", next=advise("doctor"))
 
 
-def report_defect(error: Exception, here: "CliContext", *, json: bool) -> int:
+def report_defect(error: Exception, cli: "CliContext", *, json: bool) -> int:
     if os.environ.get("QUORATE_DEBUG") == "1":
         traceback.print_exception(error)
     message = f"internal error: {type(error).__name__}: {error}".splitlines()[0]
     advice = Advice("QUORATE_DEBUG=1 quorate …", comment="shows the stack trace; please report it")
-    report_error(QuorateError(message, next=advice), here, json=json)
+    report_error(QuorateError(message, next=advice), cli, json=json)
     return DEFECT_EXIT
 
 

@@ -34,16 +34,16 @@ class Settings:
     def operations(self) -> Path:
         return self.state / "operations"
 
-    def cluster(self, name: str) -> Cluster:
+    def get_cluster(self, name: str) -> Cluster:
         """Return a cluster. BadInput lists the existing ones."""
         if name not in self.inventory.clusters:
             names = ", ".join(sorted(self.inventory.clusters))
             raise BadInput(f"there is no cluster {name!r} in {self.path}; clusters: {names}")
         return self.inventory.clusters[name]
 
-    def store(self, cluster: str, name: str = "") -> Store:
+    def get_store(self, cluster: str, name: str = "") -> Store:
         """Return the primary store, or the copy of this name. BadInput lists the stores of the cluster."""
-        stores = self.cluster(cluster).backup.stores
+        stores = self.get_cluster(cluster).backup.stores
         if name and name not in stores:
             raise BadInput(f"{cluster} has no store {name!r}; its stores: {', '.join(stores)}")
         return self.inventory.stores[name or stores[0]]

@@ -142,7 +142,7 @@ class PlanExecution:
         return (
             Outcome.HELD
             if choice is HoldChoice.ABORT
-            else await self.undo_steps(plan, plan.list_steps_through(step), kept=adopted.kept)
+            else await self.undo_steps(plan, plan.list_steps_through(step), kept=adopted.keeps_staged_data)
         )
 
     async def raise_claims(self, plan: Plan, step: Step, claim_verb: str) -> list[OperationError]:

@@ -86,7 +86,7 @@ class DirectoryStore:
                         found.append(build_stored(key, path.stat()))
         return tuple(sorted((each for each in found if each.key != MARKER_FILE), key=lambda each: each.key))
 
-    def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         """List incomplete files: another process writes them, or a killed worker left them."""
         with map_disk_errors(f"ls {self.root / prefix}"):
             parts = [path for path in self._list_files(prefix) if path.name.endswith(PART_SUFFIX)]
@@ -116,14 +116,14 @@ class DirectoryStore:
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         raise Denied(f"lock {self._path(key)} until {until:%Y-%m-%d} ({mode}): a directory store has no locks")
 
-    def locked(self, key: str) -> str:
+    def describe_lock(self, key: str) -> str:
         """Return no lock: a directory has none."""
         path = self._path(key)
         if not path.is_file():
             raise Missing(f"{path} does not exist")
         return ""
 
-    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:  # noqa: ARG002 - of the port
+    def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:  # noqa: ARG002 - of the port
         """Return no hidden versions: a deleted file is gone."""
         self._path(prefix + "x")
         return ()

@@ -348,7 +348,7 @@ class S3Store:
             found = [StoredObject(self._relative(row["Key"]), row["Size"], row.get("ETag", "")) for row in rows]
         return tuple(sorted((each for each in found if each.key != CANARY_KEY), key=lambda stored: stored.key))
 
-    def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         """List uploads that a killed worker could not abort.
 
         MinIO takes the prefix as a whole key, and lists every upload of a bucket without one.
@@ -410,7 +410,7 @@ class S3Store:
         with map_s3_errors(f"lock {self._url(key)} until {until:%Y-%m-%d}"):
             self.client.put_object_retention(**self._object(key), Retention=retention)
 
-    def locked(self, key: str) -> str:
+    def describe_lock(self, key: str) -> str:
         """Describe the lock: retention or a legal hold."""
         with map_s3_errors(f"lock of {self._url(key)}"):
             self.client.head_object(**self._object(key))
@@ -431,7 +431,7 @@ class S3Store:
             raise
         return answer
 
-    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+    def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
         with map_s3_errors(f"ls {self._url(prefix)}"):
             return tuple(
                 sorted(

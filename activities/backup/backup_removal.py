@@ -16,8 +16,7 @@ from quorate.backup.catalogue import MANIFEST_FILE, Manifest, get_snapshot_id, s
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_manifest_problem, find_untrusted_backups
 from quorate.backup.mark_signatures import find_mark_problem
-from quorate.backup.marks import Mark, MarkKind, list_mark_names
-from quorate.backup.marks import write_mark as put_mark
+from quorate.backup.marks import Mark, MarkKind, list_mark_names, write_mark
 from quorate.backup.retention import RetentionContext, RetentionDecision
 from quorate.backup.signed_retention import decide_signed_retention
 from quorate.converge import Heartbeat
@@ -138,7 +137,7 @@ class PruneActivities:
         if not mark:
             at = datetime.fromtimestamp(self.services.clock.time(), UTC)
             made = Mark(directory, MarkKind.PRUNED, at, ticket.actor, ticket.operation)
-            put_mark(store, made, self.services.load_key())
+            write_mark(store, made, self.services.load_key())
             mark = made.key
         stuck = []
         # List again, because a mark may have been added meanwhile.
@@ -166,7 +165,7 @@ def is_data(key: str) -> bool:
 def find_lock(store: ObjectStore, keys: tuple[str, ...]) -> str:
     """Return the lock that prevents a removal, or an empty text: half a snapshot would be worse than a whole one."""
     data = sorted(filter(is_data, keys), key=lambda key: not key.endswith(MANIFEST_FILE))
-    held = ((key, store.locked(key)) for key in data)
+    held = ((key, store.describe_lock(key)) for key in data)
     return next((f"{key} is {why}" for key, why in held if why), "")
 
 

@@ -13,7 +13,7 @@ from quorate.ports import ObjectStore, UploadRegistry
 def list_open_uploads(store: ObjectStore, prefix: str) -> tuple[IncompleteUpload, ...]:
     """List open uploads; empty without the right to list them."""
     try:
-        return store.unfinished(prefix)
+        return store.list_unfinished_uploads(prefix)
     except Denied:
         return ()
 

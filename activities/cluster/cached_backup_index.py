@@ -40,8 +40,8 @@ class CachedManifest:
 class ComparedIndex:
     """An index and the time of its comparison with the store. If `older` backups were left out, it has no strays."""
 
-    shelf: BackupIndex
-    compared: float
+    index: BackupIndex
+    compared_at: float
     older: int = 0
     restores: int = 0  # number of recorded restores
 
@@ -50,24 +50,28 @@ class ComparedIndex:
 class CachedBackupIndex:
     """Reads each manifest and verifies each signature only once. `said` is the error that prevents caching."""
 
-    memory: StoreCache
+    cache: StoreCache
     place: str
     cluster: str
     clock: Callable[[], float] = time.time
-    known: dict[str, CachedManifest] | None = None  # by the manifest's key; None before the cache was read
-    said: str = ""
+    manifests_by_key: dict[str, CachedManifest] | None = None  # by the manifest's key; None before the cache was read
+    cache_error: str = ""
     marks: MarkCheck | None = None  # without it every mark counts by its name
 
-    def look(self, store: ObjectStore) -> BackupIndex:
+    def compare_with_store(self, store: ObjectStore) -> BackupIndex:
         """List the store, and read only what is new. The result equals that of `read_uncached_index`."""
-        if self.known is None:
-            self.known = load_cached_manifests(self._recall())
-        writes, at = self._tried(lambda: self.memory.writes(self.place, self.cluster), -1), self.clock()
+        if self.manifests_by_key is None:
+            self.manifests_by_key = load_cached_manifests(self._recall())
+        writes, at = self._try_cache(lambda: self.cache.writes(self.place, self.cluster), -1), self.clock()
         listing = list_cluster_objects(store, self.cluster)
         checked = self.marks.check(store, listing) if self.marks else CheckedListing(tuple(listing), {})
         listing = checked.listing
         there = {each.key: each for each in select_manifests(listing)}
-        same = {key: each for key, each in self.known.items() if is_unchanged(each.noted.stored, there.get(key))}
+        same = {
+            key: each
+            for key, each in self.manifests_by_key.items()
+            if is_unchanged(each.noted.stored, there.get(key))
+        }
         read_now = read_manifests(store, [each for key, each in there.items() if key not in same])
         gone = {find_snapshot_directory(each.stored.key) for each in read_now if each.manifest is None}
         listing = tuple(each for each in listing if not gone or find_snapshot_directory(each.key) not in gone)
@@ -76,17 +80,19 @@ class CachedBackupIndex:
             for each in read_now
             if isinstance(each.manifest, Manifest)
         }
-        unchanged = same.keys() == self.known.keys() and not new
-        self.known = {**same, **new}
+        unchanged = same.keys() == self.manifests_by_key.keys() and not new
+        self.manifests_by_key = {**same, **new}
         # Otherwise the time of the comparison is not used.
         if not unchanged or len(listing) > PAGE or (listing and not same):
             noted = [each.noted for each in new.values()]
-            self._tried(lambda: self.memory.keep(self.place, self.cluster, listing, noted, at, writes), None)
+            self._try_cache(lambda: self.cache.keep(self.place, self.cluster, listing, noted, at, writes), None)
         bad = {each.stored.key: each.manifest for each in read_now if isinstance(each.manifest, Corrupt | Archived)}
-        index = build_backup_index(listing, {**{key: each.manifest for key, each in self.known.items()}, **bad})
+        index = build_backup_index(
+            listing, {**{key: each.manifest for key, each in self.manifests_by_key.items()}, **bad}
+        )
         return replace(index, unsigned=checked.unsigned)
 
-    def glance(self, within_s: float = FRESH_S, last: int = 0) -> ComparedIndex | None:
+    def read_cached_index(self, within_s: float = FRESH_S, last: int = 0) -> ComparedIndex | None:
         """Return the index if it was compared recently, without asking the store.
 
         None if asking the store would be as fast. With `last` return only so many of the newest.
@@ -94,10 +100,10 @@ class CachedBackupIndex:
         found = self._recall(last)
         if not 0 <= self.clock() - found.compared <= within_s or found.objects <= PAGE:
             return None
-        self.known = load_cached_manifests(found)
-        if {each.key for each in select_manifests(found.listing)} != self.known.keys():
+        self.manifests_by_key = load_cached_manifests(found)
+        if {each.key for each in select_manifests(found.listing)} != self.manifests_by_key.keys():
             return None  # only the store can tell why a manifest is not trusted
-        shelf = build_backup_index(found.listing, {key: each.manifest for key, each in self.known.items()})
+        shelf = build_backup_index(found.listing, {key: each.manifest for key, each in self.manifests_by_key.items()})
         restores = sum(is_restore_outcome(each.key) for each in found.listing)
         return ComparedIndex(
             replace(shelf, strays={}) if found.older else shelf, found.compared, found.older, restores
@@ -108,14 +114,14 @@ class CachedBackupIndex:
         """Whether the store was compared before, so that the next comparison reads only what is new."""
         return bool(self._recall(1).listing)
 
-    def doubted(
+    def find_distrust_reasons(
         self, shelf: BackupIndex, trusted: tuple[str, ...], why_not: Callable[[Manifest], str]
     ) -> Mapping[str, str]:
         """Return the same as `find_untrusted_backups`. The result for a manifest and these keys is cached."""
         if not trusted:
             return {}
-        trust, known = digest_trusted_keys(trusted), self.known or {}
-        said = {each.manifest_key: self._said(each, trust) for each in shelf.manifests}
+        trust, known = digest_trusted_keys(trusted), self.manifests_by_key or {}
+        said = {each.manifest_key: self._get_cached_verdict(each, trust) for each in shelf.manifests}
         new = {each.manifest_key: why_not(each) for each in shelf.manifests if said[each.manifest_key] is None}
         for key in new.keys() & known.keys():
             old = known[key]
@@ -123,29 +129,29 @@ class CachedBackupIndex:
                 RememberedManifest(old.noted.stored, old.noted.text, trust, new[key]), old.manifest
             )
         if new:
-            self._tried(lambda: self.memory.judge(self.place, self.cluster, trust, new), None)
+            self._try_cache(lambda: self.cache.judge(self.place, self.cluster, trust, new), None)
         both = {**said, **new}
         return {each.id: why for each in shelf.manifests if (why := both[each.manifest_key])}
 
     def forget(self) -> None:
-        self.known = None
-        self._tried(lambda: self.memory.forget(self.place, self.cluster), None)
+        self.manifests_by_key = None
+        self._try_cache(lambda: self.cache.forget(self.place, self.cluster), None)
 
-    def _said(self, manifest: Manifest, trust: str) -> str | None:
-        found = (self.known or {}).get(manifest.manifest_key)
+    def _get_cached_verdict(self, manifest: Manifest, trust: str) -> str | None:
+        found = (self.manifests_by_key or {}).get(manifest.manifest_key)
         return found.noted.doubt if found and found.noted.trust == trust else None
 
     def _recall(self, last: int = 0) -> CachedStore:
-        found = self._tried(lambda: self.memory.recall(self.place, self.cluster, last), CachedStore())
-        self.said = self.said or found.said
+        found = self._try_cache(lambda: self.cache.recall(self.place, self.cluster, last), CachedStore())
+        self.cache_error = self.cache_error or found.said
         return found
 
-    def _tried(self, ask: Callable[[], T], otherwise: T) -> T:
+    def _try_cache(self, ask: Callable[[], T], otherwise: T) -> T:
         """Use the cache, or the fallback after an error, so that a broken cache never blocks access to the store."""
         try:
             return ask()
         except QuorateError as error:
-            self.said = str(error)
+            self.cache_error = str(error)
             return otherwise
 
 

@@ -51,7 +51,7 @@ class DatabaseSpace:
         with self.etcds.at(self.targets[first]) as etcd:
             revision = etcd.linearizable_revision()
             say(f"compact to revision {revision}")
-            self.pen(first).called(("etcd", "compact", str(revision)), lambda: etcd.compact(revision))
+            self.pen(first).record_call(("etcd", "compact", str(revision)), lambda: etcd.compact(revision))
         freed = tuple(self._defragment(name, say) for name in order_leader_last(seen))
         after = self.look()
         disarmed = self._disarm(after, say)
@@ -73,7 +73,7 @@ class DatabaseSpace:
             self._hand_over(name)
         say(f"defragment {name}")
         with self.etcds.at(self.targets[name]) as member:
-            self.pen(name).called(("etcd", "defrag"), member.defragment)
+            self.pen(name).record_call(("etcd", "defrag"), member.defragment)
         return DefragmentedMember(name, before.db_bytes, self._back(name).db_bytes)
 
     def _hand_over(self, name: str) -> None:
@@ -81,7 +81,7 @@ class DatabaseSpace:
         if other := choose_successor(seen, name):
             id_ = seen[other].member_id
             with self.etcds.at(self.targets[name]) as member:
-                self.pen(name).called(("etcd", "move-leader", id_), lambda: member.move_leader(id_))
+                self.pen(name).record_call(("etcd", "move-leader", id_), lambda: member.move_leader(id_))
 
     def _back(self, name: str) -> EtcdStatus:
         """Wait until the member has nearly caught up, before the next one is defragmented."""
@@ -104,7 +104,7 @@ class DatabaseSpace:
         say("disarm the alarm NOSPACE")
         first = next(iter(seen))
         with self.etcds.at(self.targets[first]) as etcd:
-            self.pen(first).called(
+            self.pen(first).record_call(
                 ("etcd", "alarm", "disarm", *raised), lambda: str(etcd.disarm(raised, NOSPACE_ALARM))
             )
         names = {each.member_id: name for name, each in seen.items()}

@@ -26,7 +26,7 @@ class HostKeyComparison:
 
     node: Node
     rows: tuple[HostKeyRow, ...]
-    said: str = ""
+    error: str = ""
 
     @property
     def equal(self) -> bool:
@@ -93,7 +93,7 @@ class HostKeyTrust:
         pen = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
         argv = ("pin", name, key.type, key.fingerprint, "in", path, "instead of", *(each.fingerprint for each in was))
         because = ("because", reason) if reason else ()
-        return pen.called((*argv, *because), lambda: self.files.rewrite(path, change, ticket.operation))
+        return pen.record_call((*argv, *because), lambda: self.files.rewrite(path, change, ticket.operation))
 
     def _pins(self, node: Node) -> PinnedKeys:
         return find_pinned_keys(self.files.read(node.ssh.known_hosts), node.known_host_name)

@@ -97,11 +97,11 @@ class SpeedSurvey:
         with self.services.etcds.etcds.at(target) as etcd, ThreadPoolExecutor(WRITERS) as pool:
             write, keys = partial(self._write_key, etcd), [f"{prefix}{number}" for number in range(WRITERS)]
             try:
-                times_s = pen.called(
+                times_s = pen.record_call(
                     ("etcd", "put", f"{prefix}*"), lambda: [*itertools.chain.from_iterable(pool.map(write, keys))]
                 )
             finally:
-                pen.called(("etcd", "delete", "--prefix", prefix), lambda: etcd.delete_prefix(prefix))
+                pen.record_call(("etcd", "delete", "--prefix", prefix), lambda: etcd.delete_prefix(prefix))
         return judge_load(name, times_s, self.plan.duration_s)
 
     def _write_key(self, etcd: EtcdClient, key: str) -> list[float]:

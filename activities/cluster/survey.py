@@ -123,7 +123,7 @@ class ClusterSurveyor:
     )
     within_s: float = 0.0  # highest age of cached store contents; 0 always reads the store
     patience: SurveyTimeouts = SurveyTimeouts()
-    tell: Callable[[str], None] = ignore_message  # receives messages about slow parts and damaged records
+    report_progress: Callable[[str], None] = ignore_message  # receives messages about slow parts and damaged records
     read_own_key: Callable[[], str] = str  # the public key with which this machine signs; "" if it has none
     patient: PatientClients | None = None  # to take a longer look by itself after a time-out
     is_logged_in: Callable[[Node], bool] = assume_no_login
@@ -134,14 +134,16 @@ class ClusterSurveyor:
         No longer look is taken for the nodes in `gone`, which a person has given up.
         """
         asked: dict[str, Future[Any]] = {}
-        with report_late_answers(asked, self.tell):
+        with report_late_answers(asked, self.report_progress):
             seen = self._survey(name, cluster, store, asked)
         if self.patient is None:
             return seen
         undecided = list_undecided(cluster, self._omit_awaited_nodes(seen, asked))
         if not (late := [each for each in undecided if each not in {*gone, *seen.left_out_by}]):
             return seen
-        self.tell(f"{', '.join(late)} did not answer in time; asking again and waiting up to {LONGER_LOOK_S:g} s")
+        self.report_progress(
+            f"{', '.join(late)} did not answer in time; asking again and waiting up to {LONGER_LOOK_S:g} s"
+        )
         return self.extend_timeouts(self.patient, LONGER_LOOK_S).survey(name, cluster, store)
 
     def extend_timeouts(self, clients: PatientClients, timeout_s: float) -> Self:
@@ -329,25 +331,27 @@ class ClusterSurveyor:
 
     def _stored(self, name: str, cluster: Cluster, settings: StoreSettings) -> StoreContents:
         catalogued = self.catalogued(settings, name)
-        known = catalogued.glance(self.within_s, MANIFESTS_READ) if self.within_s else None
+        known = catalogued.read_cached_index(self.within_s, MANIFESTS_READ) if self.within_s else None
         if known:
-            doubts = self._doubted(catalogued, known.shelf, cluster)
-            if any(each.counts for each in known.shelf.sound(doubts)):
+            doubts = self._doubted(catalogued, known.index, cluster)
+            if any(each.counts for each in known.index.sound(doubts)):
                 links = self._read_lineages(self.stores.at(settings), name) if known.restores else ()
-                return StoreContents(known.shelf, links, doubts, known.compared, known.older)
+                return StoreContents(known.index, links, doubts, known.compared_at, known.older)
         store = self.stores.at(settings)
-        shelf = catalogued.look(store)
+        shelf = catalogued.compare_with_store(store)
         return StoreContents(shelf, self._read_lineages(store, name), self._doubted(catalogued, shelf, cluster))
 
     def _read_lineages(self, store: ObjectStore, name: str) -> tuple[Lineage, ...]:
         def name_record(key: str) -> None:
-            self.tell(f"the record {show_on_one_line(key)} in the store is damaged and is ignored")
+            self.report_progress(f"the record {show_on_one_line(key)} in the store is damaged and is ignored")
 
         return load_lineages(store, name, name_record)
 
     def _doubted(self, catalogued: CachedBackupIndex, shelf: BackupIndex, cluster: Cluster) -> Mapping[str, str]:
         trust = cluster.trust
-        return catalogued.doubted(shelf, trust, lambda each: find_signature_problem(each, trust, self.signatures))
+        return catalogued.find_distrust_reasons(
+            shelf, trust, lambda each: find_signature_problem(each, trust, self.signatures)
+        )
 
 
 def list_late(answers: Mapping[str, object]) -> frozenset[str]:
@@ -395,15 +399,15 @@ def get_running_version(seen: ClusterState) -> str:
 
 
 @contextmanager
-def report_late_answers(asked: Mapping[str, "Future[Any]"], tell: Callable[[str], None]) -> Iterator[None]:
+def report_late_answers(asked: Mapping[str, "Future[Any]"], report_progress: Callable[[str], None]) -> Iterator[None]:
     """Report once which answers are late."""
-    if tell is ignore_message:
+    if report_progress is ignore_message:
         yield
         return
 
     def name_them() -> None:
         late = ", ".join(name for name, each in asked.items() if not each.done())
-        tell(f"still waiting for {late}" if late else "still inspecting the cluster")
+        report_progress(f"still waiting for {late}" if late else "still inspecting the cluster")
 
     timer = Timer(LATE_S, name_them)
     timer.daemon = True

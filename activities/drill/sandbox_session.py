@@ -86,7 +86,7 @@ class ServedBackup:
             build_session_ticket(self.task),
             place,
             self.services.clock,
-        ).called(words, act)
+        ).record_call(words, act)
 
 
 def list_secrets(answer: ApiAnswer) -> tuple[str, ...]:

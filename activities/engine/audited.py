@@ -69,7 +69,7 @@ class AuditWriter:
             AuditedAct(ticket.operation, ticket.step, self.place, argv, ticket.actor, ticket.turn, ticket.attempt)
         )
 
-    def called(self, argv: tuple[str, ...], call: Callable[[], T]) -> T:
+    def record_call(self, argv: tuple[str, ...], call: Callable[[], T]) -> T:
         """Record a call of an API, which has an answer instead of an exit code."""
         answers: list[T] = []
 
@@ -94,7 +94,7 @@ class AuditedHost:
     def look(self) -> NodeState:
         if self.has_looked:
             return self.host.look()
-        state = self.writer.called(("look",), self.host.look)
+        state = self.writer.record_call(("look",), self.host.look)
         self.has_looked = True
         return state
 
@@ -124,7 +124,7 @@ class AuditedHosts:
     ) -> T:
         """Process the output of a read-only command. If the result is a number or a word, it is recorded too."""
         writer = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
-        return writer.called(command.argv, lambda: process(self.hosts.read(node, command)))
+        return writer.record_call(command.argv, lambda: process(self.hosts.read(node, command)))
 
     def read_file(self, node: Node, path: str, ticket: Ticket) -> bytes:
         return self.read_output(node, Command(("cat", "--", path)), ticket)
@@ -166,10 +166,10 @@ class AuditedEtcd:
         return self.etcd.linearizable_revision()
 
     def snapshot(self) -> Iterator[bytes]:
-        return self.writer.called(("etcd", "snapshot"), self.etcd.snapshot)
+        return self.writer.record_call(("etcd", "snapshot"), self.etcd.snapshot)
 
     def hash_kv(self, revision: int) -> HashKV:
-        return self.writer.called(("etcd", "hashkv", str(revision)), lambda: self.etcd.hash_kv(revision))
+        return self.writer.record_call(("etcd", "hashkv", str(revision)), lambda: self.etcd.hash_kv(revision))
 
     def count(self, prefix: str, revision: int = 0) -> int:
         return self.etcd.count(prefix, revision)
@@ -178,12 +178,12 @@ class AuditedEtcd:
         return self.etcd.key_pages(revision, page_keys)
 
     def put(self, key: str, value: bytes) -> int:
-        return self.writer.called(("etcd", "put", key), lambda: self.etcd.put(key, value))
+        return self.writer.record_call(("etcd", "put", key), lambda: self.etcd.put(key, value))
 
     def advance(self, key: str, past: int, tick: Heartbeat) -> int:
         """Advance the revision. All puts count as one action."""
         argv = ("etcd", "put", key, "until", str(past))
-        return self.writer.called(argv, lambda: self.etcd.advance(key, past, tick))
+        return self.writer.record_call(argv, lambda: self.etcd.advance(key, past, tick))
 
     def get(self, key: str) -> bytes | None:
         return self.etcd.get(key)
@@ -192,47 +192,49 @@ class AuditedEtcd:
         return self.etcd.read(key)
 
     def delete(self, key: str) -> int:
-        return self.writer.called(("etcd", "delete", key), lambda: self.etcd.delete(key))
+        return self.writer.record_call(("etcd", "delete", key), lambda: self.etcd.delete(key))
 
     def delete_prefix(self, prefix: str) -> int:
-        return self.writer.called(("etcd", "delete", "--prefix", prefix), lambda: self.etcd.delete_prefix(prefix))
+        return self.writer.record_call(
+            ("etcd", "delete", "--prefix", prefix), lambda: self.etcd.delete_prefix(prefix)
+        )
 
     def disarm(self, of: tuple[str, ...] = (), kind: str = "") -> tuple[str, ...]:
         argv = ("etcd", "alarm", "disarm", *((kind,) if kind else ()), *of)
-        return self.writer.called(argv, lambda: self.etcd.disarm(of, kind))
+        return self.writer.record_call(argv, lambda: self.etcd.disarm(of, kind))
 
     def add_learner(self, peer_urls: tuple[str, ...]) -> str:
         argv = ("etcd", "member", "add", "--learner", ",".join(peer_urls))
-        return self.writer.called(argv, lambda: self.etcd.add_learner(peer_urls))
+        return self.writer.record_call(argv, lambda: self.etcd.add_learner(peer_urls))
 
     def remove(self, member_id: str) -> None:
-        self.writer.called(("etcd", "member", "remove", member_id), lambda: self.etcd.remove(member_id))
+        self.writer.record_call(("etcd", "member", "remove", member_id), lambda: self.etcd.remove(member_id))
 
     def promote(self, member_id: str) -> None:
-        self.writer.called(("etcd", "member", "promote", member_id), lambda: self.etcd.promote(member_id))
+        self.writer.record_call(("etcd", "member", "promote", member_id), lambda: self.etcd.promote(member_id))
 
     def update_peer_urls(self, member_id: str, peer_urls: tuple[str, ...]) -> None:
         argv = ("etcd", "member", "update", member_id, ",".join(peer_urls))
-        self.writer.called(argv, lambda: self.etcd.update_peer_urls(member_id, peer_urls))
+        self.writer.record_call(argv, lambda: self.etcd.update_peer_urls(member_id, peer_urls))
 
     def enable_downgrade(self, minor_version: str) -> None:
         argv = ("etcd", "downgrade", "enable", minor_version)
-        self.writer.called(argv, lambda: self.etcd.enable_downgrade(minor_version))
+        self.writer.record_call(argv, lambda: self.etcd.enable_downgrade(minor_version))
 
     def cancel_downgrade(self) -> None:
-        self.writer.called(("etcd", "downgrade", "cancel"), self.etcd.cancel_downgrade)
+        self.writer.record_call(("etcd", "downgrade", "cancel"), self.etcd.cancel_downgrade)
 
     def has_cluster_version(self, minor_version: str) -> bool:
         return self.etcd.has_cluster_version(minor_version)
 
     def compact(self, revision: int) -> None:
-        self.writer.called(("etcd", "compact", str(revision)), lambda: self.etcd.compact(revision))
+        self.writer.record_call(("etcd", "compact", str(revision)), lambda: self.etcd.compact(revision))
 
     def defragment(self) -> None:
-        self.writer.called(("etcd", "defrag"), self.etcd.defragment)
+        self.writer.record_call(("etcd", "defrag"), self.etcd.defragment)
 
     def move_leader(self, member_id: str) -> None:
-        self.writer.called(("etcd", "move-leader", member_id), lambda: self.etcd.move_leader(member_id))
+        self.writer.record_call(("etcd", "move-leader", member_id), lambda: self.etcd.move_leader(member_id))
 
     def auth_enabled(self) -> bool:
         return self.etcd.auth_enabled()
@@ -257,20 +259,20 @@ class AuditedStore(StoreWrapper):
     writer: AuditWriter
 
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
-        return self.writer.called(("store", "put", key), lambda: self.store.put(key, chunks, tick))
+        return self.writer.record_call(("store", "put", key), lambda: self.store.put(key, chunks, tick))
 
     def get(self, key: str) -> Iterator[bytes]:
-        return self.writer.called(("store", "get", key), lambda: self.store.get(key))
+        return self.writer.record_call(("store", "get", key), lambda: self.store.get(key))
 
     def abandon(self, upload: IncompleteUpload) -> None:
-        self.writer.called(("store", "abandon", upload.key, upload.id), lambda: self.store.abandon(upload))
+        self.writer.record_call(("store", "abandon", upload.key, upload.id), lambda: self.store.abandon(upload))
 
     def remove(self, key: str) -> None:
-        self.writer.called(("store", "remove", key), lambda: self.store.remove(key))
+        self.writer.record_call(("store", "remove", key), lambda: self.store.remove(key))
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         argv = ("store", "lock", key, f"{until:%Y-%m-%dT%H:%M:%SZ}", mode)
-        self.writer.called(argv, lambda: self.store.lock(key, until, mode))
+        self.writer.record_call(argv, lambda: self.store.lock(key, until, mode))
 
 
 @dataclass(frozen=True, slots=True)

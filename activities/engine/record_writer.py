@@ -49,12 +49,12 @@ class RecordWriter:
     )  # notes what the daemon has to remember of a record
 
     @activity.defn(name="ledger.write")
-    def write(self, entry: RecordFile) -> None:
+    def write_record(self, entry: RecordFile) -> None:
         self._write_locally(entry)
         self._copy_to_store(entry, (entry.name,))
 
     @activity.defn(name="ledger.seal")
-    def seal(self, entry: RecordFile) -> None:
+    def seal_record(self, entry: RecordFile) -> None:
         """Write the outcome, seal the audit trail, then copy everything to the store.
 
         If that fails, log it and continue.

@@ -10,7 +10,7 @@ Activities = list[Callable[..., Any]]
 def collect_activities(*sources: object) -> Activities:
     """List every method of each source that is defined as an activity.
 
-    A source that is an activity itself is listed as it is. This serves a queue that runs only one method of an object.
+    A source that is an activity itself is listed as it is. So a queue can run only one method of an object.
     """
     activities: Activities = []
     for source in sources:

@@ -37,8 +37,8 @@ class StoreWrapper:
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         return self.store.ls(prefix, skip=skip)
 
-    def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
-        return self.store.unfinished(prefix)
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+        return self.store.list_unfinished_uploads(prefix)
 
     def abandon(self, upload: IncompleteUpload) -> None:
         self.store.abandon(upload)
@@ -49,11 +49,11 @@ class StoreWrapper:
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         self.store.lock(key, until, mode)
 
-    def locked(self, key: str) -> str:
-        return self.store.locked(key)
+    def describe_lock(self, key: str) -> str:
+        return self.store.describe_lock(key)
 
-    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
-        return self.store.hidden(prefix, skip=skip)
+    def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+        return self.store.list_hidden_keys(prefix, skip=skip)
 
     def check(self) -> None:
         self.store.check()
@@ -104,14 +104,14 @@ class TimeLimitedStore(StoreWrapper):
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         return self._call_with_timeout(lambda: self.store.ls(prefix, skip=skip))
 
-    def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
-        return self._call_with_timeout(lambda: self.store.unfinished(prefix))
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+        return self._call_with_timeout(lambda: self.store.list_unfinished_uploads(prefix))
 
-    def locked(self, key: str) -> str:
-        return self._call_with_timeout(lambda: self.store.locked(key))
+    def describe_lock(self, key: str) -> str:
+        return self._call_with_timeout(lambda: self.store.describe_lock(key))
 
-    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
-        return self._call_with_timeout(lambda: self.store.hidden(prefix, skip=skip))
+    def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+        return self._call_with_timeout(lambda: self.store.list_hidden_keys(prefix, skip=skip))
 
     def check(self) -> None:
         self._call_with_timeout(self.store.check)

@@ -68,7 +68,7 @@ class ClusterActivities:
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     def _staged(self, task: ClusterStepInput, share: NodePlan) -> str:
-        data = share.data(task.operation)
+        data = share.get_data_dir(task.operation)
         seen = self.services.hosts.at(share.node, data.look(), build_node_ticket(task)).look()
         return seen.texts.get(data.digest, "")
 
@@ -132,7 +132,7 @@ class ClusterVerification:
         if self.task.mark:
             self._pass_mark()
         first, written = self._write()
-        require_condition("the revision is too low", find_wrong_revision(self.task.floor, first))
+        require_condition("the revision is too low", find_wrong_revision(self.task.lowest_revision, first))
         hashes = self._hashes(order_leader_last(seen))
         require_condition("the members differ", find_hash_mismatch(hashes))
         for etcd in self.etcds.values():

@@ -132,7 +132,9 @@ class ControlPlaneActivities:
 
     def _write(self, task: ClusterStepInput, url: str, api: ApiServerClient) -> None:
         pen = AuditWriter(self.services.journals(task.operation), build_node_ticket(task), url, self.services.clock)
-        pen.called(("lease", "kube-system/quorate-canary"), lambda: api.write_lease("quorate-canary", task.operation))
+        pen.record_call(
+            ("lease", "kube-system/quorate-canary"), lambda: api.write_lease("quorate-canary", task.operation)
+        )
 
     def _free(self, task: ClusterStepInput, api: ApiServerClient, name: str, restored: int) -> None:
         """Release an old lease. Its holder was stopped, so waiting 15 s for its expiry is unnecessary."""
@@ -144,7 +146,7 @@ class ControlPlaneActivities:
                 next(iter(task.api_urls)),
                 self.services.clock,
             )
-            pen.called(
+            pen.record_call(
                 ("lease", "free", name if "/" in name else f"kube-system/{name}"), lambda: api.free(name, lease)
             )
 

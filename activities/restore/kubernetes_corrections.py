@@ -79,7 +79,7 @@ class CorrectionActivities:
             if task.added_members or task.former_hosts:
                 new = correct_server_list(new, tuple(share.target.url for share in task.shares), task.former_hosts)
             if edits := list_record_edits(old, new):
-                audit.called(
+                audit.record_call(
                     ("configmap", "kube-system/kubeadm-config", *edits), lambda: api.write_kubeadm_config(new)
                 )
             if has_local_etcd(old) and not images.etcd:
@@ -110,7 +110,7 @@ class CorrectionActivities:
             if node is None:
                 raise Unreachable("its kubelet has not registered it")
             argv = ("node", node.name, *map("=".join, role.labels.items()), *role.taints)
-            audit.called(argv, lambda: api.mark_node(node.name, role.labels, role.taints))
+            audit.record_call(argv, lambda: api.mark_node(node.name, role.labels, role.taints))
 
         error = self._insist(attempt, mark)
         return error and (

@@ -46,18 +46,18 @@ class LostFilesActivities:
         """Remove only files that this operation has restored, after it has stopped what it had started."""
 
         def take_back(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-            started = stop_started_units(task.lacking, task.everything.units, seen, waited_s)
-            return started or task.lacking.take_back(seen, waited_s)
+            started = stop_started_units(task.missing_files, task.all_services.units, seen, waited_s)
+            return started or task.missing_files.take_back(seen, waited_s)
 
-        return self._converge(task, task.lacking.look() | task.everything.look(), take_back)
+        return self._converge(task, task.missing_files.look() | task.all_services.look(), take_back)
 
     @define_activity("nodes.settle")
     def settle(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.lacking.look(), task.lacking.settle)
+        return self._converge(task, task.missing_files.look(), task.missing_files.settle)
 
     def _lay(self, task: NodeStepInput, ticket: Ticket, tick: Heartbeat) -> Receipt:
         started, began = self.services.clock.time(), self.services.clock.monotonic()
-        wanted, held = task.lacking, self._held(task, ticket, tick)
+        wanted, held = task.missing_files, self._held(task, ticket, tick)
         others = wanted.others(held)
         host = self.services.hosts.at(task.share.node, wanted.look(others), ticket)
         seen = host.look()
@@ -75,7 +75,7 @@ class LostFilesActivities:
         wanted.check(held, done.seen, read)
         facts = {"laid": str(len(wanted.files)), "unlike": missing_files.compare_files(there, held, done.seen, read)}
         ran = done.receipt.ran
-        if any(unit.is_run_by_kubelet for unit in task.everything.units):
+        if any(unit.is_run_by_kubelet for unit in task.all_services.units):
             ran += require_success(host.do((START_WAITING_KUBELET,), tick)).ran
         return Receipt(ran, started, self.services.clock.monotonic() - began, facts)
 
@@ -90,7 +90,7 @@ class LostFilesActivities:
         )
         packed = unpack_tar(b"".join(chunks))
         held = {path: replace(each, path=path) for each in packed if (path := strip_directory(each.path, top))}
-        if lost := [of for _, of in task.lacking.files if of not in held or held[of].data is None]:
+        if lost := [of for _, of in task.missing_files.files if of not in held or held[of].data is None]:
             raise Corrupt(f"{task.bundle.key} does not contain {', '.join(lost)}, although its manifest lists them")
         return held
 

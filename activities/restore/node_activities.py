@@ -43,8 +43,10 @@ class NodeActivities:
     @define_activity("nodes.claim")
     def claim(self, task: NodeStepInput) -> Receipt:
         """Claim the node, and store there what a takeover needs: see `quorate adopt`."""
-        look = task.claim.look() | task.records.look()
-        return self._converge(task, look, lambda seen, s: task.claim.hold(seen, s) or task.records.write(seen))
+        look = task.claim.look() | task.operation_files.look()
+        return self._converge(
+            task, look, lambda seen, s: task.claim.hold(seen, s) or task.operation_files.write(seen)
+        )
 
     @define_activity("nodes.inherit")
     def inherit(self, task: NodeStepInput) -> Receipt:
@@ -53,22 +55,22 @@ class NodeActivities:
             return Receipt(started=self.services.clock.time())
         ticket = build_node_ticket(task)
         former = replace(ticket, operation=task.share.inherits, turn=LAST_TURN)
-        host = self.services.hosts.at_on_behalf_of(task.share.node, task.inherited.look(), ticket, former)
-        return self._loop(task, host, task.inherited.release).receipt
+        host = self.services.hosts.at_on_behalf_of(task.share.node, task.inherited_claim.look(), ticket, former)
+        return self._loop(task, host, task.inherited_claim.release).receipt
 
     @define_activity("nodes.release")
     def release(self, task: NodeStepInput) -> Receipt:
         """Release the node. As the last step there, it also reports which services ran before and do not run now."""
-        look = task.claim.look() | task.everything.look() | task.note.look()
+        look = task.claim.look() | task.all_services.look() | task.freeze_note.look()
 
         def left(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-            frozen = any(unit.frozen(seen) for unit in task.everything.units)
+            frozen = any(unit.frozen(seen) for unit in task.all_services.units)
             return merge_acts(
-                [() if frozen else task.note.remove(seen, waited_s), task.claim.release(seen, waited_s)]
+                [() if frozen else task.freeze_note.remove(seen, waited_s), task.claim.release(seen, waited_s)]
             )
 
         done = self._loop(task, self._host(task, look), left)
-        down = task.everything.down(done.seen)
+        down = task.all_services.down(done.seen)
         return replace(done.receipt, facts={"down": f"{task.share.node.name}: {', '.join(down)}"} if down else {})
 
     @define_activity("nodes.equip")
@@ -76,38 +78,44 @@ class NodeActivities:
         """Provide the restore tool, if the plan found none on the node."""
         started, began, ran = self.services.clock.time(), self.services.clock.monotonic(), tuple[ActRun, ...]()
         if task.share.image:
-            ran = self._converge(task, task.copied.look(), task.copied.copy).ran
-        if task.pushed:
-            ran += self._push(task, task.pushed)
+            ran = self._converge(task, task.image_programs.look(), task.image_programs.copy).ran
+        if task.uploaded_tool:
+            ran += self._push(task, task.uploaded_tool)
         return Receipt(ran, started, self.services.clock.monotonic() - began)
 
     @define_activity("nodes.unequip")
     def unequip(self, task: NodeStepInput) -> Receipt:
-        if not task.given:
+        if not task.temporary_programs:
             return Receipt(started=self.services.clock.time())
         look = Probe()
-        for each in task.given:
+        for each in task.temporary_programs:
             look |= each.look()
-        return self._converge(task, look, lambda seen, s: merge_acts([each.remove(seen, s) for each in task.given]))
+        return self._converge(
+            task, look, lambda seen, s: merge_acts([each.remove(seen, s) for each in task.temporary_programs])
+        )
 
     @define_activity("nodes.stage")
     def stage(self, task: NodeStepInput) -> Receipt:
         """Send the snapshot to the node unless it is there, then restore it beside the live data."""
         started, began = self.services.clock.time(), self.services.clock.monotonic()
-        look = task.data.look() | task.records.look() | task.data.look_for_room() | Probe(paths=(ZSTD,))
+        look = (
+            task.data_dir.look() | task.operation_files.look() | task.data_dir.look_for_room() | Probe(paths=(ZSTD,))
+        )
         host = self._host(task, look)
         seen = host.look()
-        if task.data.needs_snapshot(seen, task.snapshot.size_bytes):
+        if task.data_dir.needs_snapshot(seen, task.snapshot.size_bytes):
             self._send(task, host, unpack_there=ZSTD in seen.paths)
         restored = build_restored(task)
-        done = self._loop(task, host, lambda seen, _: task.records.write(seen) or task.data.stage(restored, seen))
-        self._settle(task.data.folders, host, done)
-        facts = {"staged": done.seen.texts.get(task.data.digest, "")}
+        done = self._loop(
+            task, host, lambda seen, _: task.operation_files.write(seen) or task.data_dir.stage(restored, seen)
+        )
+        self._settle(task.data_dir.folders, host, done)
+        facts = {"staged": done.seen.texts.get(task.data_dir.digest, "")}
         return Receipt(done.receipt.ran, started, self.services.clock.monotonic() - began, facts)
 
     @define_activity("nodes.discard")
     def discard(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.data.look(), task.data.discard)
+        return self._converge(task, task.data_dir.look(), task.data_dir.discard)
 
     @define_activity("nodes.bar")
     def bar(self, task: NodeStepInput) -> Receipt:
@@ -115,17 +123,17 @@ class NodeActivities:
 
         Reloading systemd and reading the disk then do not prolong the outage.
         """
-        clients, units = task.share.clients, task.everything
+        clients, units = task.share.clients, task.all_services
         host = self._host(task, units.look() | clients.look())
         done = self._loop(task, host, lambda seen, s: merge_acts([units.bar(seen, s), clients.close(seen, s)]))
         if not task.snapshot.key:  # nothing is staged, or the member's snapshot is not taken yet
             return done.receipt
-        warmed = require_success(host.do((task.data.warm(),), self.services.tick))
+        warmed = require_success(host.do((task.data_dir.warm(),), self.services.tick))
         return replace(done.receipt, ran=(*done.receipt.ran, *warmed.ran))
 
     @define_activity("nodes.unbar")
     def unbar(self, task: NodeStepInput) -> Receipt:
-        clients, units = task.share.clients, task.everything
+        clients, units = task.share.clients, task.all_services
         look = units.look() | clients.look()
         return self._converge(task, look, lambda seen, s: merge_acts([clients.admit(seen, s), units.unbar(seen, s)]))
 
@@ -136,96 +144,96 @@ class NodeActivities:
     @define_activity("nodes.note")
     def note(self, task: NodeStepInput) -> Receipt:
         """Write down which services run now, for a later thaw."""
-        return self._converge(task, task.note.look(), task.note.write)
+        return self._converge(task, task.freeze_note.look(), task.freeze_note.write)
 
     @define_activity("nodes.tidy")
     def tidy(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.removal.look(), task.removal.remove)
+        return self._converge(task, task.leftover_removal.look(), task.leftover_removal.remove)
 
     @define_activity("nodes.fence")
     def fence(self, task: NodeStepInput) -> Receipt:
-        return self._durably(task, task.units.look(), task.units.fence, task.units.folders)
+        return self._durably(task, task.step_services.look(), task.step_services.fence, task.step_services.folders)
 
     @define_activity("nodes.resume")
     def resume(self, task: NodeStepInput) -> Receipt:
         """Admit clients first: an API server that resumes next may use another node's etcd."""
-        clients, units = task.share.clients, task.units
+        clients, units = task.share.clients, task.step_services
         if task.control:
             return self._durably(task, units.look(), units.resume, units.folders)
-        look = units.look() | clients.look() | task.data.look_for_pair()
+        look = units.look() | clients.look() | task.data_dir.look_for_pair()
 
         def resume(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-            task.data.check_pair(seen, restored=False)
+            task.data_dir.check_pair(seen, restored=False)
             return clients.admit(seen, waited_s) or units.resume(seen, waited_s)
 
         return self._durably(task, look, resume, units.folders)
 
     @define_activity("nodes.swap")
     def swap(self, task: NodeStepInput) -> Receipt:
-        return self._durably(task, task.data.look(), task.data.swap, task.data.folders)
+        return self._durably(task, task.data_dir.look(), task.data_dir.swap, task.data_dir.folders)
 
     @define_activity("nodes.put_back")
     def put_back(self, task: NodeStepInput) -> Receipt:
-        return self._durably(task, task.data.look(), task.data.put_back, task.data.folders)
+        return self._durably(task, task.data_dir.look(), task.data_dir.put_back, task.data_dir.folders)
 
     @define_activity("nodes.start")
     def start(self, task: NodeStepInput) -> Receipt:
         """Start etcd or the control plane. If a unit does not start, the error quotes its journal."""
-        host = self._host(task, task.units.look() | task.share.clients.look() | task.data.look_for_pair())
+        host = self._host(task, task.step_services.look() | task.share.clients.look() | task.data_dir.look_for_pair())
 
         def start(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             if not task.control:
-                task.data.check_pair(seen, restored=True)
-            return load_client_block(task, seen) or task.units.start(seen, waited_s)
+                task.data_dir.check_pair(seen, restored=True)
+            return load_client_block(task, seen) or task.step_services.start(seen, waited_s)
 
         try:
             done = self._loop(task, host, start)
         except (DidNotConverge, CommandFailed) as error:
-            said = host.do((task.units.journal(),), self.services.tick).ran[0].tail
+            said = host.do((task.step_services.journal(),), self.services.tick).ran[0].tail
             raise type(error)(f"{error}; its journal ends: {said}") from error
         if not task.control:
             task.share.clients.shut(done.seen)
-        return replace(done.receipt, ran=done.receipt.ran + self._settle(task.units.folders, host, done))
+        return replace(done.receipt, ran=done.receipt.ran + self._settle(task.step_services.folders, host, done))
 
     @define_activity("nodes.kubelets")
     def kubelets(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.kubelet.look(), task.kubelet.restart)
+        return self._converge(task, task.kubelet_restart.look(), task.kubelet_restart.restart)
 
     @define_activity("nodes.shut_out")
     def shut_out(self, task: NodeStepInput) -> Receipt:
         """Block removed nodes, if the node has a firewall; the plan reports nodes without one."""
-        return self._converge(task, task.exclusion.look(), task.exclusion.shut_out)
+        return self._converge(task, task.block_rule.look(), task.block_rule.shut_out)
 
     @define_activity("nodes.let_in")
     def let_in(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.exclusion.look(), task.exclusion.let_in)
+        return self._converge(task, task.block_rule.look(), task.block_rule.let_in)
 
     @define_activity("nodes.unlist")
     def unlist(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.unlisting.look(), task.unlisting.take_out)
+        return self._converge(task, task.etcd_servers_edit.look(), task.etcd_servers_edit.take_out)
 
     @define_activity("nodes.list_again")
     def list_again(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.unlisting.look(), task.unlisting.put_back)
+        return self._converge(task, task.etcd_servers_edit.look(), task.etcd_servers_edit.put_back)
 
     @define_activity("nodes.replay")
     def replay(self, task: NodeStepInput) -> Receipt:
         """Start a temporary etcd on a copy. If it cannot replay the log, the error quotes its journal."""
-        host = self._host(task, task.replay.look())
+        host = self._host(task, task.data_replay.look())
         try:
-            return self._loop(task, host, task.replay.start).receipt
+            return self._loop(task, host, task.data_replay.start).receipt
         except (DidNotConverge, CommandFailed) as error:
-            said = host.do((task.replay.journal(),), self.services.tick).ran[0].tail
+            said = host.do((task.data_replay.journal(),), self.services.tick).ran[0].tail
             raise DidNotConverge(f"{error}; its journal ends: {said}") from error
 
     @define_activity("nodes.forget")
     def forget(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.replay.look(), task.replay.forget)
+        return self._converge(task, task.data_replay.look(), task.data_replay.forget)
 
     @define_activity("nodes.check")
     def check(self, task: NodeStepInput) -> Receipt:
         """Test space, program, flags and files, which would otherwise fail after the point of no return."""
-        started, began, joining = self.services.clock.time(), self.services.clock.monotonic(), task.joining
+        started, began, joining = self.services.clock.time(), self.services.clock.monotonic(), task.member_join
         ran = require_success(self._host(task, joining.look()).do(joining.checks(), self.services.tick)).ran
         trial = joining.trial
         host = self._host(task, trial.look())
@@ -251,7 +259,7 @@ class NodeActivities:
     @define_activity("nodes.join")
     def join(self, task: NodeStepInput) -> Receipt:
         """Start the new member. If it cannot join, the error quotes its journal."""
-        joining = task.joining
+        joining = task.member_join
         host = self._host(task, joining.look())
         if left := joining.forget(host.look()):
             require_success(host.do(left, self.services.tick))
@@ -260,11 +268,11 @@ class NodeActivities:
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((joining.journal(),), self.services.tick).ran[0].tail
             raise DidNotConverge(f"{error}; its journal ends: {said}") from error
-        return replace(done.receipt, ran=done.receipt.ran + self._settle(task.data.folders, host, done))
+        return replace(done.receipt, ran=done.receipt.ran + self._settle(task.data_dir.folders, host, done))
 
     @define_activity("nodes.unjoin")
     def unjoin(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.joining.look(), task.joining.undo)
+        return self._converge(task, task.member_join.look(), task.member_join.undo)
 
     def _converge(self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
         return self._loop(task, self._host(task, look), decide).receipt
@@ -307,12 +315,12 @@ class NodeActivities:
         ticket = build_node_ticket(task)
         store, key = self.services.stores.at(task.store, ticket), task.snapshot.key
         chunks = self.readings.of(f"{task.store.url}/{key}", lambda: self._clear(store.get(key), task.snapshot))
-        arriving = task.data.arriving(ticket.turn, ticket.attempt)
+        arriving = task.data_dir.arriving(ticket.turn, ticket.attempt)
         unpack = (ZSTD, "-d", "-q", "-c") if unpack_there else ("cat",)
-        command = task.data.receive(arriving, task.snapshot.size_bytes, unpack)
+        command = task.data_dir.receive(arriving, task.snapshot.size_bytes, unpack)
         unpacked = chunks if unpack_there else decompress_zstd(chunks, key)
         send_to_node(host, command, unpacked, key, self.services.tick)
-        host.do((task.data.arrived(arriving),), self.services.tick)
+        host.do((task.data_dir.arrived(arriving),), self.services.tick)
 
     def _clear(self, stored: Iterator[bytes], snapshot: SnapshotRef) -> Iterator[bytes]:
         """Verify the stored bytes, and decrypt them if necessary."""
@@ -328,7 +336,7 @@ def load_client_block(task: NodeStepInput, seen: NodeState) -> tuple[Command, ..
 def build_restored(task: NodeStepInput) -> RestoreCommand:
     share = task.share
     return RestoreCommand(
-        tool=task.tool,
+        tool=task.restore_tool_path,
         name=share.member,
         peer_urls=share.peer_urls,
         initial_cluster=task.initial_cluster,
@@ -337,7 +345,7 @@ def build_restored(task: NodeStepInput) -> RestoreCommand:
         size_bytes=task.snapshot.size_bytes,
         db_sha256=task.snapshot.db_sha256,
         db=DirectoryOwnership(share.owner, share.mode),
-        wal=DirectoryOwnership(share.wal_owner, share.wal_mode) if task.data.wal else None,
+        wal=DirectoryOwnership(share.wal_owner, share.wal_mode) if task.data_dir.wal else None,
     )
 
 

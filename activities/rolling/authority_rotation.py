@@ -158,9 +158,9 @@ def get_places(cluster: RollingCluster) -> AuthorityPlaces:
 
 def record_here(cluster: RollingCluster, argv: tuple[str, ...], act: Callable[[], None]) -> None:
     services = cluster.services
-    AuditWriter(services.journals(cluster.task.operation), cluster.ticket, "this machine", services.clock).called(
-        argv, act
-    )
+    AuditWriter(
+        services.journals(cluster.task.operation), cluster.ticket, "this machine", services.clock
+    ).record_call(argv, act)
 
 
 def list_own_authorities(task: ClusterStepInput) -> tuple[str, ...]:

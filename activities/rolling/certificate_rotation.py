@@ -87,7 +87,7 @@ class CertificateActivities:
             try:
                 if not all(self.files.is_replaced(path, task.operation) for path in paths):
                     made = self._make_own(task, paths, ticket)
-                    pen.called(("renew", *paths), partial(self.files.replace, made, task.operation))
+                    pen.record_call(("renew", *paths), partial(self.files.replace, made, task.operation))
             except (Refusal, Denied, ValueError) as error:
                 yield f"{paths[-1]} was not renewed: {error}"
 

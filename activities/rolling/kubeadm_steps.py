@@ -54,7 +54,7 @@ class KubeadmActivities:
             new = set_etcd_image(old, image) if image else set_etcd_servers(old, task.detail.urls)
             pen = AuditWriter(services.journals(task.operation), cluster.ticket, url, services.clock)
             argv = ("configmap", "kube-system/kubeadm-config", image or ",".join(task.detail.urls))
-            pen.called(argv, lambda: api.write_kubeadm_config(new))
+            pen.record_call(argv, lambda: api.write_kubeadm_config(new))
 
 
 def join_node(cluster: RollingCluster) -> None:

@@ -56,7 +56,7 @@ class NewNodeActivities:
                     kind = Failed if services.clock.monotonic() - began < BLAME_S else Refusal
                     raise kind(f"its API server cannot read every Secret: {reason}")
                 api.ready()
-                pen.called(
+                pen.record_call(
                     ("lease", "kube-system/quorate-canary"), lambda: api.write_lease("quorate-canary", task.operation)
                 )
 

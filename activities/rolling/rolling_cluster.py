@@ -79,7 +79,7 @@ class RollingCluster:
 
     def before_move(self) -> "RollingCluster":
         """Return the members at the addresses that they have before the step."""
-        return replace(self, task=self.task.before_move(), before={})
+        return replace(self, task=self.task.with_former_address(), before={})
 
     @property
     def done(self) -> tuple[str, ...]:

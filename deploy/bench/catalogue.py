@@ -143,8 +143,8 @@ def measure_commands(bench: Bench, empty_s: float) -> Iterator[Row]:
 
 
 def fill_store(bench: Bench, manifests: int) -> None:
-    store = bench.wiring.stores.at(bench.wiring.settings.store("prod"))
-    signing = bench.wiring.signing
+    store = bench.wiring.stores.at(bench.wiring.settings.get_store("prod"))
+    signing = bench.wiring.signing_key
 
     def written(number: int) -> None:
         each = sign_manifest(build_manifest(number), signing)

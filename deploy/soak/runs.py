@@ -95,17 +95,17 @@ async def run_schedule(client: Client, schedule: str) -> ScheduleRun:
     """Start one run at the server, as its time would, and wait for its end."""
     before, deadline = await read_last_run(client, schedule), time.monotonic() + RUN_S
     await client.get_schedule_handle(schedule).trigger(overlap=ScheduleOverlapPolicy.ALLOW_ALL)
-    while not (run := await read_last_run(client, schedule)) or (before and run.run == before.run):
+    while not (run := await read_last_run(client, schedule)) or (before and run.run_id == before.run_id):
         if time.monotonic() > deadline:
             raise LabError(f"no run has started within {RUN_S:.0f} s")
         await asyncio.sleep(POLL_S)
     try:
-        result = client.get_workflow_handle(run.workflow, run_id=run.run, result_type=DueResult).result()
+        result = client.get_workflow_handle(run.workflow_id, run_id=run.run_id, result_type=DueResult).result()
         return replace(run, state="completed", result=await asyncio.wait_for(result, RUN_S))
     except TimeoutError:
-        raise LabError(f"the run {run.workflow} has not ended within {RUN_S:.0f} s") from None
+        raise LabError(f"the run {run.workflow_id} has not ended within {RUN_S:.0f} s") from None
 
 
 async def read_last_run(client: Client, schedule: str) -> ScheduleRun | None:
     status = await read_schedule_status(client, schedule)
-    return status.last if status else None
+    return status.last_run if status else None

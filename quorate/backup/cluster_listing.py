@@ -13,4 +13,6 @@ def list_cluster_objects(store: ObjectStore, cluster: str) -> tuple[StoredObject
 def list_hidden_objects(store: ObjectStore, cluster: str) -> tuple[str, ...]:
     """List the keys of backups and of records of restores that were deleted by name, sorted."""
     records = f"{cluster}/operations/"
-    return tuple(sorted((*store.hidden(f"{cluster}/", skip=records), *store.hidden(f"{records}restore-"))))
+    return tuple(
+        sorted((*store.list_hidden_keys(f"{cluster}/", skip=records), *store.list_hidden_keys(f"{records}restore-")))
+    )

@@ -4,8 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from quorate.advice import advise
-from quorate.backup.request import BackupRequest
-from quorate.backup.request import build_backup_request as backup_request
+from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.engine.operation import OperationRequest, build_operation_request
 from quorate.engine.options import RestoreOptions
 from quorate.errors import BadInput, Refusal
@@ -13,8 +12,7 @@ from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
 from quorate.inventory.stores import Store
 from quorate.runbooks.drill import DrillRequest
-from quorate.runbooks.prove import ProveRequest
-from quorate.runbooks.prove import build_prove_request as prove_request
+from quorate.runbooks.prove import ProveRequest, build_prove_request
 from quorate.scenario.fields import Scenario
 
 CHANGING_RUNBOOKS = ("restore", "replace-member", "lay")  # they are planned and approved as usual
@@ -56,7 +54,7 @@ def build_drill_backup_request(
 ) -> BackupRequest | None:
     if not any(stage.run == "backup" or stage.mistake for stage in scenario.stages):
         return None
-    return backup_request(inventory, cluster, "", actor)
+    return build_backup_request(inventory, cluster, "", actor)
 
 
 def build_drill_restore_request(
@@ -84,7 +82,7 @@ def build_drill_prove_request(
 ) -> ProveRequest | None:
     if not any(stage.run == "prove" for stage in scenario.stages):
         return None
-    return prove_request(inventory, cluster, "", actor)
+    return build_prove_request(inventory, cluster, "", actor)
 
 
 def check_other_entries(inventory: Inventory, cluster: str, scenario: Scenario) -> None:

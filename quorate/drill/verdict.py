@@ -92,10 +92,10 @@ def build_recovery_times(seen: DrillObservations, lost: ProbeSurface = "etcd") -
         detected=min((gap.since for gap in gaps), default=None),
         approved=seen.approved,
         started=seen.approved or since,
-        quorum=probed.back(since, "etcd", "read"),
-        readyz=probed.back(since, "apiserver", "read"),
-        first_write=probed.back(since, lost, "write"),
-        api_write=probed.back(since, "apiserver", "write"),
+        quorum=probed.find_recovery_time(since, "etcd", "read"),
+        readyz=probed.find_recovery_time(since, "apiserver", "read"),
+        first_write=probed.find_recovery_time(since, lost, "write"),
+        api_write=probed.find_recovery_time(since, "apiserver", "write"),
         workload=None
         if any(gap.until is None for gap in gaps)
         else max((g.until or 0.0 for g in gaps), default=since),
@@ -138,7 +138,7 @@ def check_gap(proven: Proven, probed: ProbeResult | None) -> Check:
     expected = f"at most {proven.at_most:g} s without a {verb}"
     if probed is None or not any(each.made for each in probed.tries if each.verb == verb):
         return Check(proven.check, expected, f"no {verb} was tried", None)
-    longest_s = probed.longest_s("etcd", verb)  # type: ignore[arg-type]  # one of its two
+    longest_s = probed.compute_longest_outage_s("etcd", verb)  # type: ignore[arg-type]  # one of its two
     return Check(proven.check, expected, f"{longest_s:.2f} s", longest_s <= (proven.at_most or 0.0))
 
 

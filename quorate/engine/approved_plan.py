@@ -141,7 +141,7 @@ class NodePlan:
     authorities: tuple[AuthorityKey, ...] = ()  # whose keys are on the node and may sign certificates
     note: str = ""  # what runs, recorded for the time of a freeze; measured, so the digest leaves it out
 
-    def data(self, operation: str) -> DataDir:
+    def get_data_dir(self, operation: str) -> DataDir:
         """Return the paths of the data that an operation stages and keeps on this node."""
         home = NodeClaim(self.node.lock_dir, self.node.cluster, operation).home
         live = f"{self.data_dir}/member" if self.mounted else self.data_dir

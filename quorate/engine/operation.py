@@ -44,7 +44,7 @@ class AdoptedOperation:
     unstarted: bool = False  # undone before etcd can have run on the restored data: everything is undone
 
     @property
-    def kept(self) -> bool:
+    def keeps_staged_data(self) -> bool:
         """Whether staged data stays."""
         return self.undoing and not self.unstarted
 
@@ -201,7 +201,7 @@ class AwaitedApproval:
     reason: str = ""  # why a gate is overridden, in the words of the person who asked for the operation
 
     @property
-    def asked(self) -> tuple[str, ...]:
+    def remaining_approvers(self) -> tuple[str, ...]:
         """The people who may still approve; empty if anyone may."""
         return tuple(name for name in self.approvers if name not in self.approved_by)
 

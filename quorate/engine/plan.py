@@ -55,7 +55,7 @@ class RecoveryOption:
         return decode_advice(self.command)
 
     @property
-    def lossless(self) -> bool:
+    def is_lossless(self) -> bool:
         return self.loses == NO_LOSS
 
 
@@ -88,7 +88,7 @@ class Plan:
     added_members: tuple[str, ...] = ()  # members of the inventory that the snapshot does not know
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
 
-    def announce(self, announcements: Iterable[Announcement]) -> "Plan":
+    def with_announcements(self, announcements: Iterable[Announcement]) -> "Plan":
         """Return the plan with these changes among its losses. The comparison at its end accepts them."""
         added = tuple(announcements)
         losses = (*self.losses, *(each.loss for each in added if each.loss))

@@ -57,7 +57,7 @@ class RecoveryTimes:
         return compute_elapsed_s(self.detected or self.declared, self.approved)
 
     @property
-    def served(self) -> float | None:
+    def writes_accepted_at(self) -> float | None:
         """When writes were accepted again: by etcd, and by an API server if there is one."""
         if self.first_write is None or self.api_write is None:
             return self.first_write
@@ -66,14 +66,16 @@ class RecoveryTimes:
     @property
     def machine_s(self) -> float | None:
         """The time from the approval until writes were accepted again."""
-        return compute_elapsed_s(self.approved or self.started, self.served)
+        return compute_elapsed_s(self.approved or self.started, self.writes_accepted_at)
 
     @property
     def rto_s(self) -> float | None:
         """The time from the declaration until writes were accepted again, or reads if no write was tried."""
-        return compute_elapsed_s(self.declared, self.quorum if self.served is None else self.served)
+        return compute_elapsed_s(
+            self.declared, self.quorum if self.writes_accepted_at is None else self.writes_accepted_at
+        )
 
-    def reached(self) -> tuple[tuple[str, float], ...]:
+    def list_reached_times(self) -> tuple[tuple[str, float], ...]:
         """List the times that were reached by name, in order of time."""
         times = ((each.name, getattr(self, each.name)) for each in fields(self))
         return tuple(sorted(((name, time) for name, time in times if time is not None), key=lambda pair: pair[1]))
@@ -113,7 +115,7 @@ class ProbeResult:
     unwatched: tuple[tuple[float, float], ...] = ()
     lost: tuple[str, ...] = ()  # keys whose write was acknowledged and that were missing afterwards
 
-    def back(self, since: float, surface: ProbeSurface, verb: ProbeVerb) -> float | None:
+    def find_recovery_time(self, since: float, surface: ProbeSurface, verb: ProbeVerb) -> float | None:
         """Return when requests succeeded again after the last gap since then.
 
         None if they still fail, or were not tried.
@@ -125,7 +127,7 @@ class ProbeResult:
             return None
         return max((gap.until or since for gap in gaps), default=since)
 
-    def longest_s(self, surface: ProbeSurface, verb: ProbeVerb) -> float:
+    def compute_longest_outage_s(self, surface: ProbeSurface, verb: ProbeVerb) -> float:
         """Return the longest time without an answer.
 
         An open gap lasts until the probe's end; a slow success counts too.

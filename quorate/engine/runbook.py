@@ -119,12 +119,12 @@ class Runbook:
     def json_fields(self) -> tuple[str, ...]:
         return ("operation", "outcome", *self.fields)
 
-    def empty_result(self) -> dict[str, Any]:
+    def build_empty_result(self) -> dict[str, Any]:
         """Return the JSON fields without values, for a command that fails before there is a result."""
         lists = ("steps",) * ("steps" in self.fields) + ("worse", "starting", "not_compared") * self.changes_nodes
         return dict.fromkeys(self.json_fields) | {name: [] for name in lists}
 
-    def ending(self, outcome: str) -> Ending:
+    def get_ending(self, outcome: str) -> Ending:
         """Return the ending with this outcome; an unknown one of a later version counts as failed."""
         return next((each for each in self.endings if each.outcome == outcome), FAILED_ENDING)
 

@@ -47,33 +47,33 @@ class NodeStepInput:
     bundle: BundleRef | None = None
 
     @property
-    def records(self) -> OperationFiles:
+    def operation_files(self) -> OperationFiles:
         return OperationFiles(self.claim.home, self.leaves)
 
     @property
-    def kubelet(self) -> KubeletRestart:
+    def kubelet_restart(self) -> KubeletRestart:
         return KubeletRestart(self.claim.home)
 
     @property
-    def replay(self) -> DataReplay:
+    def data_replay(self) -> DataReplay:
         assert self.source, "this step exists only in a plan with a source or a rehearsal"
         scratch = self.source.scratch
         assert scratch
         if self.source.how == STAGED:
-            scratch = replace(scratch, member=self.data.member, wal_dir=self.data.log)
+            scratch = replace(scratch, member=self.data_dir.member, wal_dir=self.data_dir.log)
         if scratch.binary == IMAGE_ETCD:
-            scratch = replace(scratch, binary=self.copied.path(IMAGE_ETCD))
-        return DataReplay(scratch, self.operation, self.tool if self.source.how == BARE else "")
+            scratch = replace(scratch, binary=self.image_programs.path(IMAGE_ETCD))
+        return DataReplay(scratch, self.operation, self.restore_tool_path if self.source.how == BARE else "")
 
     @property
-    def joining(self) -> MemberJoin:
+    def member_join(self) -> MemberJoin:
         assert self.replaced, "this step exists only in a plan in which a member joins"
         joiner, share = self.replaced.joiner, self.share
         if joiner.binary == IMAGE_ETCD:
-            joiner = replace(joiner, binary=self.copied.path(IMAGE_ETCD))
-        wal = DirectoryOwnership(share.wal_owner, share.wal_mode) if self.data.wal else None
+            joiner = replace(joiner, binary=self.image_programs.path(IMAGE_ETCD))
+        wal = DirectoryOwnership(share.wal_owner, share.wal_mode) if self.data_dir.wal else None
         return MemberJoin(
-            joiner, self.operation, self.data, DirectoryOwnership(share.owner, share.mode), wal, self.size_bytes
+            joiner, self.operation, self.data_dir, DirectoryOwnership(share.owner, share.mode), wal, self.size_bytes
         )
 
     @property
@@ -81,49 +81,52 @@ class NodeStepInput:
         return NodeClaim(self.share.node.lock_dir, self.share.node.cluster, self.operation)
 
     @property
-    def inherited(self) -> NodeClaim:
+    def inherited_claim(self) -> NodeClaim:
         return NodeClaim(self.share.node.lock_dir, self.share.node.cluster, self.share.inherits)
 
     @property
-    def data(self) -> DataDir:
-        return self.share.data(self.operation)
+    def data_dir(self) -> DataDir:
+        return self.share.get_data_dir(self.operation)
 
     @property
-    def copied(self) -> ImagePrograms:
+    def image_programs(self) -> ImagePrograms:
         return ImagePrograms(self.share.image, self.share.programs, self.claim.home)
 
     @property
-    def exclusion(self) -> BlockRule:
+    def block_rule(self) -> BlockRule:
         assert self.absent, "this step exists only in a plan that blocks members or unblocks them"
         return BlockRule(self.absent, self.claim.home)
 
     @property
-    def unlisting(self) -> EtcdServersEdit:
+    def etcd_servers_edit(self) -> EtcdServersEdit:
         return EtcdServersEdit(self.share.unlists, self.claim.home)
 
     @property
-    def pushed(self) -> UploadedTool | None:
+    def uploaded_tool(self) -> UploadedTool | None:
         return UploadedTool(self.share.pushed, self.claim.home) if self.share.pushed else None
 
     @property
-    def given(self) -> tuple[ImagePrograms | UploadedTool, ...]:
+    def temporary_programs(self) -> tuple[ImagePrograms | UploadedTool, ...]:
         """The programs that a node has only during the operation."""
-        return (*((self.copied,) if self.share.image else ()), *((self.pushed,) if self.pushed else ()))
+        return (
+            *((self.image_programs,) if self.share.image else ()),
+            *((self.uploaded_tool,) if self.uploaded_tool else ()),
+        )
 
     @property
-    def tool(self) -> str:
-        return self.pushed.path if self.pushed else self.copied.tool or self.share.tool
+    def restore_tool_path(self) -> str:
+        return self.uploaded_tool.path if self.uploaded_tool else self.image_programs.tool or self.share.tool
 
     @property
-    def lacking(self) -> MissingFiles:
+    def missing_files(self) -> MissingFiles:
         return MissingFiles(self.share.lays, self.share.makes, self.operation)
 
     @property
-    def note(self) -> FreezeNote:
+    def freeze_note(self) -> FreezeNote:
         return FreezeNote(self.share.node.lock_dir, self.share.node.cluster, self.share.note)
 
     @property
-    def removal(self) -> LeftoverRemoval:
+    def leftover_removal(self) -> LeftoverRemoval:
         return LeftoverRemoval(list_live_paths(self.share.data_dir), self.share.removes)
 
     @property
@@ -131,11 +134,11 @@ class NodeStepInput:
         return NodeRenewals(self.share.renews, self.operation)
 
     @property
-    def units(self) -> NodeServices:
+    def step_services(self) -> NodeServices:
         return NodeServices(self.share.control if self.control else (self.share.etcd,))
 
     @property
-    def everything(self) -> NodeServices:
+    def all_services(self) -> NodeServices:
         return NodeServices((self.share.etcd, *self.share.control))
 
 
@@ -172,7 +175,7 @@ class ClusterStepInput:
         """Return the plan of a node; by default of the one that the step is about."""
         return next(share for share in self.shares if share.member == (name or self.member))
 
-    def before_move(self) -> "ClusterStepInput":
+    def with_former_address(self) -> "ClusterStepInput":
         """Return the input with the client URL that a member has before it gets another address."""
         moved = self.detail.moved
         if moved is None or not moved.client_url:
@@ -187,6 +190,6 @@ class ClusterStepInput:
         return NodeClaim(share.node.lock_dir, share.node.cluster, self.operation)
 
     @property
-    def floor(self) -> int:
+    def lowest_revision(self) -> int:
         """The lowest revision that the first write may get."""
         return max(self.snapshot.revision + self.bump, self.mark + 1)

@@ -151,7 +151,7 @@ def build_approval_notification(
     cluster: str, kind: str, operation: str, began: float, awaiting: AwaitedApproval
 ) -> Notification:
     """Build one notification for each plan. Its next command shows the plan and how to approve it."""
-    who = ", ".join(awaiting.asked) or "any other person"
+    who = ", ".join(awaiting.remaining_approvers) or "any other person"
     why = f"{who} may approve it until {format_expiry(awaiting.until)}"
     why += f"; reason: {awaiting.reason}" if awaiting.reason else ""
     return Notification(

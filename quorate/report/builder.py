@@ -7,11 +7,15 @@ from itertools import pairwise
 from quorate.advice import advise
 from quorate.audit import GENESIS_HASH
 from quorate.backup.catalogue import Manifest
-from quorate.engine.recovery_times import TIME_DEFINITIONS, Check, CreatedResource, RecoveryTimes
-from quorate.engine.recovery_times import select_failed_checks as failing
+from quorate.engine.recovery_times import (
+    TIME_DEFINITIONS,
+    Check,
+    CreatedResource,
+    RecoveryTimes,
+    select_failed_checks,
+)
 from quorate.engine.runbook import CLUSTER_SCOPE
-from quorate.report.audit_acts import RecordedAct, group_acts_by_step
-from quorate.report.audit_acts import read_audit_records as recorded
+from quorate.report.audit_acts import RecordedAct, group_acts_by_step, read_audit_records
 from quorate.report.compliance import map_controls
 from quorate.report.document import (
     ActEntry,
@@ -49,7 +53,7 @@ def build_report(told: ReportInput, made_at: float, made_by: str, version: str) 
     seen = build_report_checks(told, trail)
     resources = tuple(list_resources(told))
     overall = build_report_verdict(
-        told, () if told.drill else (*told.own, *list_missed_objectives(figures), *failing(seen))
+        told, () if told.drill else (*told.own, *list_missed_objectives(figures), *select_failed_checks(seen))
     )
     retest = compute_retest_date(told, overall.judgement)
     found = assign_findings(
@@ -227,7 +231,7 @@ PHASE_NAMES |= {"handed_back": "Verified and released"}
 
 def list_phase_bars(clock: RecoveryTimes) -> Iterator[TimelineBar]:
     """List a bar between each two readings; the time until the approval counts as people's."""
-    for (_, since), (name, until) in pairwise(clock.reached()):
+    for (_, since), (name, until) in pairwise(clock.list_reached_times()):
         yield TimelineBar(
             PHASE_NAMES.get(name, name), PEOPLE_BAR if name == "approved" else MACHINE_BAR, since, until
         )
@@ -389,7 +393,7 @@ def list_report_findings(
 
 def select_unnamed_checks(own: tuple[str, ...], seen: Iterable[Check]) -> Iterator[Check]:
     """Select the failed checks that the drill's own findings do not mention."""
-    return (each for each in failing(seen) if not any(said.startswith(f"{each.id}: ") for said in own))
+    return (each for each in select_failed_checks(seen) if not any(said.startswith(f"{each.id}: ") for said in own))
 
 
 def assign_findings(told: ReportInput, found: Iterable[ReportFinding], retest: str) -> tuple[ReportFinding, ...]:
@@ -404,7 +408,7 @@ def assign_findings(told: ReportInput, found: Iterable[ReportFinding], retest: s
 
 def build_audit_trail(told: ReportInput) -> AuditTrail:
     by_chain: dict[str, list[dict[str, object]]] = {name: [] for name in sorted(told.chains)}
-    for name, record in recorded(told.chains):
+    for name, record in read_audit_records(told.chains):
         by_chain[name].append(record)
     chains = tuple(
         AuditChain(

@@ -92,7 +92,9 @@ def render_probe(report: Report) -> Iterator[SafeMarkup]:
             build_tag("th", f"{each.surface} {each.verb}s", scope="row"),
             build_tag("td", each.made, class_="num"),
             build_tag("td", each.failed, class_="num"),
-            build_tag("td", format_elapsed(report.probe.longest_s(each.surface, each.verb)), class_="num"),
+            build_tag(
+                "td", format_elapsed(report.probe.compute_longest_outage_s(each.surface, each.verb)), class_="num"
+            ),
         )
         for each in report.probe.tries
     ]

@@ -116,7 +116,7 @@ def render_markdown_probe(report: Report) -> Iterator[str]:
             f"{each.surface} {each.verb}s",
             str(each.made),
             str(each.failed),
-            format_elapsed(report.probe.longest_s(each.surface, each.verb)),
+            format_elapsed(report.probe.compute_longest_outage_s(each.surface, each.verb)),
         )
         for each in report.probe.tries
     ]

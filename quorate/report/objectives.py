@@ -34,7 +34,7 @@ def judge_outcome(kind: str, outcome: str, findings: Sequence[object]) -> Judgem
         return Judgement.OPEN
     runbook = find_runbook(kind)
     passed = Judgement.PASSED if outcome in COMMAND_SENTENCES else Judgement.FAILED
-    found = runbook.ending(outcome).judgement if runbook else passed
+    found = runbook.get_ending(outcome).judgement if runbook else passed
     return Judgement.FINDINGS if found is Judgement.PASSED and findings else found
 
 
@@ -43,7 +43,7 @@ def explain_outcome(kind: str, outcome: str) -> str:
     if not outcome:
         return "No outcome is on record."
     runbook = find_runbook(kind)
-    return runbook.ending(outcome).sentence if runbook else COMMAND_SENTENCES.get(outcome, FAILED_ENDING.sentence)
+    return runbook.get_ending(outcome).sentence if runbook else COMMAND_SENTENCES.get(outcome, FAILED_ENDING.sentence)
 
 
 def build_report_verdict(told: ReportInput, findings: Sequence[object]) -> ReportVerdict:

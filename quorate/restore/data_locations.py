@@ -13,7 +13,7 @@ def describe_data_locations(plan: Plan, steps: Iterable[StepRecord]) -> tuple[st
     states = {(step.id, step.host): step.state for step in steps}
     alike: dict[str, list[str]] = {}
     for share in plan.chosen.shares:
-        name, data = share.node.name, share.data(plan.operation)
+        name, data = share.node.name, share.get_data_dir(plan.operation)
         started = ("start", name) in states
         said = describe_node_data(data, states.get(("swap", name)), states.get(("undo-swap", name)), started=started)
         alike.setdefault(said, []).append(name)

@@ -47,4 +47,4 @@ def get_result_runbook(result: RunbookResult) -> Runbook:
 
 
 def get_exit_code(result: RunbookResult) -> int:
-    return get_result_runbook(result).ending(result.outcome).exit_code
+    return get_result_runbook(result).get_ending(result.outcome).exit_code

@@ -193,7 +193,7 @@ def build_process(case: RollingContext, name: str, component: Component) -> Supe
 
 def narrow_backup(request: BackupRequest, task: ClusterStepInput) -> BackupRequest:
     """Back up the members that serve at this step: the inventory may list others."""
-    shares = [each for each in task.before_move().shares if each.member in task.detail.serving]
+    shares = [each for each in task.with_former_address().shares if each.member in task.detail.serving]
     if not shares:
         return request
     return replace(request, targets=tuple(each.target for each in shares), nodes=tuple(each.node for each in shares))

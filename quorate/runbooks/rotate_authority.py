@@ -85,7 +85,7 @@ def plan_authority(case: AuthorityContext) -> Plan:
         changes=(*describe_files(case), *(each.describe() for each in ends)),
         losses=(*whole.losses, *describe_other_gaps(case)),
         afterwards=(*summarize_ends(ends, case.request.cluster), *list_authority_followups(case)),
-    ).announce(announce_earlier_ends(ends))
+    ).with_announcements(announce_earlier_ends(ends))
 
 
 def list_phases(case: AuthorityContext, shares: tuple[NodePlan, ...]) -> Iterator[Step]:

@@ -106,7 +106,7 @@ def plan_rotation(
         losses=(f"{lost}: the old pairs stay beside the new ones, and no process is restarted",),
         changes=tuple(each.describe() for each in case.list_ends()),
         afterwards=tuple(list_rotation_followups(case)),
-    ).announce(earlier)
+    ).with_announcements(earlier)
 
 
 def add_renewals(case: RotationContext, share: NodePlan) -> NodePlan:

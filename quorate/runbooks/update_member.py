@@ -82,7 +82,7 @@ def plan_update(case: AddressContext, certificates: RotationContext) -> Plan:
     ends = [each for each in certificates.list_ends() if (each.node, each.path) in paths]
     changes = (moves, *renewed, *(each.describe() for each in ends), *whole.changes)
     afterwards = tuple(describe_etcds_left_behind(case, certificates))
-    return replace(whole, changes=changes, afterwards=afterwards).announce(announce_earlier_ends(ends))
+    return replace(whole, changes=changes, afterwards=afterwards).with_announcements(announce_earlier_ends(ends))
 
 
 def describe_etcds_left_behind(case: AddressContext, certificates: RotationContext) -> Iterator[str]:

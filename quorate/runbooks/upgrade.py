@@ -98,7 +98,7 @@ def plan_upgrade(case: UpgradeContext) -> Plan:
         losses=(*whole.losses, *describe_losses(case)),
         afterwards=tuple(list_followups(case)),
         recent_backup="",
-    ).announce(announce_left_running(case))
+    ).with_announcements(announce_left_running(case))
 
 
 def list_upgrade_steps(case: UpgradeContext) -> Iterator[Step]:

@@ -4,20 +4,16 @@ import hashlib
 import math
 from dataclasses import dataclass, field, replace
 
-from quorate.backup.request import BackupRequest
-from quorate.backup.request import build_backup_request as backup_request
+from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.engine.operation import OperationRequest, OperationResult, build_operation_request
 from quorate.engine.options import NO_OPTIONS
 from quorate.engine.runbook import Outcome
 from quorate.inventory.models import Inventory
 from quorate.runbooks.backup import BackupResult
 from quorate.runbooks.drill import DrillRequest, DrillResult
-from quorate.runbooks.prove import ProveRequest
-from quorate.runbooks.prove import build_prove_request as prove_request
-from quorate.runbooks.prune import PruneRequest
-from quorate.runbooks.prune import build_prune_request as prune_request
-from quorate.runbooks.verify import VerifyRequest
-from quorate.runbooks.verify import build_verify_request as verify_request
+from quorate.runbooks.prove import ProveRequest, build_prove_request
+from quorate.runbooks.prune import PruneRequest, build_prune_request
+from quorate.runbooks.verify import VerifyRequest, build_verify_request
 
 DUE_BACKUP_WORKFLOW, DUE_DRILL_WORKFLOW, DUE_MAINTENANCE_WORKFLOW = "backup.due", "drill.due", "maintain.due"
 PLACE_ACTIVITY, BEGIN_SIGNAL = (
@@ -88,16 +84,16 @@ def build_due_backup(inventory: Inventory, cluster: str, version: str) -> DueBac
     policy = inventory.clusters[cluster].backup
     stores = [inventory.stores[name] for name in policy.stores]
     verify, prune = (
-        verify_request(inventory, cluster, "", SCHEDULE_ACTOR),
-        prune_request(inventory, cluster, "", SCHEDULE_ACTOR),
+        build_verify_request(inventory, cluster, "", SCHEDULE_ACTOR),
+        build_prune_request(inventory, cluster, "", SCHEDULE_ACTOR),
     )
     within_s = policy.restore_within
     return DueBackup(
-        backup_request(inventory, cluster, "", SCHEDULE_ACTOR),
+        build_backup_request(inventory, cluster, "", SCHEDULE_ACTOR),
         version,
         verify=tuple(replace(verify, store=store) for store in stores),
         prune=tuple(replace(prune, store=store) for store in stores) if policy.retention else (),
-        prove=(prove_request(inventory, cluster, "", SCHEDULE_ACTOR, within_s=within_s),) if within_s else (),
+        prove=(build_prove_request(inventory, cluster, "", SCHEDULE_ACTOR, within_s=within_s),) if within_s else (),
     )
 
 

@@ -85,16 +85,16 @@ def test_cached_index_equals_index_read_from_store() -> None:
         SIGNING_KEY,
     )
     for _ in range(2):
-        assert here.catalogued().look(here.store) == load_backup_index(here.store, "prod")
+        assert here.catalogued().compare_with_store(here.store) == load_backup_index(here.store, "prod")
 
 
 def test_cached_index_reads_each_manifest_once() -> None:
     here = indexed_store(prod_manifest(), prod_manifest(1))
-    here.catalogued().look(here.store)
+    here.catalogued().compare_with_store(here.store)
     here.store.got.clear()
     again = here.catalogued()
-    assert again.look(here.store).manifests == (prod_manifest(), prod_manifest(1))
-    assert again.look(here.store).manifests == (prod_manifest(), prod_manifest(1))
+    assert again.compare_with_store(here.store).manifests == (prod_manifest(), prod_manifest(1))
+    assert again.compare_with_store(here.store).manifests == (prod_manifest(), prod_manifest(1))
     assert here.store.got == []
 
 
@@ -102,18 +102,18 @@ def test_cached_index_reads_replaced_manifest_again() -> None:
     """Nobody of ours writes a manifest twice; somebody else may."""
     here = indexed_store(prod_manifest())
     looking = here.catalogued()
-    looking.look(here.store)
+    looking.compare_with_store(here.store)
     other = prod_manifest().model_copy(update={"actor": "eve"})
     here.store.objects[prod_manifest().manifest_key] = other.encode()
-    assert looking.look(here.store).manifests == (other,)
-    assert here.catalogued().look(here.store).manifests == (other,)
+    assert looking.compare_with_store(here.store).manifests == (other,)
+    assert here.catalogued().compare_with_store(here.store).manifests == (other,)
 
 
 def test_cached_index_forgets_removed_manifest() -> None:
     here = indexed_store(prod_manifest(), prod_manifest(1))
-    here.catalogued().look(here.store)
+    here.catalogued().compare_with_store(here.store)
     here.store.remove(prod_manifest().manifest_key)
-    assert here.catalogued().look(here.store).manifests == (prod_manifest(1),)
+    assert here.catalogued().compare_with_store(here.store).manifests == (prod_manifest(1),)
     assert list(here.memory.recall("here", "prod").noted) == [prod_manifest(1).manifest_key]
 
 
@@ -126,7 +126,7 @@ def test_cached_index_skips_manifest_removed_after_listing() -> None:
             return super().get(key)
 
     here = IndexedStore(Going(store_with(prod_manifest(), prod_manifest(1)).objects))
-    found = here.catalogued().look(here.store)
+    found = here.catalogued().compare_with_store(here.store)
     assert (found.manifests, found.damaged, found.strays) == ((prod_manifest(1),), {}, {})
 
 
@@ -139,7 +139,7 @@ def test_cached_index_names_archived_manifests_and_leaves_them_out() -> None:
             return super().get(key)
 
     here = IndexedStore(InGlacier(store_with(prod_manifest(), prod_manifest(1)).objects))
-    for found in (here.catalogued().look(here.store), load_backup_index(here.store, "prod")):
+    for found in (here.catalogued().compare_with_store(here.store), load_backup_index(here.store, "prod")):
         assert (found.manifests, found.damaged, found.strays) == ((prod_manifest(1),), {}, {})
         assert found.archived == {
             prod_manifest().manifest_key: f"get {prod_manifest().manifest_key}: it is in GLACIER"
@@ -148,7 +148,7 @@ def test_cached_index_names_archived_manifests_and_leaves_them_out() -> None:
 
 def test_unreachable_store_leaves_cached_index_unchanged() -> None:
     here = many()
-    here.catalogued().look(here.store)
+    here.catalogued().compare_with_store(here.store)
 
     @dataclass
     class Away(Counted):
@@ -156,15 +156,15 @@ def test_unreachable_store_leaves_cached_index_unchanged() -> None:
             raise Unreachable("away")
 
     with pytest.raises(Unreachable):
-        here.catalogued().look(Away())
-    assert here.catalogued().glance() is not None
+        here.catalogued().compare_with_store(Away())
+    assert here.catalogued().read_cached_index() is not None
 
 
 def test_small_catalogue_is_compared_with_store_every_time() -> None:
     here = indexed_store(prod_manifest(), prod_manifest(1))
-    here.catalogued().look(here.store)
+    here.catalogued().compare_with_store(here.store)
     assert len(here.memory.recall("here", "prod").listing) <= PAGE
-    assert here.catalogued().glance() is None
+    assert here.catalogued().read_cached_index() is None
 
 
 def test_small_catalogue_is_saved_only_after_a_change() -> None:
@@ -173,25 +173,25 @@ def test_small_catalogue_is_saved_only_after_a_change() -> None:
     keep = here.memory.keep
     here.memory.keep = lambda *words: (kept.append(len(words[2])), keep(*words))[1]  # type: ignore[method-assign]
     for _ in range(3):
-        here.catalogued().look(here.store)
+        here.catalogued().compare_with_store(here.store)
     assert len(kept) == 1
     del here.store.objects[prod_manifest(1).manifest_key]
     for _ in range(2):
-        assert len(here.catalogued().look(here.store).manifests) == 1
+        assert len(here.catalogued().compare_with_store(here.store).manifests) == 1
     assert len(kept) == 2
 
 
 def test_large_catalogue_is_shown_from_cache_while_fresh() -> None:
     here = many()
-    here.catalogued().look(here.store)
+    here.catalogued().compare_with_store(here.store)
     asked = here.store.listed
     here.clock.now += FRESH_S
-    assert here.catalogued().glance() == ComparedIndex(
+    assert here.catalogued().read_cached_index() == ComparedIndex(
         load_backup_index(MemoryStore(here.store.objects), "prod"), 1000.0
     )
     assert here.store.listed == asked
     here.clock.now += 1
-    assert here.catalogued().glance() is None
+    assert here.catalogued().read_cached_index() is None
 
 
 def test_large_catalogue_shows_newest_backups_and_counts_older_ones() -> None:
@@ -201,29 +201,29 @@ def test_large_catalogue_shows_newest_backups_and_counts_older_ones() -> None:
         Mark(prod_manifest(1).directory, MarkKind.PROTECTED, BACKUP_TIME, "ada", "protect-1"),
         SIGNING_KEY,
     )
-    whole = here.catalogued().look(here.store)
-    found = here.catalogued().glance(last=2)
+    whole = here.catalogued().compare_with_store(here.store)
+    found = here.catalogued().read_cached_index(last=2)
     assert found
-    assert found.shelf.manifests == whole.manifests[-2:]
+    assert found.index.manifests == whole.manifests[-2:]
     assert found.older == len(whole.manifests) - 2 > 0
-    assert (found.shelf.marks, found.shelf.strays) == (whole.marks, {})
-    assert here.catalogued().doubted(found.shelf, ("k",), lambda _: "nobody's") == dict.fromkeys(
-        [each.id for each in found.shelf.manifests], "nobody's"
+    assert (found.index.marks, found.index.strays) == (whole.marks, {})
+    assert here.catalogued().find_distrust_reasons(found.index, ("k",), lambda _: "nobody's") == dict.fromkeys(
+        [each.id for each in found.index.manifests], "nobody's"
     )
 
 
 def test_new_restore_record_invalidates_cached_index() -> None:
     here = many()
-    here.catalogued().look(here.store)
-    before = here.catalogued().glance(last=2)
+    here.catalogued().compare_with_store(here.store)
+    before = here.catalogued().read_cached_index(last=2)
     here.noticed.put("prod/operations/restore-1/plan.json", [b"{}"], lambda _: None)
-    assert here.catalogued().glance()
+    assert here.catalogued().read_cached_index()
     here.noticed.put("prod/operations/restore-1/outcome.json", [b"{}"], lambda _: None)
-    assert here.catalogued().glance() is None
+    assert here.catalogued().read_cached_index() is None
     here.noticed.put("prod/operations/restore-1/outcome-7.json", [b"{}"], lambda _: None)
     here.noticed.put("prod/operations/backup-1/outcome.json", [b"{}"], lambda _: None)
-    here.catalogued().look(here.store)
-    after = here.catalogued().glance(last=2)
+    here.catalogued().compare_with_store(here.store)
+    after = here.catalogued().read_cached_index(last=2)
     assert before
     assert after
     assert (before.restores, after.restores) == (0, 2)
@@ -231,33 +231,33 @@ def test_new_restore_record_invalidates_cached_index() -> None:
 
 def test_clock_set_back_does_not_refresh_cached_index() -> None:
     here = many()
-    here.catalogued().look(here.store)
+    here.catalogued().compare_with_store(here.store)
     here.clock.now -= 60
-    assert here.catalogued().glance() is None
+    assert here.catalogued().read_cached_index() is None
 
 
 def test_local_write_to_store_invalidates_cached_index() -> None:
     here = many()
-    here.catalogued().look(here.store)
+    here.catalogued().compare_with_store(here.store)
     here.noticed.put("tools/etcdutl", [b"x"], lambda _: None)
-    assert here.catalogued().glance()
+    assert here.catalogued().read_cached_index()
     write_mark(
         here.noticed,
         Mark(prod_manifest().directory, MarkKind.PROTECTED, BACKUP_TIME, "ada", "protect-1"),
         SIGNING_KEY,
     )
-    assert here.catalogued().glance() is None
-    here.catalogued().look(here.store)
-    assert here.catalogued().glance()
+    assert here.catalogued().read_cached_index() is None
+    here.catalogued().compare_with_store(here.store)
+    assert here.catalogued().read_cached_index()
     here.noticed.remove(prod_manifest().manifest_key)
-    assert here.catalogued().glance() is None
+    assert here.catalogued().read_cached_index() is None
 
 
 def test_cached_index_is_not_used_with_damaged_manifest() -> None:
     here = many()
     here.store.objects[prod_manifest().manifest_key] = b"{}"
-    here.catalogued().look(here.store)
-    assert here.catalogued().glance() is None
+    here.catalogued().compare_with_store(here.store)
+    assert here.catalogued().read_cached_index() is None
 
 
 @dataclass
@@ -274,10 +274,12 @@ def test_broken_cache_falls_back_to_store() -> None:
     here = indexed_store(prod_manifest())
     looking = CachedBackupIndex(Broken(), "here", "prod")  # type: ignore[arg-type]
     looking.forget()
-    found = looking.look(here.store)
+    found = looking.compare_with_store(here.store)
     assert found.manifests == (prod_manifest(),)
-    assert looking.doubted(found, ("key",), lambda _: "not signed") == {prod_manifest().id: "not signed"}
-    assert "disk I/O error" in looking.said
+    assert looking.find_distrust_reasons(found, ("key",), lambda _: "not signed") == {
+        prod_manifest().id: "not signed"
+    }
+    assert "disk I/O error" in looking.cache_error
     CacheInvalidatingStore(here.store, Broken(), "here").put("prod/c1/20261121T104500Z-1/x", [b""], lambda _: None)  # type: ignore[arg-type]
 
 
@@ -295,7 +297,7 @@ class TestManifestSignatures:
                 proved.append(manifest.id)
                 return find_signature_problem(manifest, trust, SshSignatures())
 
-            return looking.doubted(looking.look(here.store), trust, why)
+            return looking.find_distrust_reasons(looking.compare_with_store(here.store), trust, why)
 
         assert doubted((key.public_key,)) == {prod_manifest(1).id: "its manifest is not signed"}
         assert len(proved) == 2
@@ -313,8 +315,10 @@ class TestManifestSignatures:
         def doubted() -> Mapping[str, str]:
             looking = here.catalogued()
             trust = (key.public_key,)
-            return looking.doubted(
-                looking.look(here.store), trust, lambda each: find_signature_problem(each, trust, SshSignatures())
+            return looking.find_distrust_reasons(
+                looking.compare_with_store(here.store),
+                trust,
+                lambda each: find_signature_problem(each, trust, SshSignatures()),
             )
 
         assert doubted() == {}
@@ -332,5 +336,5 @@ def test_cached_verification_does_not_cover_other_manifest_bytes(tmp_path: Path)
         next(each for each in found if each.key == prod_manifest().manifest_key), prod_manifest(1).encode(), "t", ""
     )
     memory.keep("here", "prod", found, [stranger], 1.0, 0)
-    assert CachedBackupIndex(memory, "here", "prod").look(store).manifests == (prod_manifest(),)
+    assert CachedBackupIndex(memory, "here", "prod").compare_with_store(store).manifests == (prod_manifest(),)
     assert CachedStore() == memory.recall("elsewhere", "prod")

@@ -47,7 +47,9 @@ def put_mark(store: MemoryStore, backup: Manifest, kind: str, form: str = "signe
 
 
 def read_index(store: MemoryStore, signers: TrustedSigners = OWN_SIGNERS) -> BackupIndex:
-    return CachedBackupIndex(PlainMemory(), "here", "prod", marks=MarkCheck(lambda: signers)).look(store)
+    return CachedBackupIndex(PlainMemory(), "here", "prod", marks=MarkCheck(lambda: signers)).compare_with_store(
+        store
+    )
 
 
 def prune(store: MemoryStore, last: int, shown: tuple[str, ...] | None = None) -> PruneResult:

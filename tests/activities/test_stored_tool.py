@@ -155,9 +155,9 @@ class Mortal(MemoryStore):
         self._live(prefix)
         return super().ls(prefix, skip=skip)
 
-    def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         self._live(prefix)
-        return super().unfinished(prefix)
+        return super().list_unfinished_uploads(prefix)
 
     def _live(self, key: str) -> None:
         if key.startswith("tools/"):

@@ -11,6 +11,7 @@ import pytest
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.survey import MANIFESTS_READ, SurveyTimeouts, has_too_few_running
+from quorate.advice import Advice
 from quorate.backup.catalogue import find_snapshot_directory, select_newest_manifests
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.cluster.data_source import STREAM
@@ -84,7 +85,7 @@ def test_archived_snapshot_refuses_restore_and_names_retrieval_command(
 ) -> None:
     def archived(key: str, data: bytes) -> bytes:
         if key.endswith("snapshot.db.zst"):
-            raise Archived(f"get {key}: it is in GLACIER", next="aws s3api restore-object")
+            raise Archived(f"get {key}: it is in GLACIER", next=Advice("aws s3api restore-object"))
         return data
 
     surveyed.store.gives_back = archived
@@ -429,7 +430,7 @@ def test_survey_names_what_it_waits_for(surveyed: SurveyedCluster, monkeypatch: 
         told.append(text)
         hosts.over.set()
 
-    surveyor = replace(surveyed.surveyor(hosts), tell=tell)
+    surveyor = replace(surveyed.surveyor(hosts), report_progress=tell)
     seen = surveyor.survey("demo", whole.clusters["demo"], whole.stores["here"])
     assert told == ["still waiting for b, c"]
     assert sorted(seen.reachable) == ["a", "b", "c"]

@@ -43,7 +43,7 @@ def real() -> Iterator[tuple[SshHosts, Node]]:
     name = f"h{os.getpid()}"
     try:
         lab = up(LabSpec(name, members=1, control_plane="none"), print)
-        cluster = load_settings(Path(lab.config)).cluster(name)
+        cluster = load_settings(Path(lab.config)).get_cluster(name)
         hosts = SshHosts(LocalSecrets({}))
         yield (
             hosts,

@@ -150,7 +150,7 @@ def test_put_succeeds_after_lost_s3_answer(store: tuple[S3Store, S3Traffic], siz
     content = data(size_bytes)
     put(there, "a/object", content)
     assert b"".join(there.get("a/object")) == content
-    assert there.unfinished("") == ()
+    assert there.list_unfinished_uploads("") == ()
     with pytest.raises(AlreadyThere):
         put(there, "a/object", content)
 
@@ -179,7 +179,7 @@ def test_put_succeeds_after_lost_answer_to_unconditional_request(
     assert put(there, "a/object", content) == (() if create_only else ("create-only",))
     assert lost
     assert b"".join(there.get("a/object")) == content
-    assert there.unfinished("") == ()
+    assert there.list_unfinished_uploads("") == ()
 
 
 def test_archived_s3_object_is_reported_with_retrieval_command(
@@ -237,10 +237,10 @@ def test_unfinished_uploads_are_found_when_prefix_must_be_whole_key(
     around.faults = lambda asked: (
         Fault(200, text=empty) if "uploads" in asked.query and re.search("prefix=[^&]+", asked.query) else None
     )
-    (found,) = there.unfinished("prod/")
+    (found,) = there.list_unfinished_uploads("prod/")
     assert found.key == "prod/x/snapshot"
     there.abandon(found)
-    assert there.unfinished("prod/") == ()
+    assert there.list_unfinished_uploads("prod/") == ()
 
 
 ALL = "objects can be stored, read, listed and removed"
@@ -318,7 +318,7 @@ def test_upload_cleanup_goes_on_after_refused_request(
     around.faults = lambda asked: refusal if asked.is_(verb, "uploadId") else None
     (found,) = list_open_uploads(there, "prod/")
     abandon_upload(there, found)
-    assert len(there.unfinished("prod/")) == left
+    assert len(there.list_unfinished_uploads("prod/")) == left
 
 
 @pytest.mark.parametrize("feature", ["versions", "retention", "legal-hold"])
@@ -328,6 +328,6 @@ def test_object_is_removed_from_store_without_versions_or_locks(
     there, around = store
     put(there, "a/object", b"x")
     around.faults = lambda asked: Fault(501, "NotImplemented") if feature in asked.query else None
-    assert there.locked("a/object") == ""
+    assert there.describe_lock("a/object") == ""
     there.remove("a/object")
     assert there.ls("a/") == ()

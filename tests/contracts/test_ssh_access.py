@@ -56,7 +56,7 @@ def place() -> Iterator[Place]:
     name = f"acc{os.getpid()}"
     try:
         lab = up(LabSpec(name, members=3, control_plane="none"), print)
-        cluster = load_settings(Path(lab.config)).cluster(name)
+        cluster = load_settings(Path(lab.config)).get_cluster(name)
         first, second = (build_node(name, cluster, member) for member in cluster.members[:2])
         yield Place(lab, first, second)
     finally:

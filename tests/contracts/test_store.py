@@ -135,12 +135,12 @@ def test_unfinished_upload_of_killed_worker_can_be_abandoned(store: ObjectStore)
     leave_half_done(store, "prod/c1/x/snapshot.db.zst")
     leave_half_done(store, "other/c1/x/snapshot.db.zst")
     store.put("prod/c1/y/manifest.json", [b"{}"], ignore)
-    (mine,) = store.unfinished("prod/c1/")
+    (mine,) = store.list_unfinished_uploads("prod/c1/")
     assert mine.key == "prod/c1/x/snapshot.db.zst"
     store.abandon(mine)
     store.abandon(mine)
-    assert store.unfinished("prod/c1/") == ()
-    (other,) = store.unfinished("other/c1/")
+    assert store.list_unfinished_uploads("prod/c1/") == ()
+    (other,) = store.list_unfinished_uploads("other/c1/")
     store.abandon(other)
     assert [stored.key for stored in store.ls("")] == ["prod/c1/y/manifest.json"]
     assert left_open(store) == []
@@ -149,7 +149,7 @@ def test_unfinished_upload_of_killed_worker_can_be_abandoned(store: ObjectStore)
 def test_unfinished_upload_has_time_of_last_progress(store: ObjectStore) -> None:
     before = time.time()
     leave_half_done(store, "prod/c1/x/snapshot.db.zst")
-    (found,) = store.unfinished("")
+    (found,) = store.list_unfinished_uploads("")
     assert before - 2 <= found.moved <= time.time() + 2
     store.abandon(found)
 
@@ -173,7 +173,7 @@ def test_removed_object_is_gone_with_empty_directories(store: ObjectStore) -> No
     store.remove("a/b/1")
     assert [stored.key for stored in store.ls("")] == ["a/b/12", "a/c"]
     store.remove("a/b/12")
-    assert store.hidden("") == ()
+    assert store.list_hidden_keys("") == ()
     if isinstance(store, DirectoryStore):
         assert not (store.root / "a/b").exists()
     with pytest.raises(Missing, match="a/b/1"):
@@ -194,11 +194,11 @@ def test_object_behind_delete_marker_is_listed_as_hidden(store: ObjectStore) -> 
         store.put(key, [b"x"], ignore)
     hide(store, "a/1")
     assert [stored.key for stored in store.ls("")] == ["a/2", "b/1"]
-    assert store.hidden("") == store.hidden("a/") == ("a/1",)
-    assert store.hidden("b/") == ()
-    assert (store.hidden("", skip="b/"), store.hidden("", skip="a/")) == (("a/1",), ())
+    assert store.list_hidden_keys("") == store.list_hidden_keys("a/") == ("a/1",)
+    assert store.list_hidden_keys("b/") == ()
+    assert (store.list_hidden_keys("", skip="b/"), store.list_hidden_keys("", skip="a/")) == (("a/1",), ())
     store.remove("a/1")
-    assert store.hidden("") == ()
+    assert store.list_hidden_keys("") == ()
 
 
 def hide(store: ObjectStore, key: str) -> None:
@@ -210,9 +210,9 @@ def hide(store: ObjectStore, key: str) -> None:
 
 def test_object_without_lock_is_reported_as_unlocked(store: ObjectStore) -> None:
     store.put("a/object", [b"x"], ignore)
-    assert store.locked("a/object") == ""
+    assert store.describe_lock("a/object") == ""
     with pytest.raises(Missing, match="nothing"):
-        store.locked("a/nothing")
+        store.describe_lock("a/nothing")
 
 
 @pytest.mark.server
@@ -226,11 +226,11 @@ def test_bucket_of_other_account_refuses_every_request(s3_server: lab_s3.S3) -> 
         lambda: store.put("c", chunks(content(2 * PART_BYTES)), ignore),
         lambda: list(store.get("a")),
         lambda: store.ls(""),
-        lambda: store.unfinished(""),
+        lambda: store.list_unfinished_uploads(""),
         store.check,
         lambda: store.lock("a", datetime.now(UTC) + timedelta(seconds=2), "governance"),
-        lambda: store.locked("a"),
-        lambda: store.hidden(""),
+        lambda: store.describe_lock("a"),
+        lambda: store.list_hidden_keys(""),
         lambda: store.remove("a"),
     )
     for ask in questions:
@@ -247,7 +247,7 @@ def test_object_lock_can_be_extended_but_not_shortened(real_s3: S3Store) -> None
         real_s3.lock("a/object", now + timedelta(minutes=minutes), "compliance")
     with pytest.raises(Denied):
         real_s3.lock("a/object", now + timedelta(minutes=1), "compliance")
-    assert real_s3.locked("a/object") == f"locked until {now + timedelta(minutes=4):%Y-%m-%d %H:%M}Z"
+    assert real_s3.describe_lock("a/object") == f"locked until {now + timedelta(minutes=4):%Y-%m-%d %H:%M}Z"
 
 
 def test_directory_store_refuses_locks(tmp_path: Path) -> None:
@@ -262,9 +262,9 @@ def test_legal_hold_counts_as_lock(real_s3: S3Store) -> None:
     real_s3.put("a/object", [b"x"], ignore)
     place = {"Bucket": real_s3.settings.bucket, "Key": f"{real_s3.settings.prefix}/a/object"}
     real_s3.client.put_object_legal_hold(**place, LegalHold={"Status": "ON"})
-    assert real_s3.locked("a/object") == "under a legal hold"
+    assert real_s3.describe_lock("a/object") == "under a legal hold"
     real_s3.client.put_object_legal_hold(**place, LegalHold={"Status": "OFF"})
-    assert real_s3.locked("a/object") == ""
+    assert real_s3.describe_lock("a/object") == ""
 
 
 @pytest.mark.server
@@ -272,7 +272,7 @@ def test_locked_object_version_is_not_removed(real_s3: S3Store) -> None:
     real_s3.put("a/object", [b"x"], ignore)
     until = datetime.now(UTC) + timedelta(minutes=5)
     real_s3.lock("a/object", until, "compliance")
-    assert real_s3.locked("a/object") == f"locked until {until:%Y-%m-%d %H:%M}Z"
+    assert real_s3.describe_lock("a/object") == f"locked until {until:%Y-%m-%d %H:%M}Z"
     with pytest.raises(Denied, match="a/object"):
         real_s3.remove("a/object")
     assert [stored.key for stored in real_s3.ls("")] == ["a/object"]
@@ -420,7 +420,7 @@ def test_listing_leaves_out_skipped_folder(store: ObjectStore) -> None:
     for key in ("a/1/x", "a/operations/b-1/x", "a/operations/b-2/x", "a/operations0", "a/z/x"):
         store.put(key, (b"x",), ignore)
     assert [each.key for each in store.ls("a/", skip="a/operations/")] == ["a/1/x", "a/operations0", "a/z/x"]
-    assert store.hidden("a/", skip="a/operations/") == ()
+    assert store.list_hidden_keys("a/", skip="a/operations/") == ()
 
 
 @pytest.mark.server

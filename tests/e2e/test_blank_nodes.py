@@ -80,7 +80,7 @@ def lay(product: QuorateCli, bundle: Bundle, *words: str) -> list[int]:
     """As the page says; how it ended on each node."""
     hosts, codes = SshHosts(LocalSecrets({})), []
     try:
-        for node in list_machines(product.cluster, settings(product.config).cluster(product.cluster)):
+        for node in list_machines(product.cluster, settings(product.config).get_cluster(product.cluster)):
             there = (
                 f"sudo sh -c 'umask 077; rm -rf /run/blank; mkdir /run/blank; tar -C /run/blank -xf - {node.name}'"
             )

@@ -67,7 +67,7 @@ def test_two_commands_end_in_verified_encrypted_trusted_scheduled_backup(machine
 
     assert machine.wait_for_backup("main")["outcome"] == "verified"
     settings = load_settings(machine.cli.config)
-    cluster = settings.cluster("main")
+    cluster = settings.get_cluster("main")
     (backup,) = load_manifests(open_s3_store(machine.lab.s3, store.rpartition("/")[2]), "main")
     assert (backup.recipients, backup.verification.decrypted) == (cluster.backup.recipients, True)
     assert cluster.trust == (load_signing_key(settings.state / "signing.key").public_key,)
@@ -101,7 +101,7 @@ def test_output_leads_to_restore_after_machine_is_lost_but_for_key(
     asked = other.type(f"quorate init {other.node} --store {store}", exit_code=2)
     asked = other.type(asked.next.replace("FILE", "from-safe.key").replace(" --trust SIGNER", ""), exit_code=2)
     written = other.type(asked.next, exit_code=3)
-    assert load_settings(other.cli.config).cluster("prod").backup.retention is None
+    assert load_settings(other.cli.config).get_cluster("prod").backup.retention is None
     other.type(written.next)
     assert restore(other, written.next.rpartition(": ")[2]) == backup
     assert digest(other.lab).sha256 == before.sha256
@@ -127,7 +127,7 @@ def test_init_on_emptied_cluster_asks_on_terminal_and_displaces_no_backup(
     ]
     code, screen = run_on_terminal(["init", other.node], answers, other.home, other.environment | other.aws_variables)
     assert (code, "your key file names this signer" in screen) == (3, True), screen
-    assert load_settings(other.cli.config).cluster("prod").backup.schedule is None
+    assert load_settings(other.cli.config).get_cluster("prod").backup.schedule is None
     other.type("quorate up --detach")
     assert [each["snapshot"] for each in other.cli.json("snapshots", "ls", "prod")["snapshots"]] == [backup]
     refused = other.type(screen.strip().rpartition(": ")[2] + " --confirm prod", exit_code=4)

@@ -71,7 +71,7 @@ def test_init_follows_proxy_jump_with_two_hops_and_aliases_of_other_members(mach
     hosts = f"Host outer\n  HostName {third}\nHost inner\n  HostName {second}\n"
     hosts += f"Host cp1\n  HostName {first}\nHost cp2\n  HostName {second}\nHost cp?\n  ProxyJump outer,inner\n"
     init_through_config(machine, "cp1", hosts)
-    cluster = load_settings(machine.cli.config).cluster("main")
+    cluster = load_settings(machine.cli.config).get_cluster("main")
     assert [hop.host_name for hop in cluster.ssh.hops] == [third, second]
     assert [(each.host, each.ssh) for each in cluster.members] == [(first, None), (second, None), (third, None)]
 
@@ -85,6 +85,6 @@ def test_init_follows_proxy_command_that_knows_only_names_of_members(machine: Ne
         pins.write_text(pins.read_text().replace(f"{node.address} ", f"{node.name} "))
     hosts = f"Host {machine.lab.name}-*\n  ProxyCommand {sys.executable} {relay} %h %p\n"
     init_through_config(machine, nodes[0].name, hosts)
-    machines = list_machines("main", load_settings(machine.cli.config).cluster("main"))
+    machines = list_machines("main", load_settings(machine.cli.config).get_cluster("main"))
     assert [each.address for each in machines] == [node.name for node in nodes]
     assert all(str(relay) in (each.ssh.proxy_command or "") for each in machines)

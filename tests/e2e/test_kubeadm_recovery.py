@@ -140,7 +140,7 @@ def test_printed_command_puts_back_manifest_moved_aside(
 
 def test_printed_command_reads_log_of_static_pod(kubeadm: QuorateCli) -> None:
     """A pipe, all of which has to run as root."""
-    cluster = load_settings(kubeadm.config).cluster(kubeadm.cluster)
+    cluster = load_settings(kubeadm.config).get_cluster(kubeadm.cluster)
     typed = type_command(
         kubeadm,
         f"{format_root_shell(cluster, cluster.members[0].name)} {get_etcd_process(cluster).format_log_command()}",

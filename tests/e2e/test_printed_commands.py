@@ -25,7 +25,7 @@ def finding(quorate: QuorateCli, id_: str) -> dict[str, str]:
 
 @pytest.mark.long
 def test_printed_pipe_runs_as_root_on_node(bare: QuorateCli) -> None:
-    settings = load_settings(bare.config).cluster(bare.cluster)
+    settings = load_settings(bare.config).get_cluster(bare.cluster)
     node = build_node(bare.cluster, settings, settings.members[0])
     assert typed(bare, f"{format_ssh_command(node)} id -un").strip() == "quorate"
     assert typed(bare, f"{format_root_ssh(node)} {quote_script('id -un | tr a-z A-Z; id -u')}").split() == [

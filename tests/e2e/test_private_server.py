@@ -41,7 +41,7 @@ def known(product: QuorateCli, operation: str) -> bool:
 
 
 def server(product: QuorateCli) -> temporal_server.TemporalServer:
-    found = temporal_server.read_known_server(product.state)
+    found = temporal_server.read_last_server(product.state)
     assert found is not None
     return found
 

@@ -54,7 +54,7 @@ def watch_for_an_hour(quorate: QuorateCli, **policy: str) -> RemedyWatch:
         )
         for ago_s in (3600, 1800, 0):
             watch.now = lambda ago_s=ago_s: time.time() - ago_s
-            watch.look()
+            watch.survey_if_due()
     finally:
         wiring.hosts.close()
         loop.close()
@@ -63,11 +63,11 @@ def watch_for_an_hour(quorate: QuorateCli, **policy: str) -> RemedyWatch:
 
 def assert_mended(quorate: QuorateCli, fault: str, outcome: str, **policy: str) -> None:
     watch = watch_for_an_hour(quorate, **policy)
-    assert len(watch.started) == 1, watch.notices
-    work.assert_whole(quorate, quorate.json("watch", watch.started[0].operation), outcome)
-    assert {each["actor"] for each in quorate.trail(watch.started[0].operation) if each["event"] == "intent"} == {
-        f"remedy:{fault}"
-    }
+    assert len(watch.start_notices) == 1, watch.notices
+    work.assert_whole(quorate, quorate.json("watch", watch.start_notices[0].operation), outcome)
+    assert {
+        each["actor"] for each in quorate.trail(watch.start_notices[0].operation) if each["event"] == "intent"
+    } == {f"remedy:{fault}"}
 
 
 def test_daemon_starts_a_failed_member_once_and_then_only_proposes(mended: QuorateCli) -> None:
@@ -114,7 +114,7 @@ def test_node_that_only_the_daemon_cannot_reach_is_left_alone(mended: QuorateCli
     node, chain = mended.lab.nodes[1], "add chain inet test in { type filter hook input priority 0; }"
     on_node(mended, node, f"nft 'add table inet test; {chain}; add rule inet test in tcp dport {{ 22, 2379 }} drop'")
     try:
-        assert watch_for_an_hour(mended).started == ()
+        assert watch_for_an_hour(mended).start_notices == ()
     finally:
         on_node(mended, node, "nft delete table inet test")
 
@@ -168,7 +168,7 @@ def test_much_free_space_is_released_only_in_the_window(roomy: QuorateCli) -> No
         etcd.compact(etcd.linearizable_revision())
         wait_until(lambda: bool(etcd.put("counted", b"")) and is_fragmented(etcd.look()), poll_s=1)
         outside = watch_for_an_hour(roomy, window=format_window(3, 5))
-        assert outside.started == ()
+        assert outside.start_notices == ()
         assert "remedies.window" in outside.notices[0].why
         assert_mended(roomy, "fragmented", "maintained", window=format_window(-2, 2))
         assert etcd.look().db_bytes < FRAGMENTED_BYTES_MIN // 10

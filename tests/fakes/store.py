@@ -52,7 +52,7 @@ class MemoryStore:
             if key.startswith(prefix) and not (skip and key.startswith(skip))
         )
 
-    def unfinished(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         return tuple(
             IncompleteUpload(key, key, self.began) for key in sorted(self.half_done) if key.startswith(prefix)
         )
@@ -71,13 +71,13 @@ class MemoryStore:
             raise Missing(f"lock {key}: the object does not exist")
         self.under_lock[key] = until
 
-    def locked(self, key: str) -> str:
+    def describe_lock(self, key: str) -> str:
         if key not in self.objects:
             raise Missing(f"lock of {key}: the object does not exist")
         until = self.under_lock.get(key)
         return f"locked until {until:%Y-%m-%d %H:%M}Z" if until else ""
 
-    def hidden(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+    def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
         found = (key for key in self.hiding if key.startswith(prefix) and not (skip and key.startswith(skip)))
         return tuple(sorted(found))
 

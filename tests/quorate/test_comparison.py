@@ -147,7 +147,7 @@ def test_announcement_covers_only_its_node_and_nothing_worse_than_its_value(
 
 def test_announced_loss_is_in_the_plan_with_both_values_and_keeps_the_digest() -> None:
     loss = Announcement(Kind.QUOTA, "a", "etcd.service", "2", "a: quota etcd.service changes from 8 to 2")
-    announcing = plan().announce([loss])
+    announcing = plan().with_announcements([loss])
     assert announcing.losses == ("a: quota etcd.service changes from 8 to 2",)
     assert announcing.chosen.digest() == plan().chosen.digest()
     assert judge(QUOTA, replace(QUOTA, value="2"), *list_announcements(announcing)) is Verdict.FINE

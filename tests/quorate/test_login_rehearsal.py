@@ -97,10 +97,10 @@ def test_login_rehearsal_runs_on_copy_of_staged_data() -> None:
     whole = plan_with_authentication()
     (task,) = whole.build_step_inputs(REHEARSAL_STEPS[0], 4, "ann")
     assert isinstance(task, NodeStepInput)
-    replay = task.replay
-    assert replay.scratch.source == f"{task.data.staged}/member"
+    replay = task.data_replay
+    assert replay.scratch.source == f"{task.data_dir.staged}/member"
     assert f"--data-dir={replay.copy}" in replay.scratch.argv(task.operation)
-    assert not replay.copy.startswith(task.data.staged)
+    assert not replay.copy.startswith(task.data_dir.staged)
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_login_rehearsal_works_while_member_runs() -> None:
     scratch = TemporaryEtcd("etcd.service", "/usr/bin/etcd", "a", "etcd", LIVE, member=f"{LIVE}.quorate-op-g1/member")
     (task,) = plan_with_authentication().build_step_inputs(REHEARSAL_STEPS[0], 4, "ann")
     assert isinstance(task, NodeStepInput)
-    assert replace(task.replay, scratch=scratch).start(NodeState(units=RESTORABLE_NODE.units), 0)
+    assert replace(task.data_replay, scratch=scratch).start(NodeState(units=RESTORABLE_NODE.units), 0)
 
 
 @pytest.mark.parametrize(("gib", "timeout_s"), [(1, 900), (20, 6000)])

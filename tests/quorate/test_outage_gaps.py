@@ -15,7 +15,7 @@ def test_outage_gap_lasts_from_first_failure_to_next_success() -> None:
     probed = log.probed(110.0)
     assert probed.gaps == (OutageGap("etcd", "write", 101.0, 103.2, "no leader"),)
     assert probed.tries == (ProbeTries("etcd", "write", 4, 2, 0.2),)
-    assert probed.longest_s("etcd", "write") == 103.2 - 101.0
+    assert probed.compute_longest_outage_s("etcd", "write") == 103.2 - 101.0
 
 
 def test_slow_successful_probe_counts_as_outage_gap() -> None:
@@ -29,8 +29,8 @@ def test_open_outage_gap_lasts_until_end_of_probe() -> None:
     log.tried(WRITE, 101.0, 102.0, "away")
     probed = log.probed(108.0)
     assert probed.gaps[0].until is None
-    assert probed.longest_s("etcd", "write") == 7.0
-    assert probed.back(100.0, "etcd", "write") is None
+    assert probed.compute_longest_outage_s("etcd", "write") == 7.0
+    assert probed.find_recovery_time(100.0, "etcd", "write") is None
 
 
 def test_service_is_back_after_last_outage_gap() -> None:
@@ -38,9 +38,9 @@ def test_service_is_back_after_last_outage_gap() -> None:
     for since, why in ((101.0, "a"), (102.0, ""), (103.0, "b"), (104.0, "")):
         log.tried(WRITE, since, since + 0.1, why)
     probed = log.probed(110.0)
-    assert probed.back(100.0, "etcd", "write") == 104.1
-    assert probed.back(105.0, "etcd", "write") == 105.0
-    assert probed.back(100.0, "apiserver", "write") is None
+    assert probed.find_recovery_time(100.0, "etcd", "write") == 104.1
+    assert probed.find_recovery_time(105.0, "etcd", "write") == 105.0
+    assert probed.find_recovery_time(100.0, "apiserver", "write") is None
 
 
 def test_lost_acknowledged_writes_are_reported_once() -> None:

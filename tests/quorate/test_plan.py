@@ -146,13 +146,13 @@ class TestDataDirectories:
         paths = {LIVE: link, DISK: path("store:disk", "700")}
         lies = share_of(tmp_path, directories={LIVE: DirectoryState(DISK)}, paths=paths)
         assert (lies.owner, lies.mode) == ("store:disk", "700")
-        assert lies.data("op").kept == f"{DISK}.before-op"
+        assert lies.get_data_dir("op").kept == f"{DISK}.before-op"
 
     def test_mounted_data_directory_is_swapped_at_member_level(self, tmp_path: Path) -> None:
         paths = {LIVE: path("root:root", "755"), f"{LIVE}/member": path("store:disk", "750")}
         lies = share_of(tmp_path, directories={LIVE: DirectoryState(LIVE, mounted=True)}, paths=paths)
         assert (lies.owner, lies.mode) == ("store:disk", "750")
-        assert lies.data("op").staged == f"{LIVE}/member.quorate-op-g1"
+        assert lies.get_data_dir("op").staged == f"{LIVE}/member.quorate-op-g1"
 
     def test_linked_wal_directory_is_resolved(self, tmp_path: Path) -> None:
         settings = restore_request(tmp_path).settings
@@ -166,7 +166,7 @@ class TestDataDirectories:
         asked = restore_request(tmp_path, settings=settings.model_copy(update={"etcd": etcd}))
         share = plan_restore(asked, replace(CLUSTER_DOWN, nodes=dict.fromkeys("abc", lies))).chosen.shares[0]
         assert (share.wal_dir, share.wal_owner, share.wal_mode) == ("/fast/log", "etcd:etcd", "750")
-        assert [each.live for each in share.data("op").swapped] == ["/fast/log", LIVE]
+        assert [each.live for each in share.get_data_dir("op").swapped] == ["/fast/log", LIVE]
 
     def test_empty_mount_point_determines_owner(self, tmp_path: Path) -> None:
         paths = {LIVE: path("store:disk", "755")}
@@ -237,7 +237,7 @@ class TestToolWithoutRevisionBump:
         whole = replace(small_plan(), mark=passed, chosen=replace(small_plan().chosen, bump=bumped))
         (task,) = whole.build_step_inputs(step, 1, "ann")
         assert isinstance(task, ClusterStepInput)
-        assert task.floor == floor
+        assert task.lowest_revision == floor
         assert find_wrong_revision(floor, floor) == ""
         assert find_wrong_revision(floor, floor - 1)
 

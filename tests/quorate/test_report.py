@@ -187,7 +187,7 @@ class TestFigures:
     def test_drill_report_judgement_follows_drill_verdict(self, verdict: DrillVerdict) -> None:
         passed = {Judgement.PASSED, Judgement.FINDINGS}
         assert (report_of_drill(drill_result(verdict)).verdict.judgement in passed) == (
-            get_runbook("drill").ending(verdict).exit_code in {0, 3}
+            get_runbook("drill").get_ending(verdict).exit_code in {0, 3}
         )
 
     @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from quorate.runbooks.adopt import PLAN_FILE
 from tests.support.compatibility import missing_fields
 from tests.support.released import HOMES, SAMPLES, VERSIONS, sample, unpack_home
 from tests.worker.test_cli import Capture
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 
@@ -46,7 +46,7 @@ class Left:
     home: Path
 
     def ask(self, capsys: Capture, *words: str) -> tuple[int, Any]:
-        code = answer(["--config", str(self.home / "quorate.yaml"), *words, "-o", "json"])
+        code = run_command_line(["--config", str(self.home / "quorate.yaml"), *words, "-o", "json"])
         return code, json.loads(capsys.readouterr().out)
 
 
@@ -73,7 +73,7 @@ def test_every_operation_on_record_is_shown_and_its_audit_trail_is_whole(left: L
     operations = sorted(path.name for path in (left.home / "state/operations").iterdir())
     assert len(operations) > 7
     for operation in operations:
-        assert answer(["--config", str(left.home / "quorate.yaml"), "operations", "show", operation]) == 0
+        assert run_command_line(["--config", str(left.home / "quorate.yaml"), "operations", "show", operation]) == 0
         assert "internal error" not in capsys.readouterr().err
         assert left.ask(capsys, "audit", "verify", operation)[0] == 0
         plan = left.home / "state/operations" / operation / PLAN_FILE
@@ -86,14 +86,14 @@ def test_every_report_can_be_made_and_the_sealed_ones_are_sound(left: Left, caps
     for form in ("html", "md", "json"):
         assert left.ask(capsys, "report", "verify", str(left.home / f"report.{form}"))[1]["vouched"] == "own"
     for outcome in sorted((left.home / "state/operations").glob("*/outcome.json")):
-        assert answer([*config, "report", outcome.parent.name, "-f", "md"]) == 0, outcome.parent.name
+        assert run_command_line([*config, "report", outcome.parent.name, "-f", "md"]) == 0, outcome.parent.name
         assert capsys.readouterr().out.startswith("# ")
 
 
 def test_every_manifest_and_mark_is_believed_and_every_snapshot_sound(left: Left, capsys: Capture) -> None:
     """With the age key of then; so is its bundle."""
     wiring = Wiring(load_settings(left.home / "quorate.yaml"), chain="cli")
-    found = load_backup_index(wiring.stores.at(wiring.settings.store(left.cluster)), left.cluster)
+    found = load_backup_index(wiring.stores.at(wiring.settings.get_store(left.cluster)), left.cluster)
     assert (len(found.manifests) > 1, found.damaged, dict(found.strays)) == (True, {}, {})
     assert any(found.standing(each).verified for each in found.manifests) == (left.cluster == "alone")
     assert any(each.bundle for each in found.manifests) == (left.cluster == "prod")

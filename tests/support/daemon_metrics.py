@@ -103,7 +103,15 @@ class MonitoredCluster:
     def schedules(self) -> dict[str, tuple[WantedSchedule | None, ScheduleStatus | None]]:
         """As a server would have them that has missed three runs."""
         there = ScheduleStatus(
-            "", "", "", paused=False, note="", next=BACKUP_TIME.timestamp(), missed=3, skipped=0, running=False
+            "",
+            "",
+            "",
+            is_paused=False,
+            note="",
+            next_run_at=BACKUP_TIME.timestamp(),
+            missed_count=3,
+            skipped_count=0,
+            is_running=False,
         )
         return {id_: (want, there) for id_, want in list_wanted_schedules(self.settings).items()}
 

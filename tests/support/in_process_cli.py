@@ -10,7 +10,7 @@ from quorate.audit import GENESIS_HASH, canonical_json, chain_record
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest
 from tests.support.demo_cluster import INVENTORY, SNAPSHOT_BYTES
 from tests.support.manifests import manifest
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 
 Capture = pytest.CaptureFixture[str]
 
@@ -26,7 +26,7 @@ class InProcessCli:
         (root / "state").mkdir()
 
     def __call__(self, *words: str) -> tuple[int, str, str]:
-        code = answer(["--config", str(self.config), *words])
+        code = run_command_line(["--config", str(self.config), *words])
         output = self.capture.readouterr()
         assert "Traceback" not in output.out + output.err
         assert "internal error" not in output.out + output.err

@@ -49,7 +49,7 @@ def build_wiring(fakes: OperationsOnFakes, address: str) -> Wiring:
         "temporal": demo.temporal.model_copy(update={"address": address}),
     }
     wiring = Wiring(Settings(fakes.root / "quorate.yaml", demo.model_copy(update=changes)), chain=CLI_CHAIN)
-    wiring.planning = PlanningOnFakes(fakes)
+    wiring.plan_activities = PlanningOnFakes(fakes)
     return wiring
 
 

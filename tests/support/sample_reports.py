@@ -196,7 +196,7 @@ def keep_record(config: Path, operation: str) -> None:
     found = collect_report_input(wiring, record)
     assert found.provenance.manifest, found.provenance.why_not
     home = GOLDEN / operation
-    shutil.copytree(record.where, home, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.zst*"))
+    shutil.copytree(record.location, home, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.zst*"))
     (home / "manifest.json").write_bytes(found.provenance.manifest.encode())
     beside = {
         "signature": found.provenance.signature,

@@ -87,7 +87,11 @@ async def test_approval_with_listed_key_is_accepted_and_recorded(keyed: RestoreO
     async with keyed.worker():
         handle = await keyed.begin()
         awaiting = await wait_for_approval_request(handle)
-        assert (awaiting.approved_by, awaiting.asked, awaiting.signers) == (("ann",), ("bob",), keyed.signers)
+        assert (awaiting.approved_by, awaiting.remaining_approvers, awaiting.signers) == (
+            ("ann",),
+            ("bob",),
+            keyed.signers,
+        )
         approval = await by(keyed, "bob", handle)
         answer = await approve(handle, approval)
         result = await handle.result()

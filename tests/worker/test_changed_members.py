@@ -24,7 +24,7 @@ def here(tmp_path: Path) -> CliContext:
     inventory = {"state_dir": str(tmp_path / "state"), "stores": {"here": {"directory": str(tmp_path)}}}
     path = tmp_path / "quorate.yaml"
     path.write_text(yaml.safe_dump(inventory | {"apiVersion": "quorate/v1", "clusters": {"demo": cluster}}))
-    home = CliContext(path).settings().operations / "scale-1"
+    home = CliContext(path).open_settings().operations / "scale-1"
     home.mkdir(parents=True)
     plan = plan_scale(MembershipContext(request(settings(), remove=("b", "c")), observe(), {}))
     (home / "plan.json").write_bytes(get_type_adapter(Plan).dump_json(plan))
@@ -34,8 +34,8 @@ def here(tmp_path: Path) -> CliContext:
 def watch(here: CliContext, outcome: str = "scaled") -> tuple[str, str]:
     """Return the members that the inventory has afterwards, and the next command."""
     ended = OperationResult("scale-1", outcome, "", 0, steps=(StepRecord("release", "a", "done", time.time(), 1.0),))
-    following = complete_member_change(ended, here.read()).next
-    return "".join(each.name for each in here.read().cluster("demo").members), following
+    following = complete_member_change(ended, here.read_settings()).next
+    return "".join(each.name for each in here.read_settings().get_cluster("demo").members), following
 
 
 def test_watch_deletes_removed_members_keeps_the_former_file_and_advises_no_restart(here: CliContext) -> None:
@@ -55,5 +55,5 @@ def test_inventory_that_was_edited_after_the_operation_stays(here: CliContext) -
 
 
 def test_members_that_a_later_operation_may_have_added_again_stay(here: CliContext) -> None:
-    (here.read().operations / "scale-2").mkdir()
+    (here.read_settings().operations / "scale-2").mkdir()
     assert watch(here) == ("abc", "")

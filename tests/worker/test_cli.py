@@ -29,7 +29,7 @@ from tests.support.demo_plans import plan, replacement_plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.signing import SIGNING_KEY
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.cli.plan import REPLACEMENT_FIELDS, RESTORE_FIELDS
 from worker.runtime.operations_client import OperationRun
 from worker.service.inputs import make_operation_id
@@ -105,7 +105,7 @@ class TestUsage:
         assert (code, output["error"]["kind"]) == (2, "bad-input")
 
     def test_missing_config_exits_2(self, capsys: Capture) -> None:
-        assert answer(["--config", "/nosuch/quorate.yaml", "inspect", "demo"]) == 2
+        assert run_command_line(["--config", "/nosuch/quorate.yaml", "inspect", "demo"]) == 2
         assert "/nosuch/quorate.yaml" in capsys.readouterr().err
 
     def test_every_command_reports_all_config_mistakes(self, cli: InProcessCli) -> None:
@@ -339,9 +339,9 @@ class TestCommandsWithoutDaemon:
         write_mark(DirectoryStore(cli.root / "store"), mark, SIGNING_KEY)
         for words in (("snapshots", "ls"), ("snapshots", "show", kept)):
             assert "restored 3 h 0 min ago" in cli(*words)[1]
-        (answer,) = cli.json()[1]["clusters"]
-        assert answer["restore_proof"]["age_s"] // 60 == 180
-        assert answer["restore_proof"]["objective_s"] == 2 * 86400
+        (run_command_line,) = cli.json()[1]["clusters"]
+        assert run_command_line["restore_proof"]["age_s"] // 60 == 180
+        assert run_command_line["restore_proof"]["objective_s"] == 2 * 86400
 
     def test_hosts_commands_include_sandbox(self, cli: InProcessCli) -> None:
         code, output = cli.with_sandbox().json("hosts", "ls", "demo")
@@ -534,7 +534,7 @@ class TestConfig:
 def test_help_imports_no_heavy_library() -> None:
     heavy = ("temporalio", "botocore", "grpc", "paramiko", "rich", "pydantic", "yaml", "cryptography")
     program = (
-        "import sys; from worker.__main__ import answer; code = answer(['--help']);"
+        "import sys; from worker.__main__ import run_command_line; code = run_command_line(['--help']);"
         f" found = [name for name in {heavy} if name in sys.modules];"
         " sys.exit(f'imported {found}' if found else code)"
     )
@@ -548,10 +548,10 @@ def test_internal_error_prints_traceback_only_on_demand(
 ) -> None:
     monkeypatch.setattr("worker.inventory_file.load_settings", lambda _: 1 / 0)
     words = ["--config", str(cli.config), "inspect", "demo"]
-    assert answer(words) == 1
+    assert run_command_line(words) == 1
     assert "Traceback" not in capsys.readouterr().err
     monkeypatch.setenv("QUORATE_DEBUG", "1")
-    assert answer(words) == 1
+    assert run_command_line(words) == 1
     assert "Traceback" in capsys.readouterr().err
 
 
@@ -580,7 +580,7 @@ def test_backup_command_loads_plan_modules_only_after_start(cli: InProcessCli) -
     words = ["--config", str(cli.config), "backup", "demo"]
     late = "{'quorate.runbooks.backup', 'quorate.engine.operation', 'quorate.engine.plan'}"
     program = (
-        "import sys; from worker.__main__ import answer; code = answer(" + repr(words) + ");"
+        "import sys; from worker.__main__ import run_command_line; code = run_command_line(" + repr(words) + ");"
         f" print(code, 'worker.runtime.operations_client' in sys.modules, {late} & set(sys.modules))"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
@@ -608,7 +608,8 @@ class TestLocalCatalogue:
         words = ["--config", str(cli.config), "snapshots", "ls"]
         heavy = "{'botocore', 'grpc', 'paramiko', 'temporalio', 'worker.runtime.wiring'}"
         program = (
-            f"import sys; from worker.__main__ import answer; answer({words}); print({heavy} & set(sys.modules))"
+            f"import sys; from worker.__main__ import run_command_line; run_command_line({words});"
+            f" print({heavy} & set(sys.modules))"
         )
         done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
         assert done.stdout.splitlines()[-1] == "set()"

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.errors import Detached
 from tests.support.in_process_cli import Capture, InProcessCli
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.cli.common.confirmation import ask_for_name
 
 pytestmark = pytest.mark.slow
@@ -65,15 +65,15 @@ def test_output_option_is_accepted_before_and_after_command(cli: InProcessCli, w
 
 
 def test_version_option_prints_version(capsys: Capture) -> None:
-    assert answer(["--version"]) == 0
+    assert run_command_line(["--version"]) == 0
     assert capsys.readouterr().out.startswith("quorate 0.")
 
 
 @pytest.mark.parametrize("words", [(), ("restore",), ("report",), ("snapshots", "ls")], ids=" ".join)
 def test_short_help_option_works_for_every_command(capsys: Capture, words: tuple[str, ...]) -> None:
-    assert answer([*words, "-h"]) == 0
+    assert run_command_line([*words, "-h"]) == 0
     short: Any = capsys.readouterr().out
-    assert answer([*words, "--help"]) == 0
+    assert run_command_line([*words, "--help"]) == 0
     assert short == capsys.readouterr().out
 
 
@@ -110,7 +110,7 @@ def test_verify_all_option_needs_a_cluster(cli: InProcessCli) -> None:
 
 
 def test_missing_subcommand_prints_help(capsys: Capture) -> None:
-    code = answer(["snapshots"])
+    code = run_command_line(["snapshots"])
     output = capsys.readouterr().err
     assert (code, output.startswith("Usage: quorate snapshots"), "error" in output) == (2, True, False)
 

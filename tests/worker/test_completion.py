@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 
 pytestmark = pytest.mark.slow
 
@@ -24,7 +24,7 @@ def offered(cli: InProcessCli, capsys: Capture, monkeypatch: pytest.MonkeyPatch,
     monkeypatch.setenv("COMP_WORDS", " ".join(typed))
     monkeypatch.setenv("COMP_CWORD", str(len(typed) - 1))
     with pytest.raises(SystemExit):
-        answer([])
+        run_command_line([])
     return capsys.readouterr().out.split()
 
 

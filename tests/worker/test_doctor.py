@@ -119,7 +119,7 @@ def test_doctor_shows_protections_that_are_off_without_failing(tmp_path: Path) -
     (tmp_path / "store").mkdir()
     settings = Settings(tmp_path / "quorate.yaml", inventory(tmp_path))
     wiring = Wiring(settings, "cli")
-    found = {each.id: each.state for each in check_backups(wiring, "demo", settings.cluster("demo"))}
+    found = {each.id: each.state for each in check_backups(wiring, "demo", settings.get_cluster("demo"))}
     assert found == {"store": "OK", "lock": "NOTE", "encryption": "WARN", "signing": "NOTE"}
-    trusting = settings.cluster("demo").model_copy(update={"trust": (wiring.signing.public_key,)})
+    trusting = settings.get_cluster("demo").model_copy(update={"trust": (wiring.signing_key.public_key,)})
     assert [each.state for each in check_backups(wiring, "demo", trusting)][-1] == "OK"

@@ -38,7 +38,7 @@ class Installation:
 
     def check(self) -> dict[str, DoctorCheck]:
         settings = Settings(self.path, parse_inventory(yaml.safe_dump(self.document), "quorate.yaml"))
-        keys = check_backups(Wiring(settings, "cli"), "demo", settings.cluster("demo"))
+        keys = check_backups(Wiring(settings, "cli"), "demo", settings.get_cluster("demo"))
         return {each.id: each for each in (*keys, *asyncio.run(check_protection(settings, "demo")))}
 
     def paste(self, lines: Iterable[InventoryLine]) -> None:

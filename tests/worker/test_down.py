@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.demo_cluster import INVENTORY
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.inventory_file import Settings, load_settings
 from worker.runtime import daemon_status, temporal_server
 
@@ -58,7 +58,7 @@ def daemon(settings: Settings, request: pytest.FixtureRequest) -> Iterator["subp
 
 
 def down(settings: Settings) -> int:
-    return answer(["--config", str(settings.path), "down"])
+    return run_command_line(["--config", str(settings.path), "down"])
 
 
 @pytest.mark.parametrize("daemon", [["SIGTERM"], ["SIGTERM", "SIGHUP"]], indirect=True)

@@ -11,7 +11,7 @@ from quorate.engine.recovery_times import Check, DrillVerdict
 from quorate.errors import Refusal
 from quorate.runbooks.drill import DrillResult
 from tests.support.demo_cluster import INVENTORY
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.cli.common.context import CliContext
 from worker.service.record_lookup import record_outcome
 
@@ -33,7 +33,7 @@ class Quorate:
         self.config.write_text(INVENTORY.format(state=root / "state", store=root / "store"))
 
     def __call__(self, *words: str) -> tuple[int, str]:
-        code = answer(["--config", str(self.config), *words])
+        code = run_command_line(["--config", str(self.config), *words])
         output = self.capture.readouterr()
         return code, output.out + output.err
 
@@ -95,7 +95,7 @@ class TestOperationsOfCommands:
 
     def test_failed_extract_shows_its_error(self, quorate: Quorate) -> None:
         (quorate.root / "state" / "operations" / self.EXTRACT).mkdir(parents=True)
-        wiring = CliContext(quorate.config).wiring()
+        wiring = CliContext(quorate.config).build_wiring()
         with pytest.raises(Refusal), record_outcome(wiring, self.EXTRACT, "extracted", {"cluster": "demo"}):
             raise Refusal("the sandbox has no etcd")
         assert "the sandbox has no etcd" in quorate("operations", "show", self.EXTRACT)[1]

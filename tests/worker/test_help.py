@@ -12,7 +12,7 @@ import typer
 
 from tests.support.documented_commands import root
 from tests.support.in_process_cli import Capture, InProcessCli
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.cli.views.help_examples import EXAMPLES, GROUPS
 from worker.cli.views.help_screen import describe_parameter, get_first_sentence, wrap_command
 
@@ -44,7 +44,7 @@ def render_screen(path: str) -> str:
 
 
 def test_main_help_lists_commands_in_five_groups(capsys: Capture) -> None:
-    assert answer(["--help"]) == 0
+    assert run_command_line(["--help"]) == 0
     headings = re.findall(r"^(\w[\w ]*):$", capsys.readouterr().out, re.MULTILINE)
     groups = ["Every day", "In an incident", "Steer an operation", "Change a cluster", "Set up"]
     assert headings == [*groups, "Examples", "Options"]
@@ -99,9 +99,9 @@ def test_every_screen_fits_80_columns_without_a_cut(monkeypatch: pytest.MonkeyPa
 
 @pytest.mark.parametrize("words", [(), ("restore",), ("snapshots",), ("snapshots", "ls")], ids=" ".join)
 def test_help_command_prints_the_same_as_help_option(capsys: Capture, words: tuple[str, ...]) -> None:
-    assert answer(["help", *words]) == 0
+    assert run_command_line(["help", *words]) == 0
     printed = capsys.readouterr().out
-    assert answer([*words, "--help"]) == 0
+    assert run_command_line([*words, "--help"]) == 0
     assert (printed, "Examples:\n" in printed) == (capsys.readouterr().out, True)
 
 
@@ -110,15 +110,15 @@ def test_help_command_prints_the_same_as_help_option(capsys: Capture, words: tup
     [("restor", "restore"), ("snapshots verfy", "snapshots verify"), ("restore prod", "restore")],
 )
 def test_help_for_unknown_command_leads_to_the_nearest_one(capsys: Capture, words: str, following: str) -> None:
-    assert answer(["help", *words.split()]) == 2
+    assert run_command_line(["help", *words.split()]) == 2
     assert capsys.readouterr().err.endswith(f"next: quorate help {following}\n")
 
 
 def test_version_command_prints_text_and_json(capsys: Capture) -> None:
-    assert answer(["--version"]) == 0
+    assert run_command_line(["--version"]) == 0
     text = capsys.readouterr().out
-    assert (answer(["version"]), capsys.readouterr().out) == (0, text)
-    assert answer(["version", "-o", "json"]) == 0
+    assert (run_command_line(["version"]), capsys.readouterr().out) == (0, text)
+    assert run_command_line(["version", "-o", "json"]) == 0
     assert text.startswith(f"quorate {json.loads(capsys.readouterr().out)['version']}")
 
 
@@ -136,5 +136,5 @@ def test_directory_without_inventory_leads_to_init(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("QUORATE_CONFIG", raising=False)
-    assert answer([]) == 2
+    assert run_command_line([]) == 2
     assert "\nnext: quorate init USER@HOST --store " in capsys.readouterr().err

@@ -20,7 +20,7 @@ from quorate.runbooks.restore import describe_backup_losses
 from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import print_result
 from worker.cli.common.output import OutputForm
@@ -119,5 +119,5 @@ def test_hashes_name_their_compaction_in_words() -> None:
 
 @pytest.mark.parametrize("outcome", BACKUP_OUTCOMES)
 def test_every_outcome_of_a_backup_leads_to_a_page(capsys: pytest.CaptureFixture[str], outcome: str) -> None:
-    assert answer(["page", outcome]) == 0
+    assert run_command_line(["page", outcome]) == 0
     assert outcome in capsys.readouterr().out

@@ -16,7 +16,7 @@ from tests.fakes.sshd import Sshd, sshd
 from tests.support.demo_cluster import SSH
 from tests.support.in_process_cli import Capture
 from tests.support.visited_nodes import visited_node
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.discovery import InitOptions, build_draft_input, format_content
 from worker.service.setup.files import create_file
@@ -42,7 +42,7 @@ class Init:
         (home / "id").write_text("x")
 
     def __call__(self, *words: str, where: str = "kim@127.0.0.1") -> tuple[int, str, str]:
-        code = answer(
+        code = run_command_line(
             ["init", where, "--identity", str(self.home / "id"), "--out", str(self.home / "quorate.yaml"), *words]
         )
         output = self.capture.readouterr()
@@ -203,5 +203,5 @@ def test_next_command_of_init_is_complete(init: Init, machine: Sshd) -> None:
     _, _, err = init(*typed)
     words = shlex.split(err.rpartition("next: ")[2], comments=True)
     assert set(typed) | {"kim@127.0.0.1", "--identity", str(init.home / "id"), "--out"} <= set(words)
-    assert answer(words[1:]) == 6, "its key is confirmed, and it lets nobody in"
+    assert run_command_line(words[1:]) == 6, "its key is confirmed, and it lets nobody in"
     assert machine.logins

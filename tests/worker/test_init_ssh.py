@@ -9,7 +9,7 @@ import pytest
 from quorate.remote.ssh_destination import SshDestination
 from tests.fakes.sshd import sshd
 from tests.support.in_process_cli import Capture
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.service.setup.destinations import Destinations, SshFlags, choose_inventory_host
 
 pytestmark = pytest.mark.slow
@@ -61,7 +61,9 @@ def test_default_of_port_flag_does_not_override_the_port_of_an_alias(flags: SshF
             f"Host here\n  HostName 127.0.0.1\n  Port {machine.port}\n" + CONFIG.format(home=tmp_path)
         )
         (tmp_path / "user_hosts").write_text(f"[127.0.0.1]:{machine.port} {key.get_name()} {key.get_base64()}\n")
-        answer(["init", "here", "--ssh-config", str(flags.config_file), "--out", str(tmp_path / "quorate.yaml")])
+        run_command_line(
+            ["init", "here", "--ssh-config", str(flags.config_file), "--out", str(tmp_path / "quorate.yaml")]
+        )
     assert machine.logins
 
 
@@ -110,7 +112,7 @@ def test_host_key_needs_no_question_only_if_user_has_pinned_it(
         line = f"[127.0.0.1]:{machine.port} {known.get_name()} {known.get_base64()}\n"
         (tmp_path / "user_hosts").write_text(marker + line)
         words = ["--ssh-config", str(flags.config_file), "--out", str(tmp_path / "quorate.yaml")]
-        code = answer(["init", f"127.0.0.1:{machine.port}", *words])
+        code = run_command_line(["init", f"127.0.0.1:{machine.port}", *words])
     pins, message = tmp_path / "known_hosts", capsys.readouterr().err
     assert (code, pins.exists() and pins.read_text()) == ((6, line) if is_pinned else (2, False))
     assert ("has another host key" in message, bool(machine.logins)) == (not is_pinned, is_pinned)

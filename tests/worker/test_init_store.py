@@ -19,7 +19,7 @@ from tests.support.in_process_cli import Capture
 from tests.support.manifests import STORED_BYTES, prod_manifest
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
 from tests.support.terminal_session import run_on_terminal
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.cli.common.init_questions import TerminalDialog
 from worker.service.setup.files import replace_inventory, write_secret_files
 from worker.service.setup.findings import describe_newer_backups
@@ -116,7 +116,7 @@ def list_files(home: Path) -> dict[Path, bytes]:
 def test_init_that_fails_writes_nothing(
     home: Path, capsys: Capture, words: tuple[str, ...], code: int, message: str
 ) -> None:
-    assert answer([*INIT, *words]) == code
+    assert run_command_line([*INIT, *words]) == code
     assert message in capsys.readouterr().err
     assert [path.name for path in home.iterdir()] == ["id"]
 
@@ -133,17 +133,17 @@ def test_init_that_fails_writes_nothing(
 def test_add_refuses_before_it_asks_a_node(home: Path, capsys: Capture, words: tuple[str, ...], message: str) -> None:
     Path("quorate.yaml").write_text(INVENTORY.format(home=home))
     before = list_files(home)
-    assert answer([*INIT, "--add", *words]) == 2
+    assert run_command_line([*INIT, "--add", *words]) == 2
     assert (message in capsys.readouterr().err, list_files(home)) == (True, before)
 
 
 def test_one_error_names_every_flag_that_a_store_with_backups_needs(home: Path, key: AgeKey, capsys: Capture) -> None:
     store_backup(0, SIGNING_KEY, key)
     before = list_files(home)
-    assert answer([*INIT, "--store", "./store"]) == 2
+    assert run_command_line([*INIT, "--store", "./store"]) == 2
     words = shlex.split(capsys.readouterr().err.rpartition("next: ")[2], comments=True)
     assert (" ".join(words[-6:]), list_files(home)) == ("--cluster prod --age-key FILE --trust SIGNER", before)
-    assert answer([{"FILE": str(key.path), "SIGNER": OLD}.get(word, word) for word in words[1:]]) == 6
+    assert run_command_line([{"FILE": str(key.path), "SIGNER": OLD}.get(word, word) for word in words[1:]]) == 6
     assert "another member" in capsys.readouterr().err
 
 
@@ -168,7 +168,7 @@ def test_nothing_is_asked_if_the_questions_would_go_to_a_file(
     monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
-    assert answer(list(INIT)) == 6
+    assert run_command_line(list(INIT)) == 6
     assert "Store:" not in capsys.readouterr().err
 
 
@@ -349,5 +349,5 @@ def test_ssh_key_is_not_changed_and_signer_is_printed(home: Path) -> None:
 def test_missing_identity_file_is_named(home: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
     Path("config").write_text(f"Host cp1\n  HostName 127.0.0.1\n  Port 1\n  IdentityFile {home}/gone.key\n")
-    assert answer(["init", "cp1", "--ssh-config", "config"]) == 2
+    assert run_command_line(["init", "cp1", "--ssh-config", "config"]) == 2
     assert f"{home}/gone.key" in capsys.readouterr().err

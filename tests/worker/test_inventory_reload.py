@@ -168,7 +168,7 @@ async def test_broken_or_missing_file_leaves_the_old_inventory_with_a_finding(
 async def test_error_about_broken_file_says_whether_its_daemon_goes_on(file: WatchedFile) -> None:
     def read_error(path: Path) -> str:
         with pytest.raises(BadInput) as raised:
-            CliContext(config=path).read()
+            CliContext(config=path).read_settings()
         return str(raised.value)
 
     broken, copy = f"state_dir: {file.state}\nclusters: [", file.path.with_name("copy.yaml")
@@ -258,7 +258,7 @@ async def test_link_that_is_pointed_at_another_file_is_followed(file: WatchedFil
     file.path.symlink_to("second.yaml")
     file.write(lock_dir="/elsewhere")
     await file.settle()
-    assert file.inventory.settings.cluster("demo").lock_dir == "/elsewhere"
+    assert file.inventory.settings.get_cluster("demo").lock_dir == "/elsewhere"
 
 
 def test_every_workflow_that_keeps_its_request_takes_the_admitted_one() -> None:

@@ -29,7 +29,7 @@ from quorate.errors import BadInput, Corrupt
 from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 from worker.service.kit_archive import export_kit, list_kept_tools, open_kit
@@ -81,7 +81,7 @@ class Site:
         (self.root / "store" / tool.key).write_bytes(packed)
         (self.root / "store" / tool.manifest_key).write_bytes(tool.encode())
         if signed:
-            (self.root / "store" / tool.signed_key).write_bytes(tool.sign(self.wiring.signing))
+            (self.root / "store" / tool.signed_key).write_bytes(tool.sign(self.wiring.signing_key))
         return program
 
 
@@ -135,7 +135,7 @@ class TestExport:
     def test_kit_readme_lists_temporal_binary_as_missing(
         self, site: Site, tmp_path: Path, capsys: pytest.CaptureFixture[str]
     ) -> None:
-        answer(["--config", str(site.config), "kit", "export", str(tmp_path / "kit.zip")])
+        run_command_line(["--config", str(site.config), "kit", "export", str(tmp_path / "kit.zip")])
         assert "the program `temporal` in PATH" in capsys.readouterr().out.partition("also needed:")[2]
 
     def test_kit_file_is_private_and_leaves_no_temporary_file(self, site: Site) -> None:

@@ -39,32 +39,32 @@ def shares(*names: str) -> list[dict[str, str]]:
 
 def test_members_stay_left_out_until_restored_or_replaced(tmp_path: Path) -> None:
     records = LeftOutRecords(tmp_path)
-    assert records.of("demo") == {}
+    assert records.read_members("demo") == {}
     record(tmp_path, FIRST, "restored", shares=shares("a"), without=["b", "c"])
     left = LeftOutMember(FIRST, "c0ffee")
-    assert records.of("demo") == LeftOutRecords(tmp_path).of("demo") == {"b": left, "c": left}
-    assert records.of("other") == {}
+    assert records.read_members("demo") == LeftOutRecords(tmp_path).read_members("demo") == {"b": left, "c": left}
+    assert records.read_members("other") == {}
     record(tmp_path, REPLACED, "replaced", shares=shares("a", "b"), replaced={"member": "b"})
-    assert records.of("demo") == {"c": left}
+    assert records.read_members("demo") == {"c": left}
     record(tmp_path, SECOND, "restored", shares=shares("a", "b", "c"))
-    assert records.of("demo") == {}
+    assert records.read_members("demo") == {}
 
 
 def test_members_count_as_left_out_from_start_of_restored_etcd(tmp_path: Path) -> None:
     records = LeftOutRecords(tmp_path)
     for step, out in (("claim", set[str]()), ("start", {"c"})):
         record(tmp_path, FIRST, step=step, shares=shares("a", "b"), without=["c"])
-        assert set(records.of("demo")) == out
+        assert set(records.read_members("demo")) == out
     for outcome, out in (("held", {"c"}), ("undone", set[str]())):
         record(tmp_path, FIRST, outcome, step="start", shares=shares("a", "b"), without=["c"])
-        assert set(LeftOutRecords(tmp_path).of("demo")) == out
+        assert set(LeftOutRecords(tmp_path).read_members("demo")) == out
 
 
 def test_refused_or_unreadable_restores_leave_out_no_member(tmp_path: Path) -> None:
     record(tmp_path, FIRST, "refused", shares=shares("a"), without=["b"])
     record(tmp_path, SECOND, "restored", shares=shares("a"), without=["b"])
     (tmp_path / SECOND / "plan.json").write_text("{half")
-    assert LeftOutRecords(tmp_path).of("demo") == {}
+    assert LeftOutRecords(tmp_path).read_members("demo") == {}
 
 
 class Alone:
@@ -81,7 +81,7 @@ def test_daemon_fences_returning_left_out_nodes_and_notifies(tmp_path: Path) -> 
     site = MonitoredCluster(tmp_path)
     record(site.settings.operations, FIRST, "restored", shares=shares("a"), without=["b", "c"])
     exporter, machines = site.exporter(), {name: machine_without_scheduler(name) for name in "abc"}
-    vars(exporter.monitor.wiring).update(hosts=FakeHosts(machines), prompt_etcds=Alone())
+    vars(exporter.monitor.wiring).update(hosts=FakeHosts(machines), short_timeout_etcds=Alone())
     machines["c"].away = True
 
     def fenced(count: int) -> bool:

@@ -185,7 +185,7 @@ class TestCatalogue:
         write_mark(
             store,
             Mark(bad.directory, MarkKind.RESTORED, BACKUP_TIME + timedelta(hours=2), "tester", "drill-1"),
-            Wiring(site.settings, "cli").signing,  # only a trusted mark ends a quarantine
+            Wiring(site.settings, "cli").signing_key,  # only a trusted mark ends a quarantine
         )
         exporter.look()
         newest = BACKUP_TIME.timestamp() + 60
@@ -226,7 +226,7 @@ class TestClock:
         since = kept.created_at.timestamp()
         seen = {41: 290, 42: 310, 100: 650}  # each the last of its five minutes, so that none is forgotten
         looks = [RevisionSample(since + at, since + at, "c1", revision, led=True) for revision, at in seen.items()]
-        exporter.monitor.wiring.ticks.add("demo", tuple(looks))
+        exporter.monitor.wiring.revision_samples.add("demo", tuple(looks))
         exporter.look()
         least = exporter.figure("quorate_rpo_current_seconds", cluster="demo", bound="least")
         most = exporter.figure("quorate_rpo_current_seconds", cluster="demo", bound="most")
@@ -263,9 +263,9 @@ class TestRecords:
     def test_failed_run_is_counted_for_its_cluster(self, site: MonitoredCluster) -> None:
         operations, operation = site.settings.operations, make_operation_id("backup")
         journals = FileJournals(operations, "one", time.time)
-        entry = RecordFile(operation, "demo", site.settings.store("demo"), "outcome.json", '{"outcome":"failed"}')
+        entry = RecordFile(operation, "demo", site.settings.get_store("demo"), "outcome.json", '{"outcome":"failed"}')
         ledger = RecordWriter(operations, journals.at, MemoryStores(MemoryStore()))
-        ActivityEnvironment().run(ledger.seal, entry)
+        ActivityEnvironment().run(ledger.seal_record, entry)
         exporter = site.exporter()
         assert exporter.figure("quorate_runs_total", cluster="demo", kind="backup", result="failed") == 1
         assert exporter.figure("quorate_audit_chain_ok") == 1
@@ -320,7 +320,7 @@ class TestSchedules:
     def test_paused_schedule_has_no_next_run_metric(self, site: MonitoredCluster) -> None:
         ((want, standing),) = site.schedules.values()
         assert standing
-        paused = {"one": (want, replace(standing, paused=True, next=None)), "orphan": (None, standing)}
+        paused = {"one": (want, replace(standing, is_paused=True, next_run_at=None)), "orphan": (None, standing)}
         figures = {figure.name: figure.value for figure in measure_schedules(paused)}
         assert figures["quorate_schedule_paused"] == 1
         assert "quorate_schedule_next_run_timestamp_seconds" not in figures

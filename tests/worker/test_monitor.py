@@ -12,7 +12,8 @@ def test_retried_steps_are_exported_with_attempt_and_next_try() -> None:
         ActivityStatus("b", "", 3, None, "b does not answer", "unreachable", 1795879809),
     )
     told = {
-        (each.name, each.labels): each.value for each in measure_failing_steps([OperationStatus(found, heard=heard)])
+        (each.name, each.labels): each.value
+        for each in measure_failing_steps([OperationStatus(found, activities=heard)])
     }
     assert told == {
         ("quorate_step_attempt", ("demo", "restore", "b", "unreachable")): 3,

@@ -94,7 +94,7 @@ class TestSharedNamespace:
         assert await begin(settings(tmp_path / "c", net="10.0.0"), client) == {PLAIN: "created"}
         found = await read_schedule_status(client, NAMED)
         assert found
-        assert not found.paused
+        assert not found.is_paused
 
     @pytest.mark.parametrize(("cluster", "net"), [("other", "127.0.0"), ("demo", "10.0.0")])
     async def test_second_inventory_without_id_is_refused(
@@ -109,7 +109,7 @@ class TestSharedNamespace:
         assert "after you added an `id`" in caught.value.next
         found = await read_schedule_status(client, PLAIN)
         assert found
-        assert not found.paused
+        assert not found.is_paused
         assert await listed(client) == {PLAIN}
 
     async def test_same_inventory_on_other_machine_takes_over_schedules(self, client: Client, tmp_path: Path) -> None:
@@ -132,7 +132,7 @@ class TestNewId:
         assert await begin(named, client) == {NAMED: "kept"}
         found = await read_schedule_status(client, NAMED)
         assert found
-        assert (found.paused, found.note) == (True, "paused by kim: CHG-7")
+        assert (found.is_paused, found.note) == (True, "paused by kim: CHG-7")
         assert await read_schedule_status(client, PLAIN) is None
         assert read_ownership(named).names == ServerNames("site-a")
 
@@ -173,7 +173,7 @@ class TestPollers:
 
         async def polls() -> bool:
             """Daemons of other tests are remembered for minutes."""
-            return identity in await operations.pollers(ours.names)
+            return identity in await operations.list_pollers(ours.names)
 
         async with Worker(client, task_queue="quorate-steps", workflows=[Held], identity=identity):
             await wait_for_answer(polls)

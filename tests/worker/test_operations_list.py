@@ -59,7 +59,7 @@ def test_operations_ls_shows_time_person_and_duration() -> None:
 )
 def test_operations_ls_shows_the_newest_and_all_that_run(kind: str, limit: int, shown: list[int], older: int) -> None:
     names = [operation(each, at_s) for at_s, each in enumerate(("scale", "restore", *["backup"] * 4))]
-    chosen = choose_operations(names, [running(names[0]).found], kind, limit)
+    chosen = choose_operations(names, [running(names[0]).run], kind, limit)
     assert chosen == ({names[number] for number in shown}, older)
 
 
@@ -72,7 +72,7 @@ def test_operations_ls_shows_operation_waiting_for_approval() -> None:
     name = operation("restore")
     awaiting = AwaitedApproval(DIGEST, 2, ("ann",), BEGAN + 1800, ("ann", "bob"), reason="both disks are gone")
     status = running(name, awaiting=awaiting)
-    (row,) = operation_rows_json((), [status.found], [status], str)
+    (row,) = operation_rows_json((), [status.run], [status], str)
     assert (row["state"], row["waits_for"], format_operation_cells(row)[2]) == (
         "running",
         "approval",
@@ -87,7 +87,7 @@ def test_operations_ls_shows_operation_waiting_for_approval() -> None:
 def test_operations_ls_shows_held_operation() -> None:
     hold = Hold(1, "start", "b: no such unit", (HoldChoice.RETRY,))
     status = running(operation("restore"), hold=hold)
-    (row,) = operation_rows_json((), [status.found], [status], str)
+    (row,) = operation_rows_json((), [status.run], [status], str)
     assert (row["state"], row["waits_for"], format_operation_cells(row)[2]) == ("running", "choice", "held")
     assert "is held at step start: b: no such unit" in next(format_waiting(status, str))
 
@@ -100,7 +100,7 @@ def test_stalled_step_is_named_after_ten_seconds(since_s: float, text: str, mess
     step = StepRecord("stream", "cluster", "running")
     progress = OperationProgress("backup-1", "running", "Stream it", (step,), {"stream": "Stream it into the store"})
     heard = ActivityStatus("cluster", text, 1, None, started_at=time.time() - since_s)
-    lines = list(format_waiting(running(operation("backup"), progress=progress, heard=(heard,)), str))
+    lines = list(format_waiting(running(operation("backup"), progress=progress, activities=(heard,)), str))
     assert len(lines) == message
     assert all("Stream it into the store: not" in line and "quorate doctor demo" in line for line in lines)
 
@@ -108,9 +108,9 @@ def test_stalled_step_is_named_after_ten_seconds(since_s: float, text: str, mess
 def test_failing_step_shows_attempt_last_error_and_next_try() -> None:
     step = StepRecord("stop", "b", "running", BEGAN)
     progress = OperationProgress("restore-1", "running", "Stop etcd", (step,), {"stop": "Stop etcd"})
-    heard = ActivityStatus("b", "", 4, None, "IndexError: list index out of range", next_at=BEGAN + 9)
-    status = running(operation("restore"), progress=progress, heard=(heard,))
-    (row,) = operation_rows_json((), [status.found], [status], str)
+    heard = ActivityStatus("b", "", 4, None, "IndexError: list index out of range", next_attempt_at=BEGAN + 9)
+    status = running(operation("restore"), progress=progress, activities=(heard,))
+    (row,) = operation_rows_json((), [status.run], [status], str)
     assert row["attempts"] == [
         {
             "step": "stop",
@@ -121,7 +121,7 @@ def test_failing_step_shows_attempt_last_error_and_next_try() -> None:
         }
     ]
     assert list(format_waiting(status, str)) == ["retries  Stop etcd (b): IndexError: list index out of range"]
-    with_log = replace(status, heard=(replace(heard, failure="exited 1\nits journal ends: killed"),))
+    with_log = replace(status, activities=(replace(heard, failure="exited 1\nits journal ends: killed"),))
     assert list(format_waiting(with_log, str)) == ["retries  Stop etcd (b): exited 1 …"]
 
 
@@ -129,7 +129,7 @@ def test_drill_shows_approval_awaited_by_its_restore() -> None:
     restore, drill = operation("restore", 60), operation("drill")
     hold = Hold(1, "verify-api", "cluster: not ready", (HoldChoice.RETRY, HoldChoice.ABORT))
     status = running(drill, child=running(restore, hold=hold))
-    (row,) = operation_rows_json((), [status.found], [status], str)
+    (row,) = operation_rows_json((), [status.run], [status], str)
     assert (row["waits_for"], format_operation_cells(row)[2]) == ("choice", "held")
     (line,) = format_waiting(status, str)
     assert line.splitlines() == [
@@ -160,5 +160,5 @@ def test_latest_operation_is_newest_finished_one(tmp_path: Path) -> None:
     ],
 )
 def test_watch_without_name_follows_most_important_operation(kinds: tuple[str, ...], watched: str) -> None:
-    open_now = [running(operation(kind, after_s)).found for after_s, kind in enumerate(kinds)]
+    open_now = [running(operation(kind, after_s)).run for after_s, kind in enumerate(kinds)]
     assert choose_main_operation(open_now).partition("-")[0] == watched

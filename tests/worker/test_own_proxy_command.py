@@ -18,7 +18,7 @@ def test_only_proxy_command_of_present_inventory_runs(tmp_path: Path) -> None:
     ssh = {"proxy_command": f"touch {own}", "known_hosts": f"{tmp_path}/known_hosts"}
     config.write_text(format_inventory({"state_dir": str(tmp_path)}, ssh=ssh))
     wiring = Wiring(load_settings(config), "daemon")
-    cluster = wiring.settings.cluster("demo")
+    cluster = wiring.settings.get_cluster("demo")
     node = build_node("demo", cluster, cluster.members[0])
     with pytest.raises(Unreachable, match="the proxy command ended with exit code 0"):
         wiring.hosts.reach(node)

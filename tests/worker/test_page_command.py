@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.page_ids import list_findings, list_gates
 from tests.support.repository import ROOT
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.service.kit_wheels import list_pages
 from worker.service.page_index import read_page_index
 
@@ -30,18 +30,18 @@ pytestmark = pytest.mark.slow
     ],
 )
 def test_page_is_printed_by_name_or_path(capsys: pytest.CaptureFixture[str], name: str, file: str) -> None:
-    assert answer(["page", name]) == 0
+    assert run_command_line(["page", name]) == 0
     assert capsys.readouterr().out == (ROOT / "runbooks" / file).read_text().rstrip() + "\n"
 
 
 def test_distributions_page_names_backup_commands_for_talos(capsys: pytest.CaptureFixture[str]) -> None:
-    assert answer(["page", "distributions"]) == 0
+    assert run_command_line(["page", "distributions"]) == 0
     talos = capsys.readouterr().out.partition("**Talos.**")[2]
     assert "talosctl -n NODE etcd snapshot snapshot.db\nquorate snapshots import snapshot.db " in talos
 
 
 def test_json_lists_every_page_gate_and_finding(capsys: pytest.CaptureFixture[str]) -> None:
-    assert answer(["page", "-o", "json"]) == 0
+    assert run_command_line(["page", "-o", "json"]) == 0
     listed = json.loads(capsys.readouterr().out)
     stems = sorted(path.stem for path in (ROOT / "runbooks").rglob("*.md"))
     assert sorted(name.rpartition("/")[2] for name in listed["pages"]) == stems
@@ -49,7 +49,7 @@ def test_json_lists_every_page_gate_and_finding(capsys: pytest.CaptureFixture[st
 
 
 def test_list_has_every_name_in_a_group(capsys: pytest.CaptureFixture[str]) -> None:
-    assert answer(["page"]) == 0
+    assert run_command_line(["page"]) == 0
     parts = [part.partition("\n") for part in capsys.readouterr().out.split("\n\n")]
     groups = {title.split()[0].rstrip(":"): set(names.split()) for title, _, names in parts}
     assert {"restore", "restore-kubeadm"} <= groups["Runbooks"]
@@ -75,25 +75,25 @@ def test_no_page_hides_an_id() -> None:
     ],
 )
 def test_id_prints_only_its_sections(capsys: pytest.CaptureFixture[str], name: str, headings: list[str]) -> None:
-    assert answer(["page", name]) == 0
+    assert run_command_line(["page", name]) == 0
     text = capsys.readouterr().out
     assert [line for line in text.splitlines() if line.startswith("#")] == headings
     assert text.count("**Meaning.**") == len(headings)
 
 
 def test_section_has_the_json_fields_of_a_page(capsys: pytest.CaptureFixture[str]) -> None:
-    assert answer(["page", "sealed", "-o", "json"]) == 0
+    assert run_command_line(["page", "sealed", "-o", "json"]) == 0
     printed = json.loads(capsys.readouterr().out)
     assert (printed["page"], printed["text"].partition("\n")[0]) == ("sealed", "## `sealed`")
 
 
 def test_mistyped_id_gets_a_suggestion(capsys: pytest.CaptureFixture[str]) -> None:
-    assert answer(["page", "quorum-helthy"]) == 2
+    assert run_command_line(["page", "quorum-helthy"]) == 2
     assert "similar: quorum-healthy" in capsys.readouterr().err
 
 
 def test_unknown_page_suggests_similar_names(capsys: pytest.CaptureFixture[str]) -> None:
-    assert answer(["page", "EtcdFsyncSlw", "-o", "json"]) == 2
+    assert run_command_line(["page", "EtcdFsyncSlw", "-o", "json"]) == 2
     said = json.loads(capsys.readouterr().out)["error"]
     assert ("similar: EtcdFsyncSlow" in said["message"], said["next"]) == (True, "quorate page")
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from worker.runtime.concurrent_queries import AT_ONCE, ask_few_at_once
+from worker.runtime.concurrent_queries import AT_ONCE, query_few_at_once
 
 
 async def test_many_requests_run_in_limited_parallel_and_keep_order() -> None:
@@ -16,5 +16,5 @@ async def test_many_requests_run_in_limited_parallel_and_keep_order() -> None:
         waiting -= 1
         return number * 2
 
-    assert await ask_few_at_once(ask, range(200)) == tuple(range(0, 400, 2))
+    assert await query_few_at_once(ask, range(200)) == tuple(range(0, 400, 2))
     assert most == AT_ONCE

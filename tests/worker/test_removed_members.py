@@ -37,9 +37,11 @@ def wiring(tmp_path: Path) -> Wiring:
 def end_operation(wiring: Wiring, plan: Plan, outcome: str, *done: str) -> str:
     """Record the operation as its workflow does, and return the names of the noted members."""
     result = OperationResult(plan.operation, outcome, "", 0, steps=tuple(StepRecord(key, "", "done") for key in done))
-    record = RecordFile(plan.operation, "demo", wiring.settings.store("demo"), "plan.json", encode_plan(plan))
-    ActivityEnvironment().run(wiring.ledger.write, record)
-    ActivityEnvironment().run(wiring.ledger.seal, replace(record, name="outcome.json", text=encode_result(result)))
+    record = RecordFile(plan.operation, "demo", wiring.settings.get_store("demo"), "plan.json", encode_plan(plan))
+    ActivityEnvironment().run(wiring.record_writer.write_record, record)
+    ActivityEnvironment().run(
+        wiring.record_writer.seal_record, replace(record, name="outcome.json", text=encode_result(result))
+    )
     return "".join(each.name for each in wiring.surveyor.read_removed("demo"))
 
 

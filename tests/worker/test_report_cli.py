@@ -25,7 +25,7 @@ from tests.support.sample_reports import (
     make_file,
     report_of_drill,
 )
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 
 pytestmark = pytest.mark.slow
 
@@ -124,14 +124,14 @@ class TestVerify:
             ["ssh-keygen", "-lf", "key.pub"], capture_output=True, text=True, check=True
         ).stdout.split()
         for key in ("key.pub", SEAL_KEY.public_key, completed[1]):
-            assert answer(["report", "verify", "drill.html", "--key", key]) == 0
-        assert answer(["report", "verify", "drill.html"]) == 3
+            assert run_command_line(["report", "verify", "drill.html", "--key", key]) == 0
+        assert run_command_line(["report", "verify", "drill.html"]) == 3
         assert "an unknown key" in capsys.readouterr().out
 
     def test_report_verify_refuses_other_key_than_given(self, tmp_path: Path, capsys: Capture) -> None:
         file = tmp_path / "drill.md"
         file.write_text(make_file(report_of_drill(drill_result()), "md"))
-        assert answer(["report", "verify", str(file), "--key", OTHER_KEY.public_key]) == 7
+        assert run_command_line(["report", "verify", str(file), "--key", OTHER_KEY.public_key]) == 7
         assert "not by the given key" in capsys.readouterr().err
 
     def test_report_verify_json_describes_changed_report(self, cli: InProcessCli) -> None:

@@ -180,20 +180,30 @@ class TestWanted:
 
     def test_schedule_catches_up_one_missed_run(self, tmp_path: Path) -> None:
         for schedule, hours in (("on", 1), ("{cron: '0 0,6 * * *'}", 18)):
-            laid = one(tmp_path, schedule).laid(STATE)
+            laid = one(tmp_path, schedule).build_temporal_schedule(STATE)
             assert laid.policy.catchup_window == timedelta(hours=hours)
             assert laid.policy.overlap.name == "SKIP"
 
     def test_interval_schedule_has_cluster_offset_and_cron_none(self, tmp_path: Path) -> None:
-        hourly = one(tmp_path).laid(STATE).spec
+        hourly = one(tmp_path).build_temporal_schedule(STATE).spec
         assert [each.offset for each in hourly.intervals] == [
             timedelta(seconds=compute_schedule_offset_s("demo", 3600))
         ]
-        nightly = one(tmp_path, "{cron: '0 2 * * *'}").laid(STATE).spec
+        nightly = one(tmp_path, "{cron: '0 2 * * *'}").build_temporal_schedule(STATE).spec
         assert (nightly.cron_expressions, list(nightly.intervals)) == (["0 2 * * *"], [])
 
 
-NOW = ScheduleStatus(SCHEDULE_ID, "every 1h", "", paused=False, note="", next=1.0, missed=0, skipped=0, running=False)
+NOW = ScheduleStatus(
+    SCHEDULE_ID,
+    "every 1h",
+    "",
+    is_paused=False,
+    note="",
+    next_run_at=1.0,
+    missed_count=0,
+    skipped_count=0,
+    is_running=False,
+)
 LAST = ScheduleRun("w", "r", 1.0, "completed", DueResult("demo", "verified"))
 
 
@@ -204,13 +214,13 @@ class TestFindings:
         return [(each.id, each.evidence) for each in find_schedule_findings(SCHEDULE_ID, want, there)]
 
     def test_regular_schedule_has_no_findings(self, tmp_path: Path) -> None:
-        assert self.found(tmp_path, NOW) == self.found(tmp_path, replace(NOW, last=LAST)) == []
+        assert self.found(tmp_path, NOW) == self.found(tmp_path, replace(NOW, last_run=LAST)) == []
 
     def test_missed_runs_are_no_schedule_finding(self, tmp_path: Path) -> None:
-        assert self.found(tmp_path, replace(NOW, missed=7, skipped=3)) == []
+        assert self.found(tmp_path, replace(NOW, missed_count=7, skipped_count=3)) == []
 
     def test_paused_schedule_finding_quotes_note(self, tmp_path: Path) -> None:
-        paused = replace(NOW, paused=True, note="paused by kim: CHG-7")
+        paused = replace(NOW, is_paused=True, note="paused by kim: CHG-7")
         assert self.found(tmp_path, paused) == [("schedule-paused", "paused by kim: CHG-7")]
 
     @pytest.mark.parametrize(
@@ -222,15 +232,17 @@ class TestFindings:
     )
     def test_failed_last_scheduled_run_is_a_finding(self, tmp_path: Path, result: DueResult, evidence: str) -> None:
         last = replace(LAST, result=result)
-        assert self.found(tmp_path, replace(NOW, last=last)) == [("schedule-run", evidence)]
+        assert self.found(tmp_path, replace(NOW, last_run=last)) == [("schedule-run", evidence)]
 
     def test_backup_that_was_skipped_for_another_operation_is_no_finding(self, tmp_path: Path) -> None:
         last = replace(LAST, result=DueResult("demo", "skipped", reason="restore-1 has claimed the cluster"))
-        assert self.found(tmp_path, replace(NOW, last=last)) == []
+        assert self.found(tmp_path, replace(NOW, last_run=last)) == []
 
     def test_timed_out_scheduled_run_is_a_finding(self, tmp_path: Path) -> None:
         last = replace(LAST, state="timed_out", result=None)
-        assert self.found(tmp_path, replace(NOW, last=last)) == [("schedule-run", "no daemon started it within 12 h")]
+        assert self.found(tmp_path, replace(NOW, last_run=last)) == [
+            ("schedule-run", "no daemon started it within 12 h")
+        ]
 
     def test_missing_or_different_schedule_is_a_finding(self, tmp_path: Path) -> None:
         assert [each for each, _ in self.found(tmp_path, None)] == ["schedule-differs"]
@@ -244,7 +256,7 @@ class TestFindings:
         assert str(found.advice) == "quorate reload  # if you intend the edit"
 
     def test_schedule_removed_from_inventory_has_no_findings(self) -> None:
-        assert find_schedule_findings(SCHEDULE_ID, None, replace(NOW, paused=True, note=ORPHANED_NOTE)) == ()
+        assert find_schedule_findings(SCHEDULE_ID, None, replace(NOW, is_paused=True, note=ORPHANED_NOTE)) == ()
 
 
 async def seen(client: Client, id_: str = SCHEDULE_ID) -> ScheduleStatus:
@@ -265,18 +277,18 @@ class TestReconcile:
         assert laid.schedule.spec.time_zone_name == "Europe/Zurich"
         assert laid.schedule.policy.catchup_window == timedelta(days=1)
         now = await seen(client)
-        assert (now.timing, now.paused, now.missed) == ("0 2 * * * Europe/Zurich", False, 0)
-        assert now.next
+        assert (now.timing, now.is_paused, now.missed_count) == ("0 2 * * * Europe/Zurich", False, 0)
+        assert now.next_run_at
         assert find_schedule_findings(SCHEDULE_ID, list_wanted_schedules(nightly)[SCHEDULE_ID], now) == ()
 
     async def test_older_schedule_gets_offset_without_skipping_a_run(self, client: Client, tmp_path: Path) -> None:
         want = one(tmp_path, "{every: 15m}")
-        older = want.laid(STATE)
+        older = want.build_temporal_schedule(STATE)
         older.spec = ScheduleSpec(intervals=[ScheduleIntervalSpec(every=timedelta(minutes=15))])
         assert isinstance(older.action, ScheduleActionStartWorkflow)
         older.action.memo = {"digest": "of an older version"}
         await client.create_schedule(SCHEDULE_ID, older)
-        promised = (await seen(client)).next
+        promised = (await seen(client)).next_run_at
         assert promised
         assert await reconcile_schedule(client, want) == "changed"
         laid = await describe_schedule(client, SCHEDULE_ID)
@@ -295,7 +307,12 @@ class TestReconcile:
             SCHEDULE_ID: "changed"
         }
         now = await seen(client)
-        assert (now.timing, now.paused, now.note, now.next) == ("every 2h", True, "paused by kim: CHG-7", None)
+        assert (now.timing, now.is_paused, now.note, now.next_run_at) == (
+            "every 2h",
+            True,
+            "paused by kim: CHG-7",
+            None,
+        )
 
     async def test_unwanted_schedule_is_paused_and_resumed_when_wanted_again(
         self, client: Client, tmp_path: Path
@@ -306,12 +323,12 @@ class TestReconcile:
             SCHEDULE_ID: "paused: not in the inventory"
         }
         now = await seen(client)
-        assert (now.paused, now.note) == (True, ORPHANED_NOTE)
+        assert (now.is_paused, now.note) == (True, ORPHANED_NOTE)
         other = scheduled_settings(tmp_path, cluster="other")
         assert (await reconcile_schedules(other, client))[SCHEDULE_ID] == "left paused: not in the inventory"
         assert (await reconcile_schedules(scheduled_settings(tmp_path), client))[SCHEDULE_ID] == "changed"
         now = await seen(client)
-        assert (now.paused, now.note) == (False, "")
+        assert (now.is_paused, now.note) == (False, "")
 
     async def test_manual_pause_survives_removal_from_inventory(self, client: Client, tmp_path: Path) -> None:
         await reconcile_schedules(scheduled_settings(tmp_path), client)
@@ -324,7 +341,7 @@ class TestReconcile:
         assert (await seen(client)).note == "paused by kim: CHG-7"
 
     async def test_schedules_of_other_programs_are_not_changed(self, client: Client, tmp_path: Path) -> None:
-        laid = one(tmp_path).laid(STATE)
+        laid = one(tmp_path).build_temporal_schedule(STATE)
         await client.create_schedule("their/own/backup", laid)
         await client.create_schedule("quorate/demo/drill", laid)
         await wait_for_answer(lambda: listed(client, 2))
@@ -353,7 +370,7 @@ class TestDrills:
         assert list(found) == ["quorate/demo/drill/restore-sandbox"]  # faults are not allowed there
         (each,) = found.values()
         assert (each.timing, each.workflow, each.expected_s) == ("0 3 * * * UTC", "drill.due", 86400)
-        assert each.what == "the drill restore-sandbox of demo"
+        assert each.description == "the drill restore-sandbox of demo"
 
     def test_drill_schedule_needs_a_time(self, tmp_path: Path) -> None:
         with pytest.raises(BadInput, match=r"clusters.demo.drills.*: expected cron or every in schedule"):
@@ -368,9 +385,9 @@ class TestDrills:
         assert await reconcile_schedules(with_it, client) == {id_: "created"}
         assert await reconcile_schedules(with_it, client) == {id_: "kept"}
         there = await read_schedule_status(client, id_)
-        assert there and there.next
+        assert there and there.next_run_at
         assert find_schedule_findings(id_, list_wanted_schedules(with_it)[id_], there) == ()
-        (finding,) = find_schedule_findings(id_, list_wanted_schedules(with_it)[id_], replace(there, paused=True))
+        (finding,) = find_schedule_findings(id_, list_wanted_schedules(with_it)[id_], replace(there, is_paused=True))
         assert (finding.message, str(finding.advice)) == (
             "the schedule of demo's drill restore-sandbox is paused",
             "quorate schedule resume demo --drill restore-sandbox",
@@ -401,7 +418,7 @@ class TestMaintenance:
     def test_maintenance_is_scheduled_with_request_of_command_line(self, tmp_path: Path) -> None:
         want = self.one(tmp_path)
         assert (want.id, want.workflow, want.timing) == (MAINTENANCE_ID, "maintain.due", "0 4 * * 0 UTC")
-        assert want.what == "the maintenance of demo"
+        assert want.description == "the maintenance of demo"
         typed = build_request(maintained_settings(tmp_path), "maintain", "demo", Requester("schedule"))
         assert want.due.request == replace(typed, operation="", confirmed=True)
 
@@ -412,8 +429,12 @@ class TestMaintenance:
         assert '"maintenance"' not in DUE_ADAPTER.dump_json(drill.due).decode()
 
     def test_missed_maintenance_is_not_made_up_for_at_another_hour(self, tmp_path: Path) -> None:
-        assert self.one(tmp_path).laid(STATE).policy.catchup_window == timedelta(seconds=MAINTENANCE_LATE_S)
-        assert self.one(tmp_path, "{every: 10m}").laid(STATE).policy.catchup_window == timedelta(minutes=10)
+        assert self.one(tmp_path).build_temporal_schedule(STATE).policy.catchup_window == timedelta(
+            seconds=MAINTENANCE_LATE_S
+        )
+        assert self.one(tmp_path, "{every: 10m}").build_temporal_schedule(STATE).policy.catchup_window == timedelta(
+            minutes=10
+        )
         assert explain_late_maintenance(MAINTENANCE_LATE_S) == ""
         assert explain_late_maintenance(MAINTENANCE_LATE_S + 1) == "no daemon started it within 60 min"
 
@@ -466,16 +487,16 @@ class TestMaintenance:
     )
     def test_skipped_maintenance_is_no_finding(self, tmp_path: Path, outcome: str, told: list[str]) -> None:
         want, last = self.one(tmp_path), replace(LAST, result=DueResult("demo", outcome, reason="not-worth-it: …"))
-        found = find_schedule_findings(MAINTENANCE_ID, want, replace(NOW, digest=want.digest, last=last))
+        found = find_schedule_findings(MAINTENANCE_ID, want, replace(NOW, digest=want.digest, last_run=last))
         assert [each.message for each in found] == told
         assert {str(each.advice) for each in found} <= {"quorate schedule history demo --maintenance"}
 
     def test_maintenance_that_is_held_beyond_its_run_is_no_second_finding(self, tmp_path: Path) -> None:
         want, last = self.one(tmp_path), replace(LAST, state="timed_out", result=None, operation="maintain-1")
         assert last.reason == "maintain-1 has not ended within 12 h"
-        now = replace(NOW, digest=want.digest, last=last)
+        now = replace(NOW, digest=want.digest, last_run=last)
         assert find_schedule_findings(MAINTENANCE_ID, want, now) == ()
-        (never,) = find_schedule_findings(MAINTENANCE_ID, want, replace(now, last=replace(last, operation="")))
+        (never,) = find_schedule_findings(MAINTENANCE_ID, want, replace(now, last_run=replace(last, operation="")))
         assert never.evidence == "no daemon started it within 12 h"
 
     @pytest.mark.slow
@@ -486,7 +507,7 @@ class TestMaintenance:
         assert await reconcile_schedules(with_it, client) == {MAINTENANCE_ID: "created"}
         assert await reconcile_schedules(with_it, client) == {MAINTENANCE_ID: "kept"}
         there = await read_schedule_status(client, MAINTENANCE_ID)
-        assert there and there.next
+        assert there and there.next_run_at
         assert find_schedule_findings(MAINTENANCE_ID, self.one(tmp_path), there) == ()
         await wait_for_answer(lambda: listed(client, 1))
         assert await reconcile_schedules(scheduled_settings(tmp_path, "off"), client) == {
@@ -664,7 +685,7 @@ class TestDue:
             )
             assert result.outcome == "verified"
             assert await as_waiting(client, second)
-            assert not (await read_schedule_run(client, as_started(first), datetime.now(UTC))).waits
+            assert not (await read_schedule_run(client, as_started(first), datetime.now(UTC))).is_waiting
             go_on.set()
             assert [(await each.result()).outcome for each in (first, second)] == ["verified"] * 2
 
@@ -708,7 +729,7 @@ def as_started(handle: WorkflowHandle[object, DueResult]) -> ScheduleActionExecu
 
 async def as_waiting(client: Client, handle: WorkflowHandle[object, DueResult]) -> ScheduleRun | None:
     run = await read_schedule_run(client, as_started(handle), datetime.now(UTC))
-    return run if run.waits else None
+    return run if run.is_waiting else None
 
 
 async def has(client: Client, name: str) -> bool:
@@ -717,7 +738,7 @@ async def has(client: Client, name: str) -> bool:
 
 async def over(client: Client) -> ScheduleRun | None:
     now = await read_schedule_status(client, SCHEDULE_ID)
-    return now.last if now and now.last and now.last.result else None
+    return now.last_run if now and now.last_run and now.last_run.result else None
 
 
 async def waits(event: threading.Event) -> bool:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from temporalio.service import RPCError, RPCStatusCode
 
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 
 
 @pytest.mark.parametrize(
@@ -20,6 +20,6 @@ def test_unhandled_temporal_error_is_no_internal_error(
         raise RPCError(message, RPCStatusCode.RESOURCE_EXHAUSTED, b"")
 
     monkeypatch.setattr("worker.inventory_file.load_settings", refuse)
-    assert answer(["--config", str(tmp_path / "quorate.yaml"), "doctor", "-o", "json"]) == 6
+    assert run_command_line(["--config", str(tmp_path / "quorate.yaml"), "doctor", "-o", "json"]) == 6
     error = json.loads(capsys.readouterr().out)["error"]
     assert (error["kind"], error["message"].startswith(f"Temporal server: {told}")) == ("unreachable", True)

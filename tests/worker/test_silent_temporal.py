@@ -9,7 +9,7 @@ import pytest
 from temporalio.client import Client
 
 from tests.support.demo_cluster import INVENTORY
-from worker.__main__ import answer
+from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import OperationsClient
 
@@ -34,7 +34,7 @@ def test_silent_temporal_server_is_named_by_address(
     config = tmp_path / "quorate.yaml"
     text = INVENTORY.format(state=tmp_path / "state", store=tmp_path / "store")
     config.write_text(f"{text}temporal: {{address: '{address}'}}\n")
-    assert answer(["--config", str(config), *command]) == code
+    assert run_command_line(["--config", str(config), *command]) == code
     output = capsys.readouterr()
     assert f"Temporal at {address} does not answer" in output.out + output.err
     assert f"waiting for Temporal at {address}" in output.err

@@ -16,6 +16,7 @@ from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.converter import DataConverter
 
 from activities.adapters.ssh import describe_command
+from quorate.advice import decode_advice
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedy_wait import RemedyWait, add_remedy_wait
 from quorate.diagnosis.rules import collect_findings
@@ -42,7 +43,10 @@ OWN_FAILURE = Failure(message="a is slow", application_failure_info=ApplicationF
 @pytest.mark.parametrize("command", ["quorate doctor demo", "quorate --timeout 60s doctor demo"])
 def test_next_commands_wait_as_long_as_this_one(command: str) -> None:
     here = CliContext(Path("/etc/q.yaml"), timeout_s=60)
-    assert here.format_advice(here.format_advice(command)) == "quorate --config /etc/q.yaml --timeout 60s doctor demo"
+    assert (
+        here.format_advice(decode_advice(here.format_advice(decode_advice(command))))
+        == "quorate --config /etc/q.yaml --timeout 60s doctor demo"
+    )
 
 
 @pytest.mark.parametrize(
@@ -59,7 +63,7 @@ async def test_failure_that_the_server_has_shortened_shows_its_own_message() -> 
         message="Failure exceeds size limit.", server_failure_info=ServerFailureInfo(), cause=OWN_FAILURE
     )
     status = await read_activity("a", PendingActivityInfo(last_failure=wrapped))
-    assert (status.failure, status.kind) == ("a is slow", "unreachable")
+    assert (status.failure, status.error_kind) == ("a is slow", "unreachable")
 
 
 async def test_missed_heartbeat_is_explained_with_the_error_before_it() -> None:
@@ -88,7 +92,16 @@ def test_error_quotes_a_command_but_no_long_script() -> None:
 def test_schedule_says_why_its_last_run_was_skipped() -> None:
     last = ScheduleRun("w", "r", 1.0, "completed", DueResult("demo", "skipped", reason="restore-1 runs"))
     status = ScheduleStatus(
-        "quorate/demo/backup", "", "", paused=False, note="", next=1.0, missed=0, skipped=0, running=False, last=last
+        "quorate/demo/backup",
+        "",
+        "",
+        is_paused=False,
+        note="",
+        next_run_at=1.0,
+        missed_count=0,
+        skipped_count=0,
+        is_running=False,
+        last_run=last,
     )
     notes = format_schedule_notes(ScheduleEntry(status.id, status.timing, status), str)
     assert notes == ["demo: the last run was skipped: restore-1 runs"]

@@ -40,5 +40,5 @@ def test_schedule_that_cannot_run_is_left_out_with_a_warning(
     text = format_inventory({"state_dir": str(tmp_path)}, **merge_fields(THREE_SCHEDULES, edit))
     inventory, warnings = parse_with_warnings(text, "q.yaml")
     wanted = list_wanted_schedules(Settings(tmp_path / "q.yaml", inventory))
-    assert len([each.laid(ScheduleState()) for each in wanted.values()]) == 2
+    assert len([each.build_temporal_schedule(ScheduleState()) for each in wanted.values()]) == 2
     assert any(f"demo.{field}.schedule: the daemon leaves this schedule out" in each for each in warnings)

@@ -113,7 +113,7 @@ def test_obstacle_of_the_daemon_is_a_finding_of_the_clusters_concerned(
     settings: Settings, cluster: str, store_error: str, is_shown: bool
 ) -> None:
     seen = ClusterState({}, {}, store=store_error)
-    case = DiagnosisContext(name="demo", settings=settings.cluster("demo"), seen=seen, now=datetime.now(UTC))
+    case = DiagnosisContext(name="demo", settings=settings.get_cluster("demo"), seen=seen, now=datetime.now(UTC))
     with lock_state_directory(settings), open_health_file(settings) as write_obstacles:
         write_obstacles([BackupObstacle("store", "the key is wrong", advise("doctor"), cluster)])
         (health,) = add_daemon_obstacles(settings, [ClusterHealth(case, ())])

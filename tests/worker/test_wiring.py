@@ -18,7 +18,7 @@ def test_unusable_kubeconfig_is_reported_with_path(tmp_path: Path, text: str | N
     config.write_text(INVENTORY.format(state=tmp_path, store=tmp_path))
     if text:
         admin.write_text(text)
-    why = Wiring(load_settings(config), chain="test").why_no_kubeconfig(f"file:{admin}")
+    why = Wiring(load_settings(config), chain="test").explain_unusable_kubeconfig(f"file:{admin}")
     assert message in why
     assert str(admin) in why
 
@@ -27,6 +27,6 @@ def test_daemon_plans_with_the_timeout_of_a_request_on_the_same_connections(tmp_
     config = tmp_path / "quorate.yaml"
     config.write_text(INVENTORY.format(state=tmp_path, store=tmp_path))
     wiring = Wiring(load_settings(config), chain="test")
-    surveyor = wiring.planning.with_timeout(60.0).surveyor
+    surveyor = wiring.plan_activities.with_timeout(60.0).surveyor
     assert (surveyor.hosts.timeout_s, surveyor.patience.timeout_s) == (60.0, 60.0)
     assert replace(surveyor.hosts, timeout_s=0.0) == wiring.hosts

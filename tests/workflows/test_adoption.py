@@ -92,7 +92,7 @@ class TestAdoptionPoint:
     )
     def test_adoption_recognizes_undo_by_its_activity(self, there: ClaimRecord, *, kept: bool) -> None:
         found = find_adoption_point(NodeTraces({"a": there}, encode_plan(plan())), "demo")
-        assert (found.undoing, found.kept) == (True, kept)
+        assert (found.undoing, found.keeps_staged_data) == (True, kept)
 
     @pytest.mark.parametrize(
         ("claims", "text", "kind"),

@@ -56,11 +56,11 @@ async def test_retried_step_shows_attempt_error_and_next_try(fakes: RestoreOnFak
         async with asyncio.timeout(30):
             while True:
                 found = await read_activities(await handle.describe(), None)
-                if found and found[0].attempt > 2 and found[0].next_at:
+                if found and found[0].attempt > 2 and found[0].next_attempt_at:
                     break
                 await asyncio.sleep(0.05)
-        assert (found[0].failure, found[0].kind) == ("b does not answer", "unreachable")
-        assert abs(found[0].next_at - time.time()) < 30
+        assert (found[0].failure, found[0].error_kind) == ("b does not answer", "unreachable")
+        assert abs(found[0].next_attempt_at - time.time()) < 30
         del fakes.cluster.wrong["members.verify"]
         assert (await handle.result()).outcome == Outcome.RESTORED
 

@@ -2,7 +2,7 @@
 
 import typer
 
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.json.steering import acceptance_json
@@ -15,9 +15,9 @@ def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
     """
     from worker.service.steering import accept_regressions
 
-    here = cli_context(ctx)
-    with json_errors(here, output, acceptance_json(operation, [])):
-        messages = accept_regressions(here.settings(), operation)
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, acceptance_json(operation, [])):
+        messages = accept_regressions(cli.open_settings(), operation)
     if output is OutputForm.JSON:
         print_json(acceptance_json(operation, messages))
     else:

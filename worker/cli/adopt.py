@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.dry_run import end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.operation_options import OVERRIDE_PARAMETERS, SharedOptions, add_shared_options
@@ -27,9 +27,9 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
     from worker.cli.views.plan import format_stopped_step
     from worker.service import operations
 
-    here, output = cli_context(ctx), shared.output
-    with json_errors(here, output, {}, runbook="restore") as fields:
-        wiring = here.wiring()
+    cli, output = get_cli_context(ctx), shared.output
+    with json_errors(cli, output, {}, runbook="restore") as fields:
+        wiring = cli.build_wiring()
         settings = wiring.settings
         has_daemon = asyncio.run(operations.has_free_daemon(settings, cluster))
         if not shared.dry_run:
@@ -37,25 +37,26 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
         adopted = operations.find_adoptable_operation(wiring, cluster)
         operation = fields["operation"] = adopted.plan.operation
         if shared.dry_run:
-            return show_adoption(here, output, adopted)
+            return show_adoption(cli, output, adopted)
         if output is OutputForm.TABLE:
             print_text(
                 f"{operation} is at {format_stopped_step(adopted)}; only this adoption can continue it from now on"
             )
-        follower = OperationFollower(here, output, parse_duration_option(shared.wait_timeout), fields)
-        result = follower.wait(
-            operation, lambda waiting: operations.adopt_operation(settings, cluster, adopted, shared.who, waiting)
+        follower = OperationFollower(cli, output, parse_duration_option(shared.wait_timeout), fields)
+        result = follower.run_waiting_service(
+            operation,
+            lambda waiting: operations.adopt_operation(settings, cluster, adopted, shared.actor_option, waiting),
         )
-    return print_result(result, here, output)
+    return print_result(result, cli, output)
 
 
-def show_adoption(here: CliContext, output: OutputForm, adopted: "AdoptedOperation") -> int:
+def show_adoption(cli: CliContext, output: OutputForm, adopted: "AdoptedOperation") -> int:
     """Show the plan that the nodes have kept, and the step at which an adoption would hold it."""
     from worker.cli.views.plan import format_stopped_step, render_plan
     from worker.service.json.plans import adoption_json
 
     operation = adopted.plan.operation
     if output is OutputForm.TABLE:
-        print_text(render_plan(adopted.plan, here.style))
+        print_text(render_plan(adopted.plan, cli.style))
         print_text(f"\n{operation} is at {format_stopped_step(adopted)}. An adoption holds it there, and you decide.")
-    return end_dry_run(here, output, {"operation": operation}, adoption_json(adopted, here.format_advice))
+    return end_dry_run(cli, output, {"operation": operation}, adoption_json(adopted, cli.format_advice))

@@ -50,7 +50,7 @@ from worker.cli import (
     version,
     watch,
 )
-from worker.cli.common.context import cli_context
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm
 from worker.cli.help import show_help
@@ -103,8 +103,8 @@ def quorate(
         ),
     ] = False,
 ) -> int:
-    cli_context(ctx).config = config
-    cli_context(ctx).timeout_s = parse_timeout_option(timeout)
+    get_cli_context(ctx).config = config
+    get_cli_context(ctx).timeout_s = parse_timeout_option(timeout)
     if ctx.invoked_subcommand is None:
         return status.show_status(ctx, output)
     if output is not OutputForm.TABLE:

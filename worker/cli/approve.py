@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.operation_query import run_steering_command, send_to_operation
 from worker.cli.common.options import ActorOption, OperationId, OutputOption
@@ -53,7 +53,7 @@ def approve(
     signature: SignatureOption = None,
     print_message: PrintMessageOption = False,
     dry_run: DryRunOption = False,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Approve a plan that waits for a second person.
@@ -64,57 +64,57 @@ def approve(
     from worker.cli.common.approval_signature import sign_approval
     from worker.service.approval import read_pending_approval, send_approval
 
-    here = cli_context(ctx)
+    cli = get_cli_context(ctx)
     if dry_run or not digest:
-        return show_awaited_approval(here, operation, digest, output, dry_run=dry_run)
+        return show_awaited_approval(cli, operation, digest, output, dry_run=dry_run)
     if sum((key is not None, signature is not None, print_message)) > 1:
         raise BadInput("expected one of --key, --signature, --print-message")
     if print_message:
-        return print_approval_message(here, operation, digest, output)
+        return print_approval_message(cli, operation, digest, output)
 
     async def sign_and_send(control: "OperationControl") -> str:
         pending = await read_pending_approval(control)
         proof = sign_approval(pending, digest, key, signature)
-        return await send_approval(control, pending, digest=digest, actor=get_actor(who), signature=proof)
+        return await send_approval(control, pending, digest=digest, actor=get_actor(actor_option), signature=proof)
 
-    return run_steering_command(here, operation, sign_and_send, output)
+    return run_steering_command(cli, operation, sign_and_send, output)
 
 
-def show_awaited_approval(here: CliContext, operation: str, digest: str, output: OutputForm, *, dry_run: bool) -> int:
+def show_awaited_approval(cli: CliContext, operation: str, digest: str, output: OutputForm, *, dry_run: bool) -> int:
     """Show the awaited approval. Unless that was all that was asked for, fail: nothing has been approved."""
     from worker.cli.views.recorded_outcome import render_record
     from worker.service.approval import read_pending_approval
     from worker.service.record_lookup import find_record
 
-    with json_errors(here, output, {"operation": operation, "done": None}) as fields:
-        pending = send_to_operation(here.settings(), operation, read_pending_approval)
-        fields["approval"] = approval_json(pending.awaiting, operation, here.format_advice)
+    with json_errors(cli, output, {"operation": operation, "done": None}) as fields:
+        pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)
+        fields["approval"] = approval_json(pending.awaiting, operation, cli.format_advice)
         if digest:
             pending.check_digest(digest)
         if output is OutputForm.TABLE:
-            print_text(render_record(find_record(here.wiring(), operation), here.style))
-            print_text(f"{operation} {format_approval(pending.awaiting, operation, here.format_advice)}")
+            print_text(render_record(find_record(cli.build_wiring(), operation), cli.style))
+            print_text(f"{operation} {format_approval(pending.awaiting, operation, cli.format_advice)}")
         advice = advise_approval(pending.awaiting, operation)
         if dry_run:
-            return end_dry_run(here, output, fields, fields["approval"], advice=advice)
+            return end_dry_run(cli, output, fields, fields["approval"], advice=advice)
         raise BadInput(
             "nothing was approved: add --digest with the digest of the plan that you have read", next=advice
         )
 
 
-def print_approval_message(here: CliContext, operation: str, digest: str, output: OutputForm) -> int:
+def print_approval_message(cli: CliContext, operation: str, digest: str, output: OutputForm) -> int:
     """Print exactly the bytes to sign, and on standard error how to sign them."""
     from quorate.engine.approval import APPROVAL_NAMESPACE
     from worker.service.approval import advise_handing_in, read_pending_approval
 
-    with json_errors(here, output, {"operation": operation, "message": None}):
-        pending = send_to_operation(here.settings(), operation, read_pending_approval)
+    with json_errors(cli, output, {"operation": operation, "message": None}):
+        pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)
         pending.check_digest(digest)
     advice = advise_handing_in(operation, digest)
     if output is OutputForm.JSON:
-        print_json(approval_message_json(operation, pending.message, advice, here.format_advice))
+        print_json(approval_message_json(operation, pending.message, advice, cli.format_advice))
     else:
         print_document(pending.message)
         print_warning(f"to sign it:  ssh-keygen -Y sign -n {APPROVAL_NAMESPACE} -f KEY message")
-        print_warning(f"then:        {here.format_advice(advice)}")
+        print_warning(f"then:        {cli.format_advice(advice)}")
     return 0

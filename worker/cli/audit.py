@@ -2,7 +2,7 @@
 
 import typer
 
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import OperationId, OutputOption
 from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
 
@@ -21,7 +21,7 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
     from worker.service.audit_trail import find_trail
     from worker.service.json.audit import trail_json
 
-    record = find_trail(cli_context(ctx).wiring(), operation)
+    record = find_trail(get_cli_context(ctx).build_wiring(), operation)
     if output is OutputForm.JSON:
         print_json(trail_json(operation, record))
     else:
@@ -39,9 +39,9 @@ def verify(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
     from worker.service.audit_trail import verify_trail
     from worker.service.json.audit import trail_verification_json
 
-    here = cli_context(ctx)
-    with json_errors(here, output, trail_verification_json(operation)) as fields:
-        verification = verify_trail(here.wiring(), operation)
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, trail_verification_json(operation)) as fields:
+        verification = verify_trail(cli.build_wiring(), operation)
         fields.update(trail_verification_json(operation, verification))
         verification.require_intact()
     if output is OutputForm.JSON:

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from quorate.errors import QuorateError
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm
@@ -34,7 +34,7 @@ def backup(
     cluster: ClusterName,
     *,
     wait_timeout: WaitTimeoutOption = HOUR,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     accept: AcceptOption = "",
     member: MemberOption = "",
     output: OutputOption = OutputForm.TABLE,
@@ -46,16 +46,16 @@ def backup(
     """
     from worker.service.backups.requests import build_backup_failure, prepare_backup
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {}, runbook="backup") as fields:
-        follower = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-        settings = here.settings()
-        request = prepare_backup(settings, cluster, get_actor(who), accept_reason=accept, member=member)
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {}, runbook="backup") as fields:
+        follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
+        settings = cli.open_settings()
+        request = prepare_backup(settings, cluster, get_actor(actor_option), accept_reason=accept, member=member)
         try:
-            result = follower.begin(settings, "backup", request)
+            result = follower.start_and_wait(settings, "backup", request)
         except QuorateError as error:
             if "operation" in fields and (failure := build_backup_failure(error)):
                 fields["outcome"] = "failed"
                 raise failure from error
             raise
-    return print_result(result, here, output)
+    return print_result(result, cli, output)

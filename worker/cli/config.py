@@ -2,7 +2,7 @@
 
 import typer
 
-from worker.cli.common.context import cli_context
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 
@@ -18,7 +18,7 @@ def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int
     """
     from worker.service.json.config import validation_json
 
-    settings = cli_context(ctx).read()
+    settings = get_cli_context(ctx).read_settings()
     if output is OutputForm.JSON:
         print_json(validation_json(settings))
     else:
@@ -47,7 +47,7 @@ def show(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
     from worker.service.json.config import inventory_json
 
-    data = inventory_json(cli_context(ctx).read().inventory)
+    data = inventory_json(get_cli_context(ctx).read_settings().inventory)
     if output is OutputForm.JSON:
         print_json(data)
     else:

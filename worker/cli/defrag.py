@@ -6,7 +6,7 @@ import typer
 
 from quorate.advice import advise
 from worker.cli.common.confirmation import ask_for_name, check_confirmation
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.operation_options import ConfirmOption
 from worker.cli.common.options import (
@@ -26,7 +26,7 @@ def defrag(
     *,
     confirm: ConfirmOption = "",
     dry_run: DryRunOption = False,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Free space in etcd without a daemon or a backup.
@@ -40,17 +40,17 @@ def defrag(
     from worker.cli.views.defrag import render_defrag_plan, render_defrag_result
     from worker.service.defrag import plan_defrag, run_defrag
 
-    here = cli_context(ctx)
-    with json_errors(here, output, dict.fromkeys(DEFRAG_FIELDS), after_refusal=advise("inspect", cluster)) as fields:
-        wiring = here.wiring()
-        wiring.settings.cluster(cluster)
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, dict.fromkeys(DEFRAG_FIELDS), after_refusal=advise("inspect", cluster)) as fields:
+        wiring = cli.build_wiring()
+        wiring.settings.get_cluster(cluster)
         if not dry_run:
-            check_confirmation(here, "defrag", cluster, confirm)
-        plan = asyncio.run(plan_defrag(wiring, cluster, get_actor(who)))
+            check_confirmation(cli, "defrag", cluster, confirm)
+        plan = asyncio.run(plan_defrag(wiring, cluster, get_actor(actor_option)))
         if output is OutputForm.TABLE:
-            print_text(render_defrag_plan(plan, here.style.paint))
+            print_text(render_defrag_plan(plan, cli.style.paint))
         if dry_run:
-            return end_dry_run(here, output, {**fields, "cluster": cluster}, defrag_plan_json(plan.members))
+            return end_dry_run(cli, output, {**fields, "cluster": cluster}, defrag_plan_json(plan.members))
         if not confirm:
             ask_for_name("Defragment", cluster, fields)
         result = run_defrag(
@@ -59,5 +59,5 @@ def defrag(
     if output is OutputForm.JSON:
         print_json({**fields, "error": None})
     else:
-        print_text(render_defrag_result(result, here.style.paint))
+        print_text(render_defrag_result(result, cli.style.paint))
     return FINDINGS if result.findings else 0

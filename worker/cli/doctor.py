@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import cli_context
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OptionalCluster
 from worker.cli.common.output import print_json, print_text
 
@@ -39,13 +39,13 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     from worker.service.doctor.run import get_doctor_exit_code, run_doctor
     from worker.service.json.doctor import doctor_json
 
-    here = cli_context(ctx)
-    wiring = here.wiring()
+    cli = get_cli_context(ctx)
+    wiring = cli.build_wiring()
     checks = asyncio.run(run_doctor(wiring, cluster))
     if output is DoctorOutput.JUNIT:
-        print_text(render_junit(checks, here.format_advice))
+        print_text(render_junit(checks, cli.format_advice))
     elif output is DoctorOutput.JSON:
-        print_json(doctor_json(checks, here.format_advice))
+        print_json(doctor_json(checks, cli.format_advice))
     else:
-        print_text(render_doctor_checks(checks, wiring.settings.path, here.style))
+        print_text(render_doctor_checks(checks, wiring.settings.path, cli.style))
     return get_doctor_exit_code(checks)

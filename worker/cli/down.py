@@ -2,7 +2,7 @@
 
 import typer
 
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 
@@ -18,9 +18,9 @@ def down(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     from worker.service.daemon_stop import find_settings_for_stop, stop_daemon
     from worker.service.json.daemon import daemon_json
 
-    here = cli_context(ctx)
-    settings = find_settings_for_stop(here.config, print_warning)
-    with json_errors(here, output, {"daemon": None}):
+    cli = get_cli_context(ctx)
+    settings = find_settings_for_stop(cli.config, print_warning)
+    with json_errors(cli, output, {"daemon": None}):
         daemon = asyncio.run(stop_daemon(settings, print_warning))
     if output is OutputForm.JSON:
         print_json(daemon_json(daemon))

@@ -7,7 +7,7 @@ import typer
 
 from quorate.advice import advise
 from quorate.runbooks import get_runbook
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
@@ -54,7 +54,7 @@ def start(
     confirm: ConfirmRestoresOption = "",
     dry_run: DryRunOption = False,
     wait_timeout: WaitTimeoutOption = LONG_TIMEOUT,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Run a drill now and wait for its verdict.
@@ -63,20 +63,20 @@ def start(
     """
     from worker.service.drills import prepare_drill
 
-    here = cli_context(ctx)
-    fields = {**get_runbook("drill").empty_result(), "scenario": scenario, "cluster": cluster}
-    with json_errors(here, output, fields, after_refusal=advise("drill ls", comment="lists the other scenarios")):
-        settings = here.settings()
+    cli = get_cli_context(ctx)
+    fields = {**get_runbook("drill").build_empty_result(), "scenario": scenario, "cluster": cluster}
+    with json_errors(cli, output, fields, after_refusal=advise("drill ls", comment="lists the other scenarios")):
+        settings = cli.open_settings()
         request = prepare_drill(
-            settings, scenario, cluster, get_actor(who), in_production=in_production, confirm=confirm
+            settings, scenario, cluster, get_actor(actor_option), in_production=in_production, confirm=confirm
         )
         if dry_run:
             if output is OutputForm.TABLE:
-                print_text(render_drill_plan(cluster, request.scenario, here.style.paint))
-            return end_dry_run(here, output, fields, request.scenario.model_dump(mode="json"))
-        follower = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-        result = follower.begin(settings, "drill", request)
-    return print_result(result, here, output)
+                print_text(render_drill_plan(cluster, request.scenario, cli.style.paint))
+            return end_dry_run(cli, output, fields, request.scenario.model_dump(mode="json"))
+        follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
+        result = follower.start_and_wait(settings, "drill", request)
+    return print_result(result, cli, output)
 
 
 @app.command()
@@ -87,13 +87,13 @@ def ls(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     """
     from worker.service.drills import list_last_drills, read_shipped_scenarios
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {key: [] for key in LS_FIELDS}):
-        scenarios, drills = read_shipped_scenarios(), list_last_drills(here.settings())
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {key: [] for key in LS_FIELDS}):
+        scenarios, drills = read_shipped_scenarios(), list_last_drills(cli.open_settings())
     if output is OutputForm.JSON:
         print_json(drill_list_json(scenarios, drills))
     else:
-        print_text(render_drill_list(scenarios, drills, here.style.paint))
+        print_text(render_drill_list(scenarios, drills, cli.style.paint))
     return 0
 
 
@@ -106,13 +106,13 @@ def due(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     """
     from worker.service.drills import list_due_drills
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {key: [] for key in DUE_FIELDS}):
-        drills = list_due_drills(here.settings())
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {key: [] for key in DUE_FIELDS}):
+        drills = list_due_drills(cli.open_settings())
     if output is OutputForm.JSON:
         print_json(due_drills_json(drills))
     else:
-        print_text(render_due_drills(drills, here.style))
+        print_text(render_due_drills(drills, cli.style))
     return FINDINGS if drills else 0
 
 
@@ -128,7 +128,7 @@ def validate(
     """
     from worker.scenarios import read_scenario
 
-    with json_errors(cli_context(ctx), output, scenario_file_json(file, None)):
+    with json_errors(get_cli_context(ctx), output, scenario_file_json(file, None)):
         scenario = read_scenario(file)
     if output is OutputForm.JSON:
         print_json(scenario_file_json(file, scenario))

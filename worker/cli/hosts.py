@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import ActorOption, OptionalCluster, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
@@ -42,15 +42,15 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
     from worker.service.host_keys import advise_trust, compare_host_keys
     from worker.service.json.host_keys import host_list_json
 
-    here = cli_context(ctx)
-    comparisons = compare_host_keys(here.wiring(), cluster)
+    cli = get_cli_context(ctx)
+    comparisons = compare_host_keys(cli.build_wiring(), cluster)
     if output is OutputForm.JSON:
         print_json(host_list_json(comparisons))
     else:
-        print_text(render_host_keys(comparisons, here.style))
+        print_text(render_host_keys(comparisons, cli.style))
     if advise_trust(comparisons):
         return FINDINGS
-    return UNREACHABLE if any(each.said for each in comparisons) else 0
+    return UNREACHABLE if any(each.error for each in comparisons) else 0
 
 
 @app.command()
@@ -61,7 +61,7 @@ def trust(
     fingerprint: FingerprintOption,
     cluster: ClusterOption = "",
     reason: TrustReasonOption = "",
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Pin the key that a machine shows now.
@@ -72,15 +72,15 @@ def trust(
     from worker.service.host_keys import find_machine, parse_fingerprint, trust_host_key
     from worker.service.json.host_keys import TRUST_FIELDS
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {**dict.fromkeys(TRUST_FIELDS), "node": node}) as fields:
-        fingerprint, wiring = parse_fingerprint(fingerprint), here.wiring()
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {**dict.fromkeys(TRUST_FIELDS), "node": node}) as fields:
+        fingerprint, wiring = parse_fingerprint(fingerprint), cli.build_wiring()
         machine = find_machine(wiring.settings, node, cluster)
         result = trust_host_key(
-            wiring, machine, fingerprint=fingerprint, actor=get_actor(who), reason=reason, fields=fields
+            wiring, machine, fingerprint=fingerprint, actor=get_actor(actor_option), reason=reason, fields=fields
         )
     if output is OutputForm.JSON:
         print_json(fields)
     else:
-        print_text(render_trust_result(result, here.format_advice))
+        print_text(render_trust_result(result, cli.format_advice))
     return 0

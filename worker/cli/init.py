@@ -9,7 +9,7 @@ import typer
 from quorate.advice import Advice
 from quorate.errors import BadInput, QuorateError
 from worker.cli.common.command_line import is_given
-from worker.cli.common.context import CliContext, cli_context
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.init_questions import TerminalDialog
 from worker.cli.common.options import ActorOption, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
@@ -207,7 +207,7 @@ def init(
     fetch_pki: FetchPkiOption = None,
     out: OutOption = Path("quorate.yaml"),
     state_dir: StateDirOption = None,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Read a cluster's nodes and write its inventory.
@@ -223,7 +223,7 @@ def init(
     from worker.service.setup.options import InitFlags
     from worker.service.setup.store import StoreFlags
 
-    here, operation, actor = cli_context(ctx), make_operation_id("init"), get_actor(who)
+    cli, operation, actor = get_cli_context(ctx), make_operation_id("init"), get_actor(actor_option)
     if not 0 < port < 65536:
         raise BadInput(f"--port {port} is not a port: expected 1 to 65535")
     ssh = SshFlags(
@@ -240,7 +240,7 @@ def init(
         add=add,
         age_keys=tuple(age_key or ()),
         trust=tuple(trust or ()),
-        config=here.config,
+        config=cli.config,
         out=out if is_given(ctx, "out") else None,
         state_dir=state_dir,
         known_hosts=known_hosts,
@@ -256,7 +256,7 @@ def init(
     try:
         options, result = set_up_cluster(flags, ssh, dialog, operation, actor)
     except QuorateError as error:
-        error.advice = complete_repeat(error.advice, here)
+        error.advice = complete_repeat(error.advice, cli)
         raise
     if output is OutputForm.JSON:
         print_json(init_result_json(options, result))
@@ -265,12 +265,12 @@ def init(
     return FINDINGS if any(list_findings(options, result)) else 0
 
 
-def complete_repeat(advice: Advice, here: CliContext) -> Advice:
+def complete_repeat(advice: Advice, cli: CliContext) -> Advice:
     """Put the typed command into advice to repeat it, without the values that the advice replaces."""
     if advice.command != REPEAT.command:
         return advice
     replaced = [name for end, name in PARAMETER_BY_WORD.items() if any(w.endswith(end) for w in advice.arguments)]
-    return here.typed(*advice.arguments, without=replaced).with_comment(advice.comment)
+    return cli.rebuild_command(*advice.arguments, without=replaced).with_comment(advice.comment)
 
 
 def build_identity_reference(identity: str) -> str:

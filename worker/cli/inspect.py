@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.common.context import CliContext, cli_context
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.options import ClusterName, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.terminal import CLEAR_SCREEN
@@ -50,14 +50,14 @@ def inspect(
         raise BadInput(f"every survey asks every node and member: the minimum is {EVERY_S_MIN:g} s")
     if watch and wait:
         raise BadInput("--watch repeats until Ctrl-C and --wait ends by itself: give one of them")
-    here = cli_context(ctx)
-    wiring = here.wiring()
+    cli = get_cli_context(ctx)
+    wiring = cli.build_wiring()
     if watch:
-        return watch_cluster(here, wiring, cluster, seconds or EVERY_S, output)
-    return show_cluster(here, wiring, cluster, output, wait=wait)
+        return watch_cluster(cli, wiring, cluster, seconds or EVERY_S, output)
+    return show_cluster(cli, wiring, cluster, output, wait=wait)
 
 
-def watch_cluster(here: CliContext, wiring: "Wiring", cluster: str, every_s: float, output: OutputForm) -> int:
+def watch_cluster(cli: CliContext, wiring: "Wiring", cluster: str, every_s: float, output: OutputForm) -> int:
     """Repeat until Ctrl-C; return the exit code of the last survey."""
     exit_code, is_first, is_interrupted = 0, True, False
 
@@ -69,7 +69,7 @@ def watch_cluster(here: CliContext, wiring: "Wiring", cluster: str, every_s: flo
     previous_handler = signal.signal(signal.SIGINT, interrupt)
     try:
         while not is_interrupted:
-            exit_code = show_cluster(here, wiring, cluster, output, separator="" if is_first else "-" * 40)
+            exit_code = show_cluster(cli, wiring, cluster, output, separator="" if is_first else "-" * 40)
             is_first = False
             time.sleep(0.0 if is_interrupted else every_s)
     except KeyboardInterrupt:
@@ -80,7 +80,7 @@ def watch_cluster(here: CliContext, wiring: "Wiring", cluster: str, every_s: flo
 
 
 def show_cluster(
-    here: CliContext,
+    cli: CliContext,
     wiring: "Wiring",
     cluster: str,
     output: OutputForm,
@@ -97,9 +97,9 @@ def show_cluster(
         await_starting_processes(wiring, cluster, print_warning)
     health = read_detailed_health(wiring, cluster, waited=wait)
     if output is OutputForm.JSON:
-        print_json(cluster_health_json(health, here.format_advice))
+        print_json(cluster_health_json(health, cli.format_advice))
     else:
-        print_text(separate_screens(render_cluster(health, here.style), separator))
+        print_text(separate_screens(render_cluster(health, cli.style), separator))
     return FINDINGS if health.findings else 0
 
 

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.options import ClusterName, OutputOption, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.keys import render_key_list, render_new_key
@@ -36,13 +36,13 @@ def ls(ctx: typer.Context, cluster: ClusterName, output: OutputOption = OutputFo
     """
     from worker.service.keys import list_keys
 
-    here = cli_context(ctx)
-    with json_errors(here, output, dict.fromkeys(LS_FIELDS)):
-        keys = list_keys(here.wiring(), cluster)
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, dict.fromkeys(LS_FIELDS)):
+        keys = list_keys(cli.build_wiring(), cluster)
     if output is OutputForm.JSON:
         print_json(key_list_json(keys))
     else:
-        print_text(render_key_list(keys, here.format_advice))
+        print_text(render_key_list(keys, cli.format_advice))
     return FINDINGS if keys.advice else 0
 
 
@@ -60,10 +60,10 @@ def try_identity(
     """
     from worker.service.keys import decrypt_newest_backup
 
-    here = cli_context(ctx)
-    with json_errors(here, output, dict.fromkeys(TEST_FIELDS)) as fields:
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, dict.fromkeys(TEST_FIELDS)) as fields:
         newest = decrypt_newest_backup(
-            here.wiring(), cluster, identity, store=store, fields=fields, warn=print_warning
+            cli.build_wiring(), cluster, identity, store=store, fields=fields, warn=print_warning
         )
     if output is OutputForm.JSON:
         print_json({**fields, "error": None})
@@ -78,7 +78,7 @@ def new(ctx: typer.Context, cluster: ClusterName, to: NewFileOption, output: Out
 
     The key is written into a new file. The command prints what you have to add to the inventory.
     """
-    return make_key(cli_context(ctx), cluster, to, output, is_replacement=False)
+    return make_key(get_cli_context(ctx), cluster, to, output, is_replacement=False)
 
 
 @app.command()
@@ -90,16 +90,16 @@ def rotate(
     The key is written into a new file. The command prints what you have to change in the inventory, and how long you
     have to keep the old keys.
     """
-    return make_key(cli_context(ctx), cluster, to, output, is_replacement=True)
+    return make_key(get_cli_context(ctx), cluster, to, output, is_replacement=True)
 
 
-def make_key(here: CliContext, cluster: str, file: Path, output: OutputForm, *, is_replacement: bool) -> int:
+def make_key(cli: CliContext, cluster: str, file: Path, output: OutputForm, *, is_replacement: bool) -> int:
     from worker.service.keys import create_key
 
-    with json_errors(here, output, dict.fromkeys(ROTATE_FIELDS)):
-        key = create_key(here.wiring(), cluster, file)
+    with json_errors(cli, output, dict.fromkeys(ROTATE_FIELDS)):
+        key = create_key(cli.build_wiring(), cluster, file)
     if output is OutputForm.JSON:
-        print_json(new_key_json(key, here.format_advice))
+        print_json(new_key_json(key, cli.format_advice))
     else:
-        print_text(render_new_key(key, here.format_advice, is_replacement=is_replacement))
+        print_text(render_new_key(key, cli.format_advice, is_replacement=is_replacement))
     return 0

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import cli_context
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.views.kit import render_kit_check, render_kit_export
@@ -34,7 +34,7 @@ def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = Out
     """
     from worker.service.kit_archive import export_kit
 
-    wiring = cli_context(ctx).wiring()
+    wiring = get_cli_context(ctx).build_wiring()
     result = export_kit(wiring, file, datetime.now(UTC))
     if output is OutputForm.JSON:
         print_json(kit_export_json(file, result))
@@ -58,7 +58,7 @@ def check(
     from worker.service.kit_archive import check_kit, open_kit
 
     older_than_s, kit = parse_duration_option(older_than), open_kit(file)
-    findings = check_kit(cli_context(ctx).wiring(), kit, datetime.now(UTC), older_than_s)
+    findings = check_kit(get_cli_context(ctx).build_wiring(), kit, datetime.now(UTC), older_than_s)
     if output is OutputForm.JSON:
         print_json(kit_check_json(file, kit, findings))
     else:

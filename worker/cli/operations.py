@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import cli_context
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.open_operation import format_waiting
@@ -46,14 +46,14 @@ def ls(
     from worker.service.json.operations import operation_list_json
     from worker.service.operations_list import list_operations
 
-    here = cli_context(ctx)
+    cli = get_cli_context(ctx)
     operations = asyncio.run(
-        list_operations(here.settings(), kind=kind, limit=0 if everything else limit, warn=print_warning)
+        list_operations(cli.open_settings(), kind=kind, limit=0 if everything else limit, warn=print_warning)
     )
     if output is OutputForm.JSON:
-        print_json(operation_list_json(operations, here.format_advice))
+        print_json(operation_list_json(operations, cli.format_advice))
     else:
-        print_text("\n".join(format_operation_list(operations, here.format_advice)))
+        print_text("\n".join(format_operation_list(operations, cli.format_advice)))
     return 0
 
 
@@ -68,13 +68,13 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
     from worker.service.operations_list import read_open_status
     from worker.service.record_lookup import find_record
 
-    here = cli_context(ctx)
-    record = find_record(here.wiring(), operation)
-    status = asyncio.run(read_open_status(here.settings(), record.operation))
+    cli = get_cli_context(ctx)
+    record = find_record(cli.build_wiring(), operation)
+    status = asyncio.run(read_open_status(cli.open_settings(), record.operation))
     if output is OutputForm.JSON:
-        print_json(operation_json(record, status, here.format_advice))
+        print_json(operation_json(record, status, cli.format_advice))
     else:
-        print_text(render_record(record, here.style))
-        for line in format_waiting(status, here.format_advice) if status else ():
+        print_text(render_record(record, cli.style))
+        for line in format_waiting(status, cli.format_advice) if status else ():
             print_text(line)
     return 0

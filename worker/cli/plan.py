@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.advice import advise
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.operation_options import (
     SOURCE_PARAMETERS,
     FromKeptOption,
@@ -84,18 +84,18 @@ def restore(
     from worker.service.plans import list_source_options, use_other_store
     from worker.service.requests import build_request
 
-    here = cli_context(ctx)
+    cli = get_cli_context(ctx)
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
     options = RestoreOptions(snapshot, from_member, from_kept, tuple(powered_off or ()), tuple(without or ()))
-    with json_errors(here, output, dict.fromkeys(RESTORE_FIELDS), after_refusal=advise("page", "restore")):
-        wiring = here.wiring()
+    with json_errors(cli, output, dict.fromkeys(RESTORE_FIELDS), after_refusal=advise("page", "restore")):
+        wiring = cli.build_wiring()
         request = build_request(wiring.settings, "restore", cluster, requester, options, store=store)
         plan = use_other_store(make_plan(wiring, "restore", request), store)
     if output is OutputForm.JSON:
-        print_json(plan_json(plan, here.format_advice))
+        print_json(plan_json(plan, cli.format_advice))
     else:
         dropped = (*SOURCE_PARAMETERS, "dry_run", "output")
-        print_plan(here, plan, here.typed(*list_source_options(plan), verb="restore", without=dropped))
+        print_plan(cli, plan, cli.rebuild_command(*list_source_options(plan), verb="restore", without=dropped))
     return REFUSED_EXIT if plan.refusals else 0
 
 
@@ -121,24 +121,24 @@ def replace_member(
     from worker.service.operations import make_plan
     from worker.service.requests import build_request
 
-    here, runbook = cli_context(ctx), "replace-member"
+    cli, runbook = get_cli_context(ctx), "replace-member"
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
-    with json_errors(here, output, dict.fromkeys(REPLACEMENT_FIELDS), after_refusal=advise("page", runbook)):
-        wiring = here.wiring()
+    with json_errors(cli, output, dict.fromkeys(REPLACEMENT_FIELDS), after_refusal=advise("page", runbook)):
+        wiring = cli.build_wiring()
         options = ReplacementOptions(select_replaced_member(member, odd_one_out=odd_one_out))
         plan = make_plan(wiring, runbook, build_request(wiring.settings, runbook, cluster, requester, options))
     if output is OutputForm.JSON:
-        print_json(replacement_plan_json(plan, here.format_advice))
+        print_json(replacement_plan_json(plan, cli.format_advice))
     else:
-        print_plan(here, plan, here.typed(verb=runbook, without=("dry_run", "output")))
+        print_plan(cli, plan, cli.rebuild_command(verb=runbook, without=("dry_run", "output")))
     return REFUSED_EXIT if plan.refusals else 0
 
 
-def print_plan(here: CliContext, plan: "Plan", real_command: "Advice") -> None:
+def print_plan(cli: CliContext, plan: "Plan", real_command: "Advice") -> None:
     """Print the plan, and then the command that carries it out, or the one that follows its refusal."""
     from worker.cli.views.plan import render_plan
     from worker.service.plans import NextCommand, choose_next_command
 
-    print_text(render_plan(plan, here.style))
-    next_command = choose_next_command(plan, here.typed()) if plan.refusals else NextCommand(real_command)
-    print_text(f"\nnext: {next_command.format_line(here.format_advice)}")
+    print_text(render_plan(plan, cli.style))
+    next_command = choose_next_command(plan, cli.rebuild_command()) if plan.refusals else NextCommand(real_command)
+    print_text(f"\nnext: {next_command.format_line(cli.format_advice)}")

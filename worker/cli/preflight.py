@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from worker.cli.common import completion
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.operation_options import OverrideGateOption, ReasonOption
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
@@ -50,7 +50,7 @@ def preflight(
     dry_run: DryRunOption = False,
     override_gate: OverrideGateOption = None,
     reason: ReasonOption = "",
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Measure whether disks and network are fast enough.
@@ -61,10 +61,10 @@ def preflight(
     from worker.cli.views.preflight import render_figures, render_preflight_plan
     from worker.service.preflight import check_overrides, plan_preflight, run_preflight
 
-    here, overrides = cli_context(ctx), override_gate or ()
-    with json_errors(here, output, dict.fromkeys(FIELDS)) as fields:
+    cli, overrides = get_cli_context(ctx), override_gate or ()
+    with json_errors(cli, output, dict.fromkeys(FIELDS)) as fields:
         check_overrides(overrides, reason)
-        wiring = here.wiring(begins_operation=True)
+        wiring = cli.build_wiring(begins_operation=True)
         duration_s = parse_duration_option(duration)
         plan = plan_preflight(
             wiring,
@@ -78,8 +78,8 @@ def preflight(
         if output is OutputForm.TABLE:
             print_text(render_preflight_plan(plan, get_colours()))
         if dry_run:
-            return end_dry_run(here, output, {**fields, "cluster": cluster}, preflight_plan_json(plan))
-        figures = run_preflight(wiring, plan, fields, actor=get_actor(who), reason=reason)
+            return end_dry_run(cli, output, {**fields, "cluster": cluster}, preflight_plan_json(plan))
+        figures = run_preflight(wiring, plan, fields, actor=get_actor(actor_option), reason=reason)
     if output is OutputForm.JSON:
         print_json({**fields, "error": None})
     else:

@@ -2,14 +2,14 @@
 
 import typer
 
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import ActorOption, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 
 
-def reload(ctx: typer.Context, *, who: ActorOption = "", output: OutputOption = OutputForm.TABLE) -> int:
+def reload(ctx: typer.Context, *, actor_option: ActorOption = "", output: OutputOption = OutputForm.TABLE) -> int:
     """Make the daemon read its inventory now.
 
     The daemon applies most edits by itself. You need this command to confirm an edit that shortens a retention, drops
@@ -19,9 +19,9 @@ def reload(ctx: typer.Context, *, who: ActorOption = "", output: OutputOption = 
     from worker.service.daemon_reload import check_reload_succeeded, request_reload
     from worker.service.json.daemon import reload_json
 
-    here = cli_context(ctx)
-    with json_errors(here, output, reload_json(None)) as fields:
-        status = request_reload(here.settings(), get_actor(who))
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, reload_json(None)) as fields:
+        status = request_reload(cli.open_settings(), get_actor(actor_option))
         fields.update(reload_json(status))
         check_reload_succeeded(status)
     if output is OutputForm.JSON:

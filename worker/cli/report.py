@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 import typer
 
 from worker.cli.common import completion
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm, get_colours, print_document, print_json, print_text
 from worker.cli.views.help_screen import HelpGroup
@@ -88,7 +88,7 @@ def make_report(
     operation: ReportedOperation = "",
     form: ReportFormOption = ReportForm.HTML,
     to: ReportOutputOption = None,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
 ) -> int:
     """Write the report of an operation.
 
@@ -100,7 +100,7 @@ def make_report(
 
     if to:
         require_new_file(to)
-    report, text = build_sealed_report(cli_context(ctx).wiring(), operation, form, get_actor(who))
+    report, text = build_sealed_report(get_cli_context(ctx).build_wiring(), operation, form, get_actor(actor_option))
     if to:
         write_report_file(to, text)
         print_text(render_written_report(to, report, get_colours()))
@@ -121,11 +121,11 @@ def verify(
     from worker.service.json.reports import VERIFY_FIELDS, seal_json
     from worker.service.reports import open_report_file, verify_report_key
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {**dict.fromkeys(VERIFY_FIELDS), "file": str(file)}) as fields:
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {**dict.fromkeys(VERIFY_FIELDS), "file": str(file)}) as fields:
         sealed = open_report_file(file)
         fields.update(seal_json(sealed))
-        key_owner = verify_report_key(file, sealed, key, here.wiring)
+        key_owner = verify_report_key(file, sealed, key, cli.build_wiring)
     if output is OutputForm.JSON:
         print_json({**fields, "vouched": key_owner})
     else:
@@ -144,7 +144,7 @@ def trend(ctx: typer.Context, cluster: ClusterName, output: OutputOption = Outpu
     from worker.service.json.reports import cluster_trends_json
     from worker.service.reports import read_cluster_trends
 
-    history = read_cluster_trends(cli_context(ctx).wiring(), cluster)
+    history = read_cluster_trends(get_cli_context(ctx).build_wiring(), cluster)
     if output is OutputForm.JSON:
         print_json(cluster_trends_json(history))
     else:

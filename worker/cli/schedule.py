@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.advice import advise
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.options import (
     ActorOption,
     ClusterName,
@@ -61,16 +61,16 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
     from worker.service.json.schedules import schedule_list_json
     from worker.service.schedules import list_schedules
 
-    here = cli_context(ctx)
-    settings = here.settings()
+    cli = get_cli_context(ctx)
+    settings = cli.open_settings()
     if cluster:
-        settings.cluster(cluster)
-    with json_errors(here, output, schedule_list_json(())):
+        settings.get_cluster(cluster)
+    with json_errors(cli, output, schedule_list_json(())):
         entries = asyncio.run(list_schedules(settings, cluster, print_warning))
     if output is OutputForm.JSON:
         print_json(schedule_list_json(entries))
     else:
-        print_text(render_schedules(entries, here.style))
+        print_text(render_schedules(entries, cli.style))
     return FINDINGS if any(each.findings for each in entries) else 0
 
 
@@ -91,15 +91,15 @@ def run_now(
     from worker.service.json.schedules import RUN_FIELDS, triggered_run_json
     from worker.service.schedules import ScheduleName, trigger_schedule
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {**dict.fromkeys(RUN_FIELDS), "cluster": cluster}):
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {**dict.fromkeys(RUN_FIELDS), "cluster": cluster}):
         trigger = asyncio.run(
-            trigger_schedule(here.settings(), ScheduleName(cluster, drill, maintenance), print_warning)
+            trigger_schedule(cli.open_settings(), ScheduleName(cluster, drill, maintenance), print_warning)
         )
     if output is OutputForm.JSON:
-        print_json(triggered_run_json(cluster, trigger, here.format_advice))
+        print_json(triggered_run_json(cluster, trigger, cli.format_advice))
     else:
-        print_text(render_triggered_run(trigger, here.format_advice))
+        print_text(render_triggered_run(trigger, cli.format_advice))
     return FINDINGS if trigger.run.outcome == "skipped" else 0
 
 
@@ -111,7 +111,7 @@ def pause(
     reason: PauseReasonOption,
     drill: DrillOption = "",
     maintenance: MaintenanceOption = False,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Pause a schedule until you resume it.
@@ -121,8 +121,8 @@ def pause(
     """
     from worker.service.schedules import ScheduleName, ScheduleSwitch
 
-    switch = ScheduleSwitch("pause", get_actor(who), reason)
-    return run_switch(cli_context(ctx), ScheduleName(cluster, drill, maintenance), switch, output)
+    switch = ScheduleSwitch("pause", get_actor(actor_option), reason)
+    return run_switch(get_cli_context(ctx), ScheduleName(cluster, drill, maintenance), switch, output)
 
 
 @app.command()
@@ -132,7 +132,7 @@ def resume(
     *,
     drill: DrillOption = "",
     maintenance: MaintenanceOption = False,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Resume a paused schedule.
@@ -142,7 +142,7 @@ def resume(
     from worker.service.schedules import ScheduleName, ScheduleSwitch
 
     name = ScheduleName(cluster, drill, maintenance)
-    return run_switch(cli_context(ctx), name, ScheduleSwitch("resume", get_actor(who)), output)
+    return run_switch(get_cli_context(ctx), name, ScheduleSwitch("resume", get_actor(actor_option)), output)
 
 
 @app.command()
@@ -163,27 +163,27 @@ def history(
     from worker.service.json.schedules import HISTORY_FIELDS, schedule_history_json
     from worker.service.schedules import ScheduleName, list_schedule_runs
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {**dict.fromkeys(HISTORY_FIELDS), "cluster": cluster}):
-        settings = here.settings()
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {**dict.fromkeys(HISTORY_FIELDS), "cluster": cluster}):
+        settings = cli.open_settings()
         schedule_id = ScheduleName(cluster, drill, maintenance).build_id(settings)
         runs = asyncio.run(list_schedule_runs(settings, schedule_id, limit, print_warning))
     if output is OutputForm.JSON:
         print_json(schedule_history_json(cluster, schedule_id, runs))
     else:
-        print_text(render_schedule_runs(runs, here.style.paint))
+        print_text(render_schedule_runs(runs, cli.style.paint))
     return 0
 
 
-def run_switch(here: CliContext, name: "ScheduleName", switch: "ScheduleSwitch", output: OutputForm) -> int:
+def run_switch(cli: CliContext, name: "ScheduleName", switch: "ScheduleSwitch", output: OutputForm) -> int:
     from worker.service.json.schedules import SWITCH_FIELDS
     from worker.service.schedules import switch_schedule
 
-    with json_errors(here, output, {**dict.fromkeys(SWITCH_FIELDS), "cluster": name.cluster}) as fields:
-        operation = asyncio.run(switch_schedule(here.wiring(), name, switch, fields=fields, warn=print_warning))
+    with json_errors(cli, output, {**dict.fromkeys(SWITCH_FIELDS), "cluster": name.cluster}) as fields:
+        operation = asyncio.run(switch_schedule(cli.build_wiring(), name, switch, fields=fields, warn=print_warning))
     if output is OutputForm.JSON:
         print_json(fields)
     else:
-        audit_command = here.format_advice(advise("audit show", operation))
+        audit_command = cli.format_advice(advise("audit show", operation))
         print_text(f"{name.cluster}: {switch.note}\n  on record  {audit_command}")
     return 0

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import cli_context
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OptionalCluster, OutputOption, SnapshotId, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.snapshots_browse import browse
@@ -50,7 +50,7 @@ def ls(
 
     mode = ReadMode.REBUILD if rebuild else ReadMode.COMPARE if fresh else ReadMode.CACHE
     limit = 0 if everything or output is OutputForm.JSON else SNAPSHOTS_SHOWN
-    backup_list = list_backups(cli_context(ctx).settings(), cluster, store, mode=mode, limit=limit)
+    backup_list = list_backups(get_cli_context(ctx).open_settings(), cluster, store, mode=mode, limit=limit)
     if output is OutputForm.JSON:
         print_json(backup_list_json(backup_list))
     else:
@@ -66,14 +66,14 @@ def show(
     from worker.cli.views.manifest import render_distrust, render_manifest
     from worker.service.backups.lookup import find_distrust, find_snapshot, read_marks
 
-    wiring = cli_context(ctx).wiring()
+    wiring = get_cli_context(ctx).build_wiring()
     manifest = find_snapshot(wiring, snapshot, store, warn=print_warning)
     if output is OutputForm.JSON:
         print_json(manifest.model_dump(mode="json"))
         return 0
     print_text(render_manifest(manifest, read_marks(wiring, manifest, store)))
     if untrusted_backup := find_distrust(wiring, manifest):
-        print_text(render_distrust(untrusted_backup, wiring.settings.cluster(manifest.cluster).trust))
+        print_text(render_distrust(untrusted_backup, wiring.settings.get_cluster(manifest.cluster).trust))
     return 0
 
 

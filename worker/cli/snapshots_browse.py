@@ -10,7 +10,7 @@ import typer
 
 from quorate.advice import advise
 from quorate.errors import BadInput
-from worker.cli.common.context import cli_context
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.interrupts import cleanup_on_interrupt, ctrl_c_for_child
 from worker.cli.common.options import (
     ActorOption,
@@ -41,7 +41,7 @@ def browse(
     command: CommandWords = None,
     *,
     store: StoreName = "",
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
 ) -> int:
     """Read a backup with kubectl.
 
@@ -54,9 +54,9 @@ def browse(
     words = command or find_shell()
     if shutil.which(words[0]) is None:
         raise BadInput(f"{words[0]} is not installed here; nothing was started")
-    wiring = cli_context(ctx).wiring()
+    wiring = get_cli_context(ctx).build_wiring()
     request = prepare_sandbox_session(
-        wiring, snapshot, get_actor(who), kind="browse", store=store, warn=print_warning
+        wiring, snapshot, get_actor(actor_option), kind="browse", store=store, warn=print_warning
     )
 
     def read_backup(backup: "ServedBackup") -> int:

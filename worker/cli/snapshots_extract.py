@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from quorate.advice import Advice
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.interrupts import cleanup_on_interrupt
 from worker.cli.common.options import ActorOption, OutputOption, SnapshotId, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
@@ -44,7 +44,7 @@ def extract(
     namespace: NamespaceOption,
     to: DirectoryOption = None,
     store: StoreName = "",
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Get the objects of one namespace out of a backup.
@@ -56,13 +56,13 @@ def extract(
     from worker.cli.views.extract import render_extract_result
     from worker.service.backups.extract import EXTRACT_TITLES, extract_objects, prepare_extraction
 
-    here = cli_context(ctx)
-    with json_errors(here, output, dict.fromkeys(EXTRACT_FIELDS)) as fields:
-        wiring = here.wiring()
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, dict.fromkeys(EXTRACT_FIELDS)) as fields:
+        wiring = cli.build_wiring()
         extraction = prepare_extraction(
             wiring,
             snapshot,
-            get_actor(who),
+            get_actor(actor_option),
             namespace=namespace,
             selectors=tuple(objects or ()),
             directory=to,
@@ -75,7 +75,7 @@ def extract(
             open_local_progress(output, heading=heading, titles=EXTRACT_TITLES, place=sandbox) as progress,
         ):
             result = extract_objects(
-                wiring, extraction, progress, fields=fields, advise_other_backup=partial(advise_same_command, here)
+                wiring, extraction, progress, fields=fields, advise_other_backup=partial(advise_same_command, cli)
             )
     if output is OutputForm.JSON:
         print_json({**fields, "error": None})
@@ -84,6 +84,6 @@ def extract(
     return FINDINGS if result.findings else 0
 
 
-def advise_same_command(here: CliContext, snapshot: str) -> Advice:
+def advise_same_command(cli: CliContext, snapshot: str) -> Advice:
     """Return the typed command for another backup."""
-    return here.typed(verb=f"snapshots extract {snapshot}", without=("snapshot", "output"))
+    return cli.rebuild_command(verb=f"snapshots extract {snapshot}", without=("snapshot", "output"))

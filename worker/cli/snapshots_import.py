@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.follow import print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm
@@ -50,7 +50,7 @@ def import_snapshot(
     cluster_id: ClusterIdOption = "",
     etcd_version: EtcdVersionOption = "",
     at: TimeOption = "",
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Store a snapshot that another program has made.
@@ -63,13 +63,19 @@ def import_snapshot(
     from worker.cli.common.local_progress import open_local_progress
     from worker.service.backups.snapshot_import import prepare_import, store_import
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {}, runbook="backup") as fields:
-        wiring = here.wiring()
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {}, runbook="backup") as fields:
+        wiring = cli.build_wiring()
         source = prepare_import(
-            wiring, file, cluster, get_actor(who), cluster_id=cluster_id, etcd_version=etcd_version, time_text=at
+            wiring,
+            file,
+            cluster,
+            get_actor(actor_option),
+            cluster_id=cluster_id,
+            etcd_version=etcd_version,
+            time_text=at,
         )
-        heading, store = f"IMPORT {file.name} into {cluster}", wiring.settings.cluster(cluster).backup.stores[0]
+        heading, store = f"IMPORT {file.name} into {cluster}", wiring.settings.get_cluster(cluster).backup.stores[0]
         with open_local_progress(output, heading=heading, titles=source.step_titles, place=store) as progress:
             result = store_import(wiring, source, progress, fields)
-    return print_result(result, here, output)
+    return print_result(result, cli, output)

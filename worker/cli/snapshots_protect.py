@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import ActorOption, OutputOption, SnapshotId, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.service.inputs import get_actor
@@ -26,14 +26,16 @@ def protect(
     *,
     reason: ProtectReasonOption = "",
     store: StoreName = "",
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Protect a backup from the retention.
 
     The backup stays until you run `quorate snapshots unprotect`.
     """
-    return mark_snapshot(ctx, snapshot, output, protects=True, reason=reason, store=store, actor=get_actor(who))
+    return mark_snapshot(
+        ctx, snapshot, output, protects=True, reason=reason, store=store, actor=get_actor(actor_option)
+    )
 
 
 def unprotect(
@@ -42,11 +44,13 @@ def unprotect(
     *,
     reason: ProtectReasonOption = "",
     store: StoreName = "",
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Let the retention remove a protected backup again."""
-    return mark_snapshot(ctx, snapshot, output, protects=False, reason=reason, store=store, actor=get_actor(who))
+    return mark_snapshot(
+        ctx, snapshot, output, protects=False, reason=reason, store=store, actor=get_actor(actor_option)
+    )
 
 
 def mark_snapshot(
@@ -54,10 +58,10 @@ def mark_snapshot(
 ) -> int:
     from worker.service.backups.protect import ProtectionChange, change_protection
 
-    here = cli_context(ctx)
-    with json_errors(here, output, dict.fromkeys(PROTECT_FIELDS)) as fields:
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, dict.fromkeys(PROTECT_FIELDS)) as fields:
         change = ProtectionChange(snapshot=snapshot, store=store, protects=protects, actor=actor, reason=reason)
-        change_protection(here.wiring(), change, fields=fields, warn=print_warning)
+        change_protection(cli.build_wiring(), change, fields=fields, warn=print_warning)
     if output is OutputForm.JSON:
         print_json({**fields, "error": None})
     else:

@@ -4,7 +4,7 @@ import typer
 
 from quorate.errors import BadInput
 from quorate.runbooks import get_runbook
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.dry_run import DryRunOption
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.operation_options import ConfirmOption
@@ -25,7 +25,7 @@ def prune(
     confirm: ConfirmOption = "",
     store: StoreName = "",
     wait_timeout: WaitTimeoutOption = HOUR,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
     """Remove the backups that the retention does not keep.
@@ -35,13 +35,15 @@ def prune(
     """
     from worker.service.backups.prune import preview_prune
 
-    here = cli_context(ctx)
-    with json_errors(here, output, {**get_runbook("prune").empty_result(), "backups": [], "found": []}) as fields:
+    cli = get_cli_context(ctx)
+    with json_errors(
+        cli, output, {**get_runbook("prune").build_empty_result(), "backups": [], "found": []}
+    ) as fields:
         check_confirmed_name(cluster, confirm)
         if confirm and dry_run:
             raise BadInput("--dry-run only shows, --confirm removes: use one of them; nothing was started")
-        wiring = here.wiring()
-        preview = preview_prune(wiring, cluster, get_actor(who), store=store)
+        wiring = cli.build_wiring()
+        preview = preview_prune(wiring, cluster, get_actor(actor_option), store=store)
         fields.update(prune_preview_json(preview))
         if output is OutputForm.TABLE:
             print_text(render_prune_preview(preview))
@@ -49,9 +51,9 @@ def prune(
             if output is OutputForm.JSON:
                 print_json({**fields, "findings": list(preview.findings), "error": None})
             elif preview.has_removals:
-                advice = here.typed("--confirm", cluster, without=("confirm", "dry_run", "output"))
-                print_text(f"\nnext: {here.format_advice(advice)}")
+                advice = cli.rebuild_command("--confirm", cluster, without=("confirm", "dry_run", "output"))
+                print_text(f"\nnext: {cli.format_advice(advice)}")
             return FINDINGS if preview.has_findings else 0
-        follower = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-        result = follower.begin(wiring.settings, "prune", preview.request)
-    return print_result(result, here, output)
+        follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
+        result = follower.start_and_wait(wiring.settings, "prune", preview.request)
+    return print_result(result, cli, output)

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import OutputOption, SnapshotId, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.backups import render_pulled_files
@@ -41,12 +41,12 @@ def pull(
     from worker.cli.common.local_progress import open_local_progress
     from worker.service.backups.pull import prepare_pull, pull_backup
 
-    here = cli_context(ctx)
+    cli = get_cli_context(ctx)
     snapshot_file, bundle_file = (path.absolute() if path else None for path in (to, bundle))
-    with json_errors(here, output, dict.fromkeys(VERIFY_FIELDS)) as fields:
+    with json_errors(cli, output, dict.fromkeys(VERIFY_FIELDS)) as fields:
         if not (to or bundle):
             raise BadInput("nothing to do: expected FILE, --bundle FILE or both")
-        wiring = here.wiring()
+        wiring = cli.build_wiring()
         request = prepare_pull(
             wiring,
             snapshot,

@@ -6,7 +6,7 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli.common import completion
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.options import ActorOption, OutputOption, StoreName, WaitTimeoutOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
@@ -37,7 +37,7 @@ def verify(
     store: StoreName = "",
     restore: RestoreOption = False,
     everything: AllOption = False,
-    who: ActorOption = "",
+    actor_option: ActorOption = "",
     wait_timeout: WaitTimeoutOption = HOUR,
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
@@ -56,26 +56,28 @@ def verify(
 
     if everything and (restore or "/" in snapshot):
         raise BadInput("--all is for a whole cluster, and not with --restore, which takes the newest backup")
-    here, actor = cli_context(ctx), get_actor(who)
+    cli, actor = get_cli_context(ctx), get_actor(actor_option)
     if "/" in snapshot and not restore:
-        return verify_in_this_process(here, snapshot, actor, store=store, output=output)
+        return verify_in_this_process(cli, snapshot, actor, store=store, output=output)
     runbook, timeout_s = "prove" if restore else "verify", parse_duration_option(wait_timeout)
-    with json_errors(here, output, {}, runbook=runbook) as fields:
-        settings = here.settings()
+    with json_errors(cli, output, {}, runbook=runbook) as fields:
+        settings = cli.open_settings()
         request = (
-            prepare_proof(here.wiring(), snapshot, actor, store=store, warn=print_warning)
+            prepare_proof(cli.build_wiring(), snapshot, actor, store=store, warn=print_warning)
             if restore
             else prepare_verification(settings, snapshot, actor, store=store, include_recent=everything)
         )
-        result = OperationFollower(here, output, timeout_s, fields).begin(settings, runbook, request)
-    return print_result(result, here, output)
+        result = OperationFollower(cli, output, timeout_s, fields).start_and_wait(settings, runbook, request)
+    return print_result(result, cli, output)
 
 
-def verify_in_this_process(here: CliContext, snapshot: str, actor: str, *, store: str, output: OutputForm) -> int:
+def verify_in_this_process(cli: CliContext, snapshot: str, actor: str, *, store: str, output: OutputForm) -> int:
     from worker.service.backups.verify import verify_snapshot
 
-    with json_errors(here, output, dict.fromkeys(VERIFY_FIELDS)) as fields:
-        manifest = verify_snapshot(here.wiring(), snapshot, actor, store=store, fields=fields, warn=print_warning)
+    with json_errors(cli, output, dict.fromkeys(VERIFY_FIELDS)) as fields:
+        manifest = verify_snapshot(
+            cli.build_wiring(), snapshot, actor, store=store, fields=fields, warn=print_warning
+        )
     if output is OutputForm.JSON:
         print_json(fields)
     else:

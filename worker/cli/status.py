@@ -2,7 +2,7 @@
 
 import typer
 
-from worker.cli.common.context import cli_context
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.service.exit_codes import FINDINGS
@@ -26,10 +26,10 @@ def show_status(ctx: typer.Context, output: OutputForm) -> int:
     from worker.service.json.health import overview_json
     from worker.service.overview import read_overview
 
-    here = cli_context(ctx)
-    overview = asyncio.run(read_overview(here.wiring(), print_warning))
+    cli = get_cli_context(ctx)
+    overview = asyncio.run(read_overview(cli.build_wiring(), print_warning))
     if output is OutputForm.JSON:
-        print_json(overview_json(overview, here.format_advice))
+        print_json(overview_json(overview, cli.format_advice))
     else:
-        print_text(render_overview(overview, here.style))
+        print_text(render_overview(overview, cli.style))
     return FINDINGS if overview.has_findings else 0

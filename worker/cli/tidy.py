@@ -7,7 +7,7 @@ import typer
 
 from quorate.advice import advise
 from quorate.errors import BadInput
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.dry_run import advise_real_command, end_dry_run
 from worker.cli.common.follow import print_result
 from worker.cli.common.operation_options import OVERRIDE_PARAMETERS, SharedOptions, add_shared_options
@@ -44,11 +44,11 @@ def tidy(
     from worker.service.json.plans import kept_data_json, plan_json
     from worker.service.requests import build_request
 
-    here, output = cli_context(ctx), shared.output
-    fields = {**get_runbook(RUNBOOK).empty_result(), "kept": [], "frees_bytes": None, "unseen": {}}
-    with json_errors(here, output, fields, after_refusal=advise("page", RUNBOOK)):
+    cli, output = get_cli_context(ctx), shared.output
+    fields = {**get_runbook(RUNBOOK).build_empty_result(), "kept": [], "frees_bytes": None, "unseen": {}}
+    with json_errors(cli, output, fields, after_refusal=advise("page", RUNBOOK)):
         check_confirmed_name(cluster, shared.confirm)
-        wiring = here.wiring(begins_operation=bool(shared.confirm) and not shared.dry_run)
+        wiring = cli.build_wiring(begins_operation=bool(shared.confirm) and not shared.dry_run)
         settings = wiring.settings
         request = build_request(settings, RUNBOOK, cluster, shared.requester, TidyOptions(parse_age_s(older_than)))
         survey = operations.survey_kept_data(wiring, request)
@@ -57,20 +57,20 @@ def tidy(
             print_text(render_kept_data(survey.rows))
             for name, reason in survey.unseen.items():
                 print_text(f"{name} could not be inspected: {reason}")
-        plan, removal = survey.plan, advise_real_command(here, "--confirm", cluster, without=("confirm",))
+        plan, removal = survey.plan, advise_real_command(cli, "--confirm", cluster, without=("confirm",))
         if shared.dry_run and plan:
-            return end_dry_run(here, output, fields, plan_json(plan, here.format_advice), advice=removal)
+            return end_dry_run(cli, output, fields, plan_json(plan, cli.format_advice), advice=removal)
         if not shared.confirm or plan is None:
             if output is OutputForm.JSON:
                 print_json({**fields, "error": None})
             elif plan:
-                print_text(f"\nnext: {here.format_advice(removal)}")
+                print_text(f"\nnext: {cli.format_advice(removal)}")
             return 0
         has_daemon = asyncio.run(operations.has_free_daemon(settings, cluster))
         operations.check_daemon_runs(settings, has_daemon=has_daemon)
         planned = operations.PlannedRequest(request, plan, has_daemon, wiring.timeout_s)
-        result = follow_planned_operation(here, settings, planned, shared, fields)
-    return print_result(result, here, output)
+        result = follow_planned_operation(cli, settings, planned, shared, fields)
+    return print_result(result, cli, output)
 
 
 def parse_age_s(older_than: str) -> float:

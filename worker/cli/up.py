@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 
@@ -37,8 +37,8 @@ def up(
     from worker.runtime.daemon_status import get_log_path
     from worker.service.daemon_start import check_standby_possible, ensure_daemon
 
-    here = cli_context(ctx)
-    settings = here.settings()
+    cli = get_cli_context(ctx)
+    settings = cli.open_settings()
     if standby:
         check_standby_possible(settings)
     if not detach:
@@ -46,13 +46,13 @@ def up(
 
         run_daemon(settings, standby=standby)
         return 0
-    with json_errors(here, output, {"daemon": None, "log": str(get_log_path(settings))}):
+    with json_errors(cli, output, {"daemon": None, "log": str(get_log_path(settings))}):
         summary = ensure_daemon(settings, standby=standby)
-    print_running_daemon(here, settings, output, summary)
+    print_running_daemon(cli, settings, output, summary)
     return 0
 
 
-def print_running_daemon(here: CliContext, settings: "Settings", output: OutputForm, summary: str) -> None:
+def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputForm, summary: str) -> None:
     """Print the daemon's state, a warning if its key is not trusted, and the results of first backups."""
     from worker.cli.views.daemon import format_daemon_state, render_next_steps
     from worker.key_checks import list_trust_warnings
@@ -69,4 +69,4 @@ def print_running_daemon(here: CliContext, settings: "Settings", output: OutputF
     for warning in warnings:
         print_text(f"warning: {warning}")
     first_backups = wait_for_first_backups(settings, print_text)
-    print_text(render_next_steps(first_backups, list(settings.inventory.clusters), here.format_advice))
+    print_text(render_next_steps(first_backups, list(settings.inventory.clusters), cli.format_advice))

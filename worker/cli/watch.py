@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import cli_context, json_errors
+from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.options import OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm, print_warning
@@ -35,13 +35,13 @@ def watch(
     from worker.service.operations_list import find_latest_operation, read_final_result
     from worker.service.record_lookup import LATEST_OPERATION
 
-    here = cli_context(ctx)
-    settings, fields = here.settings(), unknown_result_json(operation or None)
-    with json_errors(here, output, fields, runbook="restore"):
+    cli = get_cli_context(ctx)
+    settings, fields = cli.open_settings(), unknown_result_json(operation or None)
+    with json_errors(cli, output, fields, runbook="restore"):
         if operation in {"", LATEST_OPERATION}:
             operation = fields["operation"] = asyncio.run(find_latest_operation(settings, print_warning))
         result = asyncio.run(read_final_result(settings, operation))
         if result is None:
-            follower = OperationFollower(here, output, parse_duration_option(wait_timeout), fields)
-            result = follower.follow(settings, operation)
-    return print_result(result, here, output)
+            follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
+            result = follower.follow_operation(settings, operation)
+    return print_result(result, cli, output)

@@ -67,7 +67,7 @@ class AdmissionActivity:
 
     def admit_adoption(self, kind: str, request: OperationRequest, settings: Settings) -> OperationRequest:
         """Take the plan from the nodes, not from the request, since an adopted plan is not approved again."""
-        traces = self.read_traces(request.cluster, settings.cluster(request.cluster))
+        traces = self.read_traces(request.cluster, settings.get_cluster(request.cluster))
         adopted = find_adoption_point(traces, request.cluster)
         if adopted.plan.chosen.runbook != kind:
             raise Refusal(f"{adopted.plan.operation} is a {adopted.plan.chosen.runbook}; nothing was started")

@@ -63,7 +63,7 @@ class StoreMonitor:
 
     @property
     def object_store(self) -> ObjectStore:
-        return self.wiring.stores.at(self.wiring.settings.store(self.name, self.store_name))
+        return self.wiring.stores.at(self.wiring.settings.get_store(self.name, self.store_name))
 
     def publish_initial_samples(self) -> None:
         """Publish the samples that the last daemon saved."""
@@ -99,8 +99,8 @@ class StoreMonitor:
         self.board.publish(f"store of {self.label}", (reachable,))
 
     def _publish_catalogue(self) -> None:
-        self.index = index = self.cached_index.look(self.object_store)
-        doubts = self.cached_index.doubted(index, self.cluster.trust, self._find_signature_problem)
+        self.index = index = self.cached_index.compare_with_store(self.object_store)
+        doubts = self.cached_index.find_distrust_reasons(index, self.cluster.trust, self._find_signature_problem)
         self.newest_backup = find_newest_backup(index.sound(doubts), ())
         self.last_attempt_at = max((each.created_at.timestamp() for each in index.manifests), default=0.0)
         samples = tuple(self._build_samples(index, doubts))
@@ -152,23 +152,23 @@ class ClusterMonitor:
 
     def sample_clock(self) -> None:
         """Sample the revision clock. A silent member is not a failure here: its own metric shows that."""
-        self.statuses = statuses = self.wiring.clock.tick(self.name, self.cluster)
+        self.statuses = statuses = self.wiring.revision_sampler.tick(self.name, self.cluster)
         self.board.publish(f"members of {self.name}", sample_members(self.name, statuses))
         self.publish_clock()
         if (now := time.monotonic()) - self.thinned_at > THIN_EVERY_S:
-            self.wiring.ticks.thin(self.name, time.time())
+            self.wiring.revision_samples.thin(self.name, time.time())
             self.thinned_at = now
 
     def publish_clock(self) -> None:
-        samples = [*sample_revision_clock(self.name, self.wiring.ticks.last(self.name))]
+        samples = [*sample_revision_clock(self.name, self.wiring.revision_samples.last(self.name))]
         if latest := self.primary_store.newest_backup:
-            ticks = self.wiring.ticks.since(self.name, latest.created_at.timestamp())
+            ticks = self.wiring.revision_samples.since(self.name, latest.created_at.timestamp())
             samples += sample_loss(self.name, estimate_snapshot_loss(latest, ticks, time.time()))
         self.board.publish(f"clock of {self.name}", samples)
 
     def check_credentials(self) -> None:
         """Measure when credentials expire. An unreadable one has no sample; `quorate doctor` gives the reason."""
-        expiries = self.wiring.credentials.read_expiries(self.cluster)
+        expiries = self.wiring.credential_expiry.read_expiries(self.cluster)
         samples = (*sample_credentials(self.name, expiries), *sample_backup_keys(self.name, self._can_decrypt()))
         self.board.publish(f"credentials of {self.name}", samples)
 
@@ -195,7 +195,7 @@ def build_cluster_monitor(
             name,
             cluster,
             store,
-            wiring.catalogued(wiring.settings.store(name, store), name),
+            wiring.open_backup_index(wiring.settings.get_store(name, store), name),
         )
         for store in cluster.backup.stores
     )

@@ -65,7 +65,7 @@ class FirstBackups(ExitStack):
             await asyncio.sleep(POLL_S)
             try:
                 async with self.query_slots:
-                    last_run = (await self._read_schedule(schedule_id)).last
+                    last_run = (await self._read_schedule(schedule_id)).last_run
             except (QuorateError, RPCError):
                 continue
             if last_run:
@@ -86,8 +86,8 @@ class FirstBackups(ExitStack):
     async def _start_if_due(self, cluster: str, schedule_id: str) -> FirstBackup | None:
         """Start a run unless the schedule has had one. None if the cluster needs no first backup."""
         schedule = await self._read_schedule(schedule_id)
-        last_run = schedule.last
-        if schedule.paused or (last_run and last_run.result and last_run.result.snapshot):
+        last_run = schedule.last_run
+        if schedule.is_paused or (last_run and last_run.result and last_run.result.snapshot):
             return None
         if await asyncio.to_thread(self._has_backup, cluster):
             return None
@@ -102,7 +102,7 @@ class FirstBackups(ExitStack):
         raise Unreachable("the daemon could not create the schedule; its log has the reason")
 
     def _has_backup(self, cluster: str) -> bool:
-        settings = self.wiring.settings.store(cluster, "")
+        settings = self.wiring.settings.get_store(cluster, "")
         try:
             store = TimeLimitedStore(self.wiring.stores.at(settings), settings.place)
             return bool(select_manifests(list_cluster_objects(store, cluster)))

@@ -44,7 +44,7 @@ class LateStartWatch:
         for run in recent_runs:
             if run.operation in notifications or get_lock(run.kind) is not Lock.NODES:
                 continue
-            starting = tuple(each for each in records.list_open_of(run.operation) if each.starting)
+            starting = tuple(each for each in records.list_open_of_operation(run.operation) if each.starting)
             if starting and run.cluster in settings.inventory.clusters:
                 notifications |= {each.operation: each for each in self._review_operation(records, run, starting)}
         self.notifications = notifications
@@ -52,7 +52,7 @@ class LateStartWatch:
     def _review_operation(
         self, records: RegressionRecords, run: RunOutcome, starting: tuple[OpenRegression, ...]
     ) -> Iterator[Notification]:
-        cluster, store = self.wiring.settings.cluster(run.cluster), self.wiring.settings.store(run.cluster)
+        cluster, store = self.wiring.settings.get_cluster(run.cluster), self.wiring.settings.get_store(run.cluster)
         state = self.wiring.surveyor.survey(run.cluster, cluster, store)
         context = DiagnosisContext(run.cluster, cluster, state, datetime.now(UTC))
         if state.has_quorum and not (context.claim or context.frozen):

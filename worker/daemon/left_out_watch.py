@@ -98,7 +98,9 @@ class LeftOutWatch:
     def _build_fence(self) -> LeftOutFence:
         hosts = AuditedHosts(self.wiring.hosts, self.wiring.journals.at, time)
         root = self.wiring.settings.operations
-        return LeftOutFence(hosts, self.wiring.prompt_etcds, time, lambda operation: (root / operation).is_dir())
+        return LeftOutFence(
+            hosts, self.wiring.short_timeout_etcds, time, lambda operation: (root / operation).is_dir()
+        )
 
     def _record_fence(self, operation: str, member: str, left_out: LeftOutMember) -> None:
         """Record the outcome, which triggers the notification, and seal the audit trail."""

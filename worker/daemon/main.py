@@ -131,9 +131,9 @@ async def work_while_active(
         wiring = Wiring(
             settings,
             make_chain_name(),
-            may_act=lease.require_valid,
+            require_active_daemon=lease.require_valid,
             active_since=time.time(),
-            heads_elsewhere=make_heads_reader(operations.client),
+            read_remote_heads=make_heads_reader(operations.client),
         )
         async with (
             run_active_daemon(wiring, inventory_watch, operations, ownership, readiness),

@@ -50,7 +50,7 @@ from worker.daemon.record_removal import RecordRemoval
 from worker.daemon.remedy_watch import LOOK_S, RemedyWatch, ServerOperations
 from worker.daemon.webhook_notifications import GIVE_UP_AFTER_S, DeadMansSwitch, NotificationOutbox, WebhookReceiver
 from worker.inventory_file import Settings
-from worker.runtime.concurrent_queries import ask_few_at_once
+from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.operations_client import OperationsClient, OperationStatus, get_version
 from worker.runtime.wiring import Wiring
 from worker.service.operation_history import FinishedOperation, OperationHistory, measure_audit
@@ -184,7 +184,7 @@ class DaemonMonitor:
         self.watched_clusters = {name: self._watch_cluster(name) for name in inventory.clusters}
         for name, cluster in previous_watches.items():
             if self.watched_clusters.get(name) is not cluster:
-                self.wiring.clock.connections.close(name)
+                self.wiring.revision_sampler.connections.close(name)
         self.board.cluster_boards = tuple(each.board for each in self.clusters)
         receivers_by_settings = {each.settings: each for each in self.receivers}
         self.receivers = tuple(
@@ -203,7 +203,7 @@ class DaemonMonitor:
 
     def _watch_cluster(self, name: str) -> WatchedCluster:
         settings = self.wiring.settings
-        cluster, inventory = settings.cluster(name), settings.inventory
+        cluster, inventory = settings.get_cluster(name), settings.inventory
         stores = [inventory.stores[each] for each in cluster.backup.stores]
         relevant_settings = cluster, stores, inventory.records, bool(inventory.notify.webhooks)
         if (previous := self.watched_clusters.get(name)) and previous.settings == relevant_settings:
@@ -225,7 +225,7 @@ class DaemonMonitor:
 
         One failure does not stop the others.
         """
-        left_out = self.wiring.left_out.read_by_cluster()
+        left_out = self.wiring.left_out_records.read_by_cluster()
         failures = [
             run_and_describe_failure(partial(watch.fence_nodes, left_out.get(watch.name, {})))
             for watch in self.left_out_watches
@@ -305,8 +305,8 @@ class DaemonMonitor:
 
     async def _read_running_operations(self) -> tuple[OperationStatus, ...]:
         """Return the status of every running operation, from one request for any number of clusters."""
-        runs = await self.operations.listed()
-        return await ask_few_at_once(self.operations.glimpse_of, runs)
+        runs = await self.operations.list_indexed_open_runs()
+        return await query_few_at_once(self.operations.read_status, runs)
 
     def list_notifications(self) -> Iterator[Notification]:
         """Yield all notifications that the records and the present state call for."""
@@ -377,35 +377,35 @@ def list_cluster_checks(
         f"credentials of {name}", monitor.check_credentials, CREDENTIALS_S, f"credentials of {name}", spread=True
     )
     if remedies:  # one target, so that surveys never take all threads
-        yield PeriodicCheck(f"remedies of {name}", remedies.look, LOOK_S, "remedies")
+        yield PeriodicCheck(f"remedies of {name}", remedies.survey_if_due, LOOK_S, "remedies")
     if removal:
         yield PeriodicCheck(f"old records of {name}", removal.remove_when_due, RECORDS_S, "old records")
 
 
 def list_running_kinds(running: Iterable[OperationStatus]) -> list[tuple[str, str]]:
     """Return cluster and kind of each operation."""
-    return [(each.found.cluster, each.found.kind) for each in running]
+    return [(each.run.cluster, each.run.kind) for each in running]
 
 
 def measure_failing_steps(running: Iterable[OperationStatus]) -> Iterator[MetricSample]:
     """Yield metrics of steps that are being retried."""
     for status in running:
-        for step in status.heard:
-            labels = (status.found.cluster, status.found.kind, step.place)
+        for step in status.activities:
+            labels = (status.run.cluster, status.run.kind, step.place)
             if step.failure:
-                yield MetricSample("quorate_step_attempt", (*labels, step.kind or "timeout"), step.attempt)
-            if step.next_at:
-                yield MetricSample("quorate_step_next_attempt_timestamp_seconds", labels, step.next_at)
+                yield MetricSample("quorate_step_attempt", (*labels, step.error_kind or "timeout"), step.attempt)
+            if step.next_attempt_at:
+                yield MetricSample("quorate_step_next_attempt_timestamp_seconds", labels, step.next_attempt_at)
 
 
 def build_waiting_notifications(running: Iterable[OperationStatus]) -> Iterator[Notification]:
     """Yield notifications about operations that wait for a person."""
     for status in running:
-        run = status.found
+        run = status.run
         if status.hold:
             yield build_hold_notification(run.cluster, run.kind, run.operation, status.hold)
         if status.awaiting:
-            yield build_approval_notification(run.cluster, run.kind, run.operation, run.began, status.awaiting)
+            yield build_approval_notification(run.cluster, run.kind, run.operation, run.started_at, status.awaiting)
 
 
 def measure_schedules(
@@ -415,11 +415,11 @@ def measure_schedules(
     for wanted, status in schedules.values():
         if wanted and status and parse_schedule_task(wanted.id) == BACKUP_TASK:
             labels = (wanted.cluster,)
-            yield MetricSample("quorate_schedule_paused", labels, float(status.paused))
-            yield MetricSample("quorate_schedule_missed", labels, status.missed)
-            yield MetricSample("quorate_schedule_skipped", labels, status.skipped)
-            if status.next:
-                yield MetricSample("quorate_schedule_next_run_timestamp_seconds", labels, status.next)
+            yield MetricSample("quorate_schedule_paused", labels, float(status.is_paused))
+            yield MetricSample("quorate_schedule_missed", labels, status.missed_count)
+            yield MetricSample("quorate_schedule_skipped", labels, status.skipped_count)
+            if status.next_run_at:
+                yield MetricSample("quorate_schedule_next_run_timestamp_seconds", labels, status.next_run_at)
 
 
 @contextmanager

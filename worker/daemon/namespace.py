@@ -64,7 +64,7 @@ async def find_other_inventory(
     settings: Settings, operations: OperationsClient, ownership: NamespaceOwnership
 ) -> str:
     """Describe another inventory that uses the names without an `id` in this namespace; empty if there is none."""
-    client, identities = operations.client, await operations.pollers(ownership.names)
+    client, identities = operations.client, await operations.list_pollers(ownership.names)
     _, own_owner, own_nodes = build_worker_identity(settings, ownership).split()
     for identity in identities:
         process, owner, other_nodes = (*identity.split(), own_owner, own_nodes)[
@@ -129,7 +129,7 @@ async def rename_schedules(
     """Recreate each schedule under its new name, with its pause and its note."""
     open_operations = [
         each.operation
-        for each in await operations.unfinished()
+        for each in await operations.list_unfinished_runs()
         if not is_shared(settings) or (each.operation and (settings.operations / each.operation).exists())
     ]
     if open_operations:
@@ -149,7 +149,9 @@ async def rename_schedules(
             continue
         if renamed := by_old_id.get(schedule_id):
             with suppress(ScheduleAlreadyRunningError):  # started by a daemon that was killed meanwhile
-                schedule = renamed.laid(keep_pause(description.schedule.state), get_next_run(description))
+                schedule = renamed.build_temporal_schedule(
+                    keep_pause(description.schedule.state), get_next_run(description)
+                )
                 await client.create_schedule(renamed.id, schedule, rpc_timeout=RPC_TIMEOUT)
             await client.get_schedule_handle(schedule_id).delete(rpc_timeout=RPC_TIMEOUT)
             log.info("schedule", id=renamed.id, done=f"takes the place of {schedule_id}")

@@ -87,12 +87,12 @@ class RecordExchange:
 
     async def _exchange_recent_records(self) -> None:
         try:
-            recent_runs = await self.operations.list_recent()
+            recent_runs = await self.operations.list_recent_runs()
         except RPCError:
             return  # the next exchange is in a minute
         self.complete_operations &= {each.operation for each in recent_runs}
-        for run in sorted(recent_runs, key=lambda each: each.began):  # a later one may add a member again
-            if not run.open and run.operation not in self.complete_operations:
+        for run in sorted(recent_runs, key=lambda each: each.started_at):  # a later one may add a member again
+            if not run.is_open and run.operation not in self.complete_operations:
                 await self._exchange_record(run)
 
     async def _exchange_record(self, run: OperationRun) -> None:
@@ -119,7 +119,7 @@ class RecordExchange:
         """
         if is_trail_complete(directory):
             return True
-        settings = self.operations.settings.store(run.cluster)
+        settings = self.operations.settings.get_store(run.cluster)
         store, prefix = self.wiring.stores.at(settings), f"{get_record_directory(run.cluster, run.operation)}/"
         stored_names = set(
             filter(RECORD_FILE.fullmatch, (each.key.removeprefix(prefix) for each in store.ls(prefix)))

@@ -62,30 +62,32 @@ def list_step_activities(wiring: Wiring) -> Activities:
     """List the activities of the queue for steps."""
     services = wiring.services
     apis = ForwardedApis(wiring.kube_apis, wiring.hosts)
-    short_timeout_apis = ForwardedApis(wiring.prompt_apis, wiring.hosts)
-    rolling = RollingServices(services, wiring.disks, wiring.hosts)
-    certificates = CertificateActivities(services, wiring.composer, wiring.credential_files, wiring.secrets)
+    short_timeout_apis = ForwardedApis(wiring.short_timeout_apis, wiring.hosts)
+    rolling = RollingServices(services, wiring.etcd_metrics, wiring.hosts)
+    certificates = CertificateActivities(
+        services, wiring.certificate_composer, wiring.credential_files, wiring.secrets
+    )
     restarts = RestartActivities(rolling, apis)
     return collect_activities(
         # Around every operation.
-        *(wiring.planning.make_activity(runbook) for runbook in list_runbooks() if runbook.changes_nodes),
+        *(wiring.plan_activities.make_activity(runbook) for runbook in list_runbooks() if runbook.changes_nodes),
         PreflightActivities(order_search_attributes).situation,  # its other activity has a queue of its own
         ApprovalActivities(services),
-        ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificates)),
-        wiring.ledger,
+        ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificate_reader)),
+        wiring.record_writer,
         # Restores and replacements.
         NodeActivities(services),
         LostFilesActivities(services),
         ClusterActivities(services, wiring.hosts),
         MemberReplacementActivities(services),
         MemberSnapshotActivities(
-            services, wiring.hosts, SnapshotActivities(services, wiring.signing, wiring.uploads)
+            services, wiring.hosts, SnapshotActivities(services, wiring.signing_key, wiring.uploads)
         ),
         KeyListActivities(services),
         ControlPlaneActivities(services, apis),
         CorrectionActivities(services, apis),
         # Work on one member after another.
-        MaintenanceActivities(rolling, wiring.ticks),
+        MaintenanceActivities(rolling, wiring.revision_samples),
         certificates,
         restarts,
         MembershipActivities(rolling),
@@ -94,8 +96,8 @@ def list_step_activities(wiring: Wiring) -> Activities:
         UpgradeActivities(rolling, wiring.releases),
         AuthorityActivities(rolling, certificates, restarts),
         # Drills.
-        DrillActivities(services, wiring.prompt_etcds, short_timeout_apis, wiring.ticks),
-        ProbeActivities(services, wiring.prompt_etcds, short_timeout_apis),
+        DrillActivities(services, wiring.short_timeout_etcds, short_timeout_apis, wiring.revision_samples),
+        ProbeActivities(services, wiring.short_timeout_etcds, short_timeout_apis),
         RemovableFilesActivities(services),
         MistakenDeletionActivities(services),
         PreapprovalActivities(),
@@ -105,16 +107,16 @@ def list_step_activities(wiring: Wiring) -> Activities:
 def list_stream_activities(wiring: Wiring) -> Activities:
     """List the activities of the queues for bulk streams."""
     services = wiring.services
-    disks = ForwardedDisks(wiring.disks, wiring.hosts)
+    disks = ForwardedDisks(wiring.etcd_metrics, wiring.hosts)
     return collect_activities(
-        SnapshotActivities(services, wiring.signing, wiring.uploads, disks, wiring.patient_clients.etcds),
+        SnapshotActivities(services, wiring.signing_key, wiring.uploads, disks, wiring.patient_clients.etcds),
         BundleActivities(services),
         CopyActivities(services, wiring.uploads),
-        wiring.pruning,
-        wiring.verifying,
-        DamagedBackupActivities(services, wiring.signing),
+        wiring.prune_activities,
+        wiring.verify_activities,
+        DamagedBackupActivities(services, wiring.signing_key),
         SandboxActivities(services),
         ApiServerActivities(services),
-        ProbeActivities(services, wiring.prompt_etcds, ForwardedApis(wiring.prompt_apis, wiring.hosts)),
-        wiring.ledger.seal,  # these operations write only their outcome
+        ProbeActivities(services, wiring.short_timeout_etcds, ForwardedApis(wiring.short_timeout_apis, wiring.hosts)),
+        wiring.record_writer.seal_record,  # these operations write only their outcome
     )

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Protocol, TypeVar
 
 import structlog
 
@@ -50,7 +50,14 @@ SURVEY_S = 55.0  # while something is wrong
 REPORTED_SURVEY_S = 300.0  # after every fault has been reported
 HEALTHY_SURVEY_S = 6 * 3600.0  # only a survey sees certificates
 REPLAN_S = 900.0  # after a plan that was refused: it hashes every member
+T = TypeVar("T")
 log = structlog.get_logger("quorate.remedies")
+
+
+class LoopRunner(Protocol):
+    """Runs a call in the daemon's event loop, and returns its result to the calling thread."""
+
+    def __call__(self, call: Coroutine[Any, Any, T], /) -> T: ...
 
 
 def describe_gates(gates: Iterable[Gate]) -> str:
@@ -62,19 +69,20 @@ class ServerOperations:
     """What a watch asks Temporal. The server counts the runs, so that a standby daemon has the same budget."""
 
     client: OperationsClient
-    run_in_loop: Callable[[Coroutine[Any, Any, Any]], Any]  # runs a call in the daemon's event loop
+    run_in_loop: LoopRunner
     list_outcomes: Callable[[], Iterable[RunOutcome]]
 
     def describe_busy(self, cluster: str) -> str:
         """Name an operation or a drill that runs on the cluster, or a paused schedule; "" if there is none."""
         for lock in (Lock.NODES, Lock.DRILL):
-            if (run := self.run_in_loop(self.client.current(self.client.names.workflow(cluster, lock)))) and run.open:
+            run = self.run_in_loop(self.client.read_latest_run(self.client.names.workflow(cluster, lock)))
+            if run and run.is_open:
                 return f"{run.operation} runs"
         schedules = self.run_in_loop(survey_schedules(self.client.settings, self.client.client)).values()
         paused_ids = [
             wanted.id
             for wanted, actual in schedules
-            if wanted and actual and wanted.cluster == cluster and actual.paused
+            if wanted and actual and wanted.cluster == cluster and actual.is_paused
         ]
         return f"the schedule {paused_ids[0]} is paused" if paused_ids else ""
 
@@ -82,11 +90,12 @@ class ServerOperations:
         outcomes = {each.operation: each.result for each in self.list_outcomes()}
         runs = (each for each in self.run_in_loop(self.client.list_node_operations(cluster)) if each.actor == actor)
         return tuple(
-            RemedyRun(each.began, outcomes.get(each.operation) == get_runbook(each.kind).success) for each in runs
+            RemedyRun(each.started_at, outcomes.get(each.operation) == get_runbook(each.kind).success)
+            for each in runs
         )
 
     def start_operation(self, runbook: str, request: OperationRequest) -> None:
-        self.run_in_loop(self.client.begin(runbook, request))
+        self.run_in_loop(self.client.start_operation(runbook, request))
 
 
 @dataclass(slots=True)
@@ -95,7 +104,7 @@ class RemedyWatch:
 
     wiring: Wiring
     operations: ServerOperations
-    name: str
+    cluster: str
     get_statuses: Callable[[], Mapping[str, EtcdStatus | NoAnswer]]
     now: Callable[[], float] = time.time
     last_survey_at: float = -math.inf
@@ -103,11 +112,11 @@ class RemedyWatch:
     proposals: dict[Remedy, Notification] = field(default_factory=dict)
     last_plan_at: dict[Remedy, float] = field(default_factory=dict)
     obstacles: dict[Remedy, str] = field(default_factory=dict)  # why each proposed remedy was not started
-    started: tuple[Notification, ...] = ()
+    start_notices: tuple[Notification, ...] = ()
 
     @property
     def settings(self) -> Cluster:
-        return self.wiring.settings.cluster(self.name)
+        return self.wiring.settings.get_cluster(self.cluster)
 
     @property
     def is_needed(self) -> bool:
@@ -117,16 +126,16 @@ class RemedyWatch:
 
     @property
     def notices(self) -> tuple[Notification, ...]:
-        return (*self.proposals.values(), *self.started)
+        return (*self.proposals.values(), *self.start_notices)
 
-    def look(self) -> None:
+    def survey_if_due(self) -> None:
         if self.now() - self.last_survey_at >= self._choose_interval_s():
             self.last_survey_at = self.now()
             surveyor = replace(self.wiring.surveyor, patience=OPERATION_TIMEOUTS)
-            state = surveyor.survey(self.name, self.settings, self.wiring.settings.store(self.name))
+            state = surveyor.survey(self.cluster, self.settings, self.wiring.settings.get_store(self.cluster))
             self._handle_faults(
                 select_members(
-                    DiagnosisContext(self.name, self.settings, state, datetime.fromtimestamp(self.now(), UTC))
+                    DiagnosisContext(self.cluster, self.settings, state, datetime.fromtimestamp(self.now(), UTC))
                 )
             )
 
@@ -143,7 +152,7 @@ class RemedyWatch:
             if is_confirmed(sighting, now) and self._start_or_propose(context, remedy):
                 self.sightings, self.proposals = {}, {}
                 break
-        write_remedy_waits(self.wiring.settings.state, self.name, self._list_waits(now))
+        write_remedy_waits(self.wiring.settings.state, self.cluster, self._list_waits(now))
 
     def _list_waits(self, now: float) -> Iterator[RemedyWait]:
         for remedy, sighting in self.sightings.items():
@@ -167,30 +176,30 @@ class RemedyWatch:
         if remedy.mode != "act":
             self._propose_remedy(remedy, "")
             return False
-        request = build_remedy_request(self.wiring.settings, self.name, remedy)
+        request = build_remedy_request(self.wiring.settings, self.cluster, remedy)
         if refusals := tuple(list_gates(REMEDY_GUARDS, self._build_guard_context(context, remedy, request.actor))):
             self._propose_remedy(remedy, describe_gates(refusals))
             return False
         if self.now() - self.last_plan_at.get(remedy, -math.inf) < REPLAN_S:
             return False
         self.last_plan_at[remedy] = self.now()
-        plan = try_asking(self.wiring.planning.plan, get_runbook(remedy.runbook), request)
+        plan = try_asking(self.wiring.plan_activities.plan, get_runbook(remedy.runbook), request)
         if isinstance(plan, NoAnswer) or plan.refusals:
             self._propose_remedy(remedy, plan.reason if isinstance(plan, NoAnswer) else describe_gates(plan.refusals))
             return False
-        self.wiring.may_act()
+        self.wiring.require_active_daemon()
         self.operations.start_operation(remedy.runbook, approve_shown_plan(request, plan))
-        log.warning("remedy started", cluster=self.name, fault=remedy.fault, operation=request.operation)
+        log.warning("remedy started", cluster=self.cluster, fault=remedy.fault, operation=request.operation)
         notice = Notification(
             f"{request.operation}/start",
             self.now(),
-            self.name,
+            self.cluster,
             request.operation,
             remedy.runbook,
             MENDING_OUTCOME,
             request.reason,
         )
-        self.started = (*self.started[-9:], notice)
+        self.start_notices = (*self.start_notices[-9:], notice)
         return True
 
     def _propose_remedy(self, remedy: Remedy, obstacle: str) -> None:
@@ -200,16 +209,23 @@ class RemedyWatch:
         reason += f"; not started by itself, because {obstacle}" if obstacle else ""
         self.obstacles[remedy] = obstacle
         if remedy not in self.proposals:
-            log.warning("remedy proposed", cluster=self.name, command=str(remedy.advice), why=reason)
-        notice_id = f"{self.name}/{remedy.fault}/{remedy.member}/{day}"
+            log.warning("remedy proposed", cluster=self.cluster, command=str(remedy.advice), why=reason)
+        notice_id = f"{self.cluster}/{remedy.fault}/{remedy.member}/{day}"
         notice = Notification(
-            notice_id, self.now(), self.name, "", remedy.runbook, PROPOSED_OUTCOME, reason, command=str(remedy.advice)
+            notice_id,
+            self.now(),
+            self.cluster,
+            "",
+            remedy.runbook,
+            PROPOSED_OUTCOME,
+            reason,
+            command=str(remedy.advice),
         )
         self.proposals = {**self.proposals, remedy: notice}  # another thread reads them
 
     def _build_guard_context(self, context: DiagnosisContext, remedy: Remedy, actor: str) -> RemedyContext:
         nodes = (
-            build_node(self.name, context.settings, each)
+            build_node(self.cluster, context.settings, each)
             for each in context.settings.members
             if each.name in context.seen.reachable
         )
@@ -220,8 +236,8 @@ class RemedyWatch:
             context,
             remedy,
             self.sightings[remedy],
-            runs=self.operations.list_runs(self.name, actor),
-            busy=self.operations.describe_busy(self.name),
+            runs=self.operations.list_runs(self.cluster, actor),
+            busy=self.operations.describe_busy(self.cluster),
             leader_peers=self._read_leader_peers(context),
             own_learners=frozenset(filter(self._was_added_here, list_learners(context).values())),
             owner_paths=tuple(sorted(owner_paths)),
@@ -231,7 +247,7 @@ class RemedyWatch:
         for member in context.settings.members:
             if (status := context.seen.answering.get(member.name)) and status.leads:
                 target = build_etcd_target(context.settings, member)
-                view = try_asking(read_metrics, self.wiring.hosts, target, self.wiring.disks.read_cluster_view)
+                view = try_asking(read_metrics, self.wiring.hosts, target, self.wiring.etcd_metrics.read_cluster_view)
                 return None if isinstance(view, NoAnswer) else view.peers
         return None
 

@@ -61,8 +61,8 @@ async def refuse_incompatible_operations(operations: OperationsClient, workflows
 async def read_open_histories(operations: OperationsClient) -> list[tuple[OperationRun, WorkflowHistory]]:
     """Read the history of every open operation. If the server does not answer, the daemon does not start."""
     try:
-        runs = await operations.unfinished()
-        return [(each, await operations.handle(each).fetch_history()) for each in runs]
+        runs = await operations.list_unfinished_runs()
+        return [(each, await operations.get_run_handle(each).fetch_history()) for each in runs]
     except RPCError as error:
         raise build_refused_error(operations.settings, get_server_address(operations.settings), error) from error
 
@@ -89,7 +89,7 @@ async def find_replay_difference(workflows: tuple[type, ...], history: WorkflowH
 def format_incompatible_operation(run: OperationRun, difference: str) -> str:
     starter = f"Quorate {run.version}" if run.version else "another version"
     starter = f"another build of {starter}" if run.version == get_version() else starter
-    subject = f"{run.operation or run.workflow} on {run.cluster or 'an unknown cluster'}"
+    subject = f"{run.operation or run.workflow_id} on {run.cluster or 'an unknown cluster'}"
     return f"Quorate {get_version()} cannot continue {subject}, which {starter} started: {difference}"
 
 

@@ -9,7 +9,7 @@ from temporalio.client import Client, ScheduleAlreadyRunningError, ScheduleState
 from temporalio.service import RPCError, RPCStatusCode
 
 from worker.inventory_file import Settings
-from worker.runtime.concurrent_queries import ask_few_at_once
+from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT
@@ -59,7 +59,7 @@ async def reconcile_schedules(settings: Settings, client: Client) -> dict[str, s
     ownership = read_ownership(settings)
     wanted = list_wanted_schedules(settings, ownership)
     results = dict(
-        zip(wanted, await ask_few_at_once(partial(reconcile_schedule, client), wanted.values()), strict=True)
+        zip(wanted, await query_few_at_once(partial(reconcile_schedule, client), wanted.values()), strict=True)
     )
     for schedule_id in await list_schedule_ids(client, ownership.names):
         if schedule_id not in wanted:
@@ -76,7 +76,9 @@ async def reconcile_schedule(client: Client, wanted: WantedSchedule) -> str:
     try:
         description = await describe_schedule(client, wanted.id)
         if description is None:
-            await client.create_schedule(wanted.id, wanted.laid(ScheduleState()), rpc_timeout=RPC_TIMEOUT)
+            await client.create_schedule(
+                wanted.id, wanted.build_temporal_schedule(ScheduleState()), rpc_timeout=RPC_TIMEOUT
+            )
             return "created"
         memo = await read_schedule_memo(description, "digest"), await read_schedule_memo(description, "owner")
         if memo == (wanted.digest, wanted.owner) and description.schedule.state.note != ORPHANED_NOTE:
@@ -84,7 +86,9 @@ async def reconcile_schedule(client: Client, wanted: WantedSchedule) -> str:
 
         def build_update(update_input: ScheduleUpdateInput) -> ScheduleUpdate:
             current = update_input.description
-            return ScheduleUpdate(wanted.laid(keep_pause(current.schedule.state), get_next_run(current)))
+            return ScheduleUpdate(
+                wanted.build_temporal_schedule(keep_pause(current.schedule.state), get_next_run(current))
+            )
 
         await client.get_schedule_handle(wanted.id).update(build_update, rpc_timeout=ANSWER_TIMEOUT)
     except ScheduleAlreadyRunningError:

@@ -36,7 +36,7 @@ async def keep_server_alive(settings: Settings) -> None:
     """Restart a server that has died, with the same database and port."""
     while True:
         await asyncio.sleep(0.5)
-        server = temporal_server.read_known_server(settings.state)
+        server = temporal_server.read_last_server(settings.state)
         if server:
             temporal_server.reap_child(server.pid)
         if server is None or not await asyncio.to_thread(temporal_server.is_healthy, settings.state, server):
@@ -49,7 +49,7 @@ async def keep_server_alive(settings: Settings) -> None:
 
 def stop_own_server(settings: Settings, keep_alive_task: asyncio.Task[None]) -> None:
     keep_alive_task.cancel()
-    server = temporal_server.read_known_server(settings.state)
+    server = temporal_server.read_last_server(settings.state)
     if server:
         temporal_server.stop_server(server)
 

@@ -51,13 +51,13 @@ def build_workers(
     The queue for steps accepts every workflow, because version 0.1.0 started all of them there.
     """
     node_wiring = NodeWiring(
-        wiring.settings, wiring.chain, heads_elsewhere=wiring.heads_elsewhere, main_wiring=wiring
+        wiring.settings, wiring.chain, read_remote_heads=wiring.read_remote_heads, main_wiring=wiring
     )
     stack.enter_context(inventory.keep_current(node_wiring))
     stack.callback(node_wiring.hosts.close)
     identity = build_worker_identity(wiring.settings, ownership)
     heads = ChainHeads(wiring.journals.head)
-    admit = AdmissionActivity(inventory, node_wiring.remains.found).admit
+    admit = AdmissionActivity(inventory, node_wiring.claim_scan.found).admit
     step_activities, stream_activities = (
         [*list_step_activities(node_wiring), admit],
         [*list_stream_activities(wiring), admit],

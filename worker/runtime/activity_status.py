@@ -25,8 +25,8 @@ class ActivityStatus:
     attempt: int
     heartbeat_at: float | None
     failure: str = ""  # why the last attempt failed
-    kind: str = ""  # kind of that error
-    next_at: float | None = None  # when the next attempt begins, if none runs
+    error_kind: str = ""  # kind of that error
+    next_attempt_at: float | None = None  # when the next attempt begins, if none runs
     started_at: float | None = None  # when the running attempt began
 
 
@@ -51,8 +51,8 @@ async def read_activity(place: str, pending: PendingActivityInfo) -> ActivitySta
         attempt=pending.attempt,
         heartbeat_at=pending.last_heartbeat_time.seconds if has_heartbeat else None,
         failure=describe_last_failure(failure),
-        kind=failure.application_failure_info.type,
-        next_at=pending.next_attempt_schedule_time.seconds if awaits_retry else None,
+        error_kind=failure.application_failure_info.type,
+        next_attempt_at=pending.next_attempt_schedule_time.seconds if awaits_retry else None,
         started_at=pending.last_started_time.seconds if is_running else None,
     )
 

@@ -9,7 +9,7 @@ A = TypeVar("A")
 AT_ONCE = 16
 
 
-async def ask_few_at_once(query: Callable[[Q], Awaitable[A]], arguments: Iterable[Q]) -> tuple[A, ...]:
+async def query_few_at_once(query: Callable[[Q], Awaitable[A]], arguments: Iterable[Q]) -> tuple[A, ...]:
     """Query with each argument, and return the answers in the same order."""
     semaphore = asyncio.Semaphore(AT_ONCE)
 

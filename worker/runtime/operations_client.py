@@ -52,12 +52,12 @@ from quorate.schedule.temporal_names import DUE_WORKFLOWS, ServerNames
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
 from worker.runtime.activity_status import ActivityStatus, read_activities
-from worker.runtime.concurrent_queries import ask_few_at_once
+from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.temporal_connection import (
     RPC_TIMEOUT,
-    build_known_attributes,
     build_refused_error,
+    build_search_attributes,
     connect_temporal,
     explain_full_server_disk,
 )
@@ -94,14 +94,14 @@ class OperationRun:
     cluster: str
     kind: str
     actor: str
-    workflow: str
-    run: str
-    began: float
+    workflow_id: str
+    run_id: str
+    started_at: float
     state: str  # running | completed | failed | terminated | …
     version: str = ""  # of the Quorate that started it
 
     @property
-    def open(self) -> bool:
+    def is_open(self) -> bool:
         return self.state == "running"
 
     @property
@@ -114,7 +114,7 @@ class OperationRun:
         return get_lock(self.kind) is Lock.NODES
 
     @property
-    def cleans_up(self) -> bool:
+    def is_cancellable(self) -> bool:
         """Whether the operation cleans up after a cancel."""
         return self.runbook is None or self.runbook.cancellable
 
@@ -128,12 +128,12 @@ class OperationRun:
 class OperationStatus:
     """The state of an operation at one moment; `note` says why details are missing."""
 
-    found: OperationRun
-    closed: bool = False
+    run: OperationRun
+    is_closed: bool = False
     progress: "OperationProgress | None" = None
     hold: "Hold | None" = None
     awaiting: "AwaitedApproval | None" = None
-    heard: tuple[ActivityStatus, ...] = ()
+    activities: tuple[ActivityStatus, ...] = ()
     note: str = ""
     expected_s: dict[str, float] | None = None  # the usual duration of each step, from the recorded plan
     child: "OperationStatus | None" = None  # a running operation that the drill has started on the nodes
@@ -197,12 +197,12 @@ class OperationsClient:
     def names(self) -> ServerNames:
         return read_ownership(self.settings).names
 
-    async def begin(self, kind: str, request: Any) -> OperationRun:
+    async def start_operation(self, kind: str, request: Any) -> OperationRun:
         """Start an operation.
 
         Busy names the operation that holds the cluster. A repeated call starts it only once.
         """
-        await self.ready()
+        await self.wait_for_worker()
         self.check_server_disk(request.operation)
         memo = {"operation": request.operation, "cluster": request.cluster, "kind": kind, "actor": request.actor}
         memo |= {"version": get_version()}
@@ -217,7 +217,7 @@ class OperationsClient:
                 task_queue=await self.choose_queue(kind),
                 id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
                 memo=memo,
-                search_attributes=await build_known_attributes(self.client, attributes),
+                search_attributes=await build_search_attributes(self.client, attributes),
                 static_summary=f"{request.operation} by {request.actor}",
                 rpc_timeout=ANSWER_TIMEOUT,
             )
@@ -225,7 +225,7 @@ class OperationsClient:
             pass  # perhaps started by this same call, whose answer was lost: the memo tells
         except RPCError as error:
             raise build_refused_error(self.settings, get_server_address(self.settings), error) from error
-        run = await self.current(workflow_id)
+        run = await self.read_latest_run(workflow_id)
         if run is None or run.operation != request.operation:
             holder = run.operation if run else "another operation"
             raise Busy(f"{holder} runs on {request.cluster}", next=advise(f"watch {holder}"))
@@ -237,11 +237,11 @@ class OperationsClient:
         has_own_queue = moves_backups(kind) and await self.list_queue_pollers(names.streams_queue)
         return names.streams_queue if has_own_queue else names.steps_queue
 
-    async def ready(self) -> None:
+    async def wait_for_worker(self) -> None:
         """Check that a worker polls. This machine's daemon reports that itself; for others the server is asked."""
         deadline = time.monotonic() + START_S
         while not daemon_status.is_daemon_ready(self.settings):
-            if self.settings.inventory.temporal.address and await self.pollers(self.names):
+            if self.settings.inventory.temporal.address and await self.list_pollers(self.names):
                 return
             if not daemon_status.is_daemon_running(self.settings):
                 raise NoDaemon(self.describe_missing_daemon(), next=advise_up(self.settings))
@@ -264,7 +264,7 @@ class OperationsClient:
                 f"{operation} was not started: {reason}", next=state_disk.advise_freeing_disk(self.settings.state)
             )
 
-    async def pollers(self, names: ServerNames) -> tuple[str, ...]:
+    async def list_pollers(self, names: ServerNames) -> tuple[str, ...]:
         """Return the daemons that polled recently. The server remembers one that has ended for minutes."""
         return await self.list_queue_pollers(names.steps_queue)
 
@@ -279,7 +279,7 @@ class OperationsClient:
             each.identity for each in response.pollers if time.time() - each.last_access_time.seconds < POLLER_AGE_S
         )
 
-    async def current(self, workflow_id: str) -> OperationRun | None:
+    async def read_latest_run(self, workflow_id: str) -> OperationRun | None:
         """Return the latest run with a fixed workflow id."""
         try:
             description = await self.client.get_workflow_handle(workflow_id).describe(rpc_timeout=RPC_TIMEOUT)
@@ -294,26 +294,26 @@ class OperationsClient:
         names = self.names
         return [names.workflow(name, lock) for name in self.settings.inventory.clusters for lock in Lock]
 
-    async def open(self) -> tuple[OperationRun, ...]:
+    async def list_open_runs(self) -> tuple[OperationRun, ...]:
         """Return the running operations of every cluster of the inventory."""
-        runs = await ask_few_at_once(self.current, self.list_lock_ids())
-        return tuple(each for each in runs if each and each.open)
+        runs = await query_few_at_once(self.read_latest_run, self.list_lock_ids())
+        return tuple(each for each in runs if each and each.is_open)
 
-    async def unfinished(self) -> tuple[OperationRun, ...]:
+    async def list_unfinished_runs(self) -> tuple[OperationRun, ...]:
         """Return everything that a daemon would continue, also of clusters that the inventory no longer has."""
-        runs = {each.run: each for each in (*await self._query_open_runs(), *await self.open())}
+        runs = {each.run_id: each for each in (*await self._query_open_runs(), *await self.list_open_runs())}
         return tuple(runs.values())
 
-    async def listed(self) -> tuple[OperationRun, ...]:
+    async def list_indexed_open_runs(self) -> tuple[OperationRun, ...]:
         """Return the running operations with one request to the server's index, which may lack the newest."""
         lock_ids = set(self.list_lock_ids())
-        return tuple(each for each in await self._query_open_runs() if each.workflow in lock_ids)
+        return tuple(each for each in await self._query_open_runs() if each.workflow_id in lock_ids)
 
     async def _query_open_runs(self) -> list[OperationRun]:
         query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND ExecutionStatus = 'Running'"
         return [await read_operation_run(each) async for each in self.client.list_workflows(query)]
 
-    async def list_recent(self, limit: int = 0) -> tuple[OperationRun, ...]:
+    async def list_recent_runs(self, limit: int = 0) -> tuple[OperationRun, ...]:
         """Return the newest operations that the server still has: at most `limit`, and never more than LIST_LIMIT.
 
         A scheduled run is represented by the operation that it started.
@@ -335,25 +335,25 @@ class OperationsClient:
             [await read_operation_run(each) async for each in self.client.list_workflows(query, limit=LIST_LIMIT)]
         )
 
-    async def find(self, operation: str) -> OperationRun:
+    async def find_run(self, operation: str) -> OperationRun:
         """Find an operation among the latest runs, then among all that the server still has."""
-        for each in await ask_few_at_once(self.current, self.list_lock_ids()):
+        for each in await query_few_at_once(self.read_latest_run, self.list_lock_ids()):
             if each and each.operation == operation:
                 return each
-        for older_run in await self.list_recent():
+        for older_run in await self.list_recent_runs():
             if older_run.operation == operation:
                 return older_run
         raise BadInput(f"there is no operation {operation}", next=advise("operations ls"))
 
-    def handle(self, run: OperationRun) -> WorkflowHandle[Any, Any]:
-        return self.get_workflow_handle(run.workflow, run.run, (run.runbook or get_runbook("restore")).result)
+    def get_run_handle(self, run: OperationRun) -> WorkflowHandle[Any, Any]:
+        return self.get_workflow_handle(run.workflow_id, run.run_id, (run.runbook or get_runbook("restore")).result)
 
     def get_workflow_handle(
         self, workflow_id: str, run_id: str | None, result_type: Any = None
     ) -> WorkflowHandle[Any, Any]:
         return self.client.get_workflow_handle(workflow_id, run_id=run_id, result_type=result_type)
 
-    async def watch(
+    async def watch_status(
         self, run: OperationRun, timeout_s: float, poll_s: float = POLL_S
     ) -> AsyncIterator[OperationStatus]:
         """Yield the status until the operation is closed or held, also while the server is silent at times.
@@ -372,7 +372,7 @@ class OperationsClient:
                     status = OperationStatus(run, progress=status.progress, note=self.explain_silent_server())
                     await self.reconnect()
                 yield status
-                if status.closed or status.hold:
+                if status.is_closed or status.hold:
                     return
                 if time.monotonic() >= deadline:
                     raise StillRunning(
@@ -388,7 +388,7 @@ class OperationsClient:
         A failed request also completes it, and is not repeated.
         """
         end = asyncio.ensure_future(
-            self.get_workflow_handle(run.workflow, run.run).result(rpc_timeout=ANSWER_TIMEOUT)
+            self.get_workflow_handle(run.workflow_id, run.run_id).result(rpc_timeout=ANSWER_TIMEOUT)
         )
         try:
             yield end
@@ -400,7 +400,7 @@ class OperationsClient:
         """Read the status: one describe, which needs no worker, and one query, which does."""
         from quorate.engine.operation import AwaitedApproval, Hold
 
-        description = await self.handle(run).describe(rpc_timeout=RPC_TIMEOUT)
+        description = await self.get_run_handle(run).describe(rpc_timeout=RPC_TIMEOUT)
         is_closed = description.status is not WorkflowExecutionStatus.RUNNING
         progress = await self.query_progress(run) if run.has_step_history or not is_closed else None
         last_progress = progress or previous.progress
@@ -408,12 +408,12 @@ class OperationsClient:
             last_progress = finish_running_step(last_progress)
         note = "" if progress or is_closed else await self.explain_missing_progress()
         return OperationStatus(
-            found=run,
-            closed=is_closed,
+            run=run,
+            is_closed=is_closed,
             progress=last_progress,
             hold=await description.memo_value("hold", None, type_hint=Hold),
             awaiting=await description.memo_value("awaiting", None, type_hint=AwaitedApproval),
-            heard=await read_activities(description, last_progress),
+            activities=await read_activities(description, last_progress),
             note=note,
             child=await self.read_child_status(run) if run.kind == "drill" and not is_closed else None,
         )
@@ -427,11 +427,11 @@ class OperationsClient:
             if error.status is RPCStatusCode.NOT_FOUND:
                 return None
             raise
-        if description.status is not WorkflowExecutionStatus.RUNNING or description.parent_id != drill.workflow:
+        if description.status is not WorkflowExecutionStatus.RUNNING or description.parent_id != drill.workflow_id:
             return None
-        return await self.glimpse_of(await read_operation_run(description))
+        return await self.read_status(await read_operation_run(description))
 
-    async def glimpse_of(self, run: OperationRun) -> OperationStatus:
+    async def read_status(self, run: OperationRun) -> OperationStatus:
         return await self.refresh_status(run, OperationStatus(run))
 
     async def query_progress(self, run: OperationRun) -> "OperationProgress | None":
@@ -441,7 +441,9 @@ class OperationsClient:
 
         result_type: Any = BackupProgress if run.kind == "backup" else OperationProgress
         try:
-            answer = await self.handle(run).query("progress", result_type=result_type, rpc_timeout=STATUS_TIMEOUT)
+            answer = await self.get_run_handle(run).query(
+                "progress", result_type=result_type, rpc_timeout=STATUS_TIMEOUT
+            )
         except (RPCError, WorkflowQueryFailedError, WorkflowQueryRejectedError):
             return None
         return convert_backup_progress(answer) if isinstance(answer, BackupProgress) else answer
@@ -455,7 +457,9 @@ class OperationsClient:
     async def explain_missing_progress(self) -> str:
         """Say why there is no progress, although the server has the operation: no daemon answers."""
         external_address = self.settings.inventory.temporal.address
-        if daemon_status.is_daemon_running(self.settings) or (external_address and await self.pollers(self.names)):
+        if daemon_status.is_daemon_running(self.settings) or (
+            external_address and await self.list_pollers(self.names)
+        ):
             return "the daemon did not answer in time; still trying"
         return self.describe_wait_for_daemon()
 
@@ -469,12 +473,12 @@ class OperationsClient:
         except Unreachable:
             return
 
-    async def result(self, run: OperationRun) -> RunbookResult:
+    async def read_result(self, run: OperationRun) -> RunbookResult:
         """Return the result, or raise the failure as an error of Quorate."""
         deadline = time.monotonic() + START_S
         while True:
             try:
-                result: RunbookResult = await self.handle(run).result(rpc_timeout=ANSWER_TIMEOUT)
+                result: RunbookResult = await self.get_run_handle(run).result(rpc_timeout=ANSWER_TIMEOUT)
             except WorkflowFailureError as error:
                 raise build_failure(run, error.cause) from error
             except RPCError:
@@ -485,10 +489,12 @@ class OperationsClient:
             else:
                 return result
 
-    async def update(self, run: OperationRun, name: str, argument: Any, update_id: str | None = None) -> Any:
+    async def send_update(self, run: OperationRun, name: str, argument: Any, update_id: str | None = None) -> Any:
         """Send an update. Refusal has the operation's own message. After a timeout the effect is unknown."""
         try:
-            return await self.handle(run).execute_update(name, argument, id=update_id, rpc_timeout=ANSWER_TIMEOUT)
+            return await self.get_run_handle(run).execute_update(
+                name, argument, id=update_id, rpc_timeout=ANSWER_TIMEOUT
+            )
         except WorkflowUpdateFailedError as error:
             cause = error.cause
             message, kind = (cause.message, cause.type) if isinstance(cause, ApplicationError) else (str(cause), "")
@@ -518,9 +524,9 @@ async def read_operation_run(execution: WorkflowExecution) -> OperationRun:
         cluster=str(memo.get("cluster", "")),
         kind=str(memo.get("kind", execution.workflow_type)),
         actor=str(memo.get("actor", "")),
-        workflow=execution.id,
-        run=execution.run_id or "",
-        began=execution.start_time.timestamp(),
+        workflow_id=execution.id,
+        run_id=execution.run_id or "",
+        started_at=execution.start_time.timestamp(),
         state=execution.status.name.lower() if execution.status else "unknown",
         version=str(memo.get("version", "")),
     )

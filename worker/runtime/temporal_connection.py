@@ -17,7 +17,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from quorate.advice import Advice
 from quorate.errors import Denied, Unreachable
 from worker.inventory_file import Settings
-from worker.runtime.temporal_server import SEARCH_ATTRIBUTES, get_socket_path, read_known_server
+from worker.runtime.temporal_server import SEARCH_ATTRIBUTES, get_socket_path, read_last_server
 from worker.state import state_disk
 
 RPC_TIMEOUT = timedelta(seconds=5)
@@ -67,7 +67,7 @@ async def connect_temporal(settings: Settings, address: str, runtime: Runtime | 
 
 def get_socket_proxy(settings: Settings) -> HttpConnectProxyConfig | None:
     """Use the socket of the embedded server, which only this account and root can open."""
-    server = None if settings.inventory.temporal.address else read_known_server(settings.state)
+    server = None if settings.inventory.temporal.address else read_last_server(settings.state)
     return HttpConnectProxyConfig(f"unix:{get_socket_path(settings.state)}") if server and server.private else None
 
 
@@ -192,7 +192,7 @@ async def order_search_attributes(client: Client) -> tuple[str, ...]:
     return tuple(name if name in available else "" for name in SEARCH_ATTRIBUTES)
 
 
-async def build_known_attributes(client: Client, values: Mapping[str, str]) -> TypedSearchAttributes:
+async def build_search_attributes(client: Client, values: Mapping[str, str]) -> TypedSearchAttributes:
     """Keep only values whose attribute exists in the namespace: the server would refuse the others."""
     available = await read_search_attributes(client)
     pairs = [

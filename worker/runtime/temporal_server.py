@@ -54,7 +54,7 @@ class TemporalServer:
         return f"127.0.0.1:{self.port}"
 
     @property
-    def alive(self) -> bool:
+    def is_alive(self) -> bool:
         return bool(self.started) and read_start_time(self.pid) == self.started
 
 
@@ -87,7 +87,7 @@ def advise_install(package: str, *, comment: str) -> Advice:
     return Advice(installer, (package,), comment)
 
 
-def read_known_server(state: Path) -> TemporalServer | None:
+def read_last_server(state: Path) -> TemporalServer | None:
     """Return the server that was started last on this state directory, alive or not."""
     try:
         record = json.loads((state / "temporal.json").read_text())
@@ -100,7 +100,7 @@ def read_known_server(state: Path) -> TemporalServer | None:
 
 def ensure_server(settings: Settings, try_server: TryServer) -> TemporalServer:
     """Adopt a healthy server. Stop any other first, because two servers would open the same file without an error."""
-    previous = read_known_server(settings.state)
+    previous = read_last_server(settings.state)
     if previous and previous.private is not None and is_healthy(settings.state, previous):
         return previous
     if previous:
@@ -109,7 +109,7 @@ def ensure_server(settings: Settings, try_server: TryServer) -> TemporalServer:
 
 
 def is_healthy(state: Path, server: TemporalServer) -> bool:
-    return server.alive and (is_socket_open(state) if server.private else is_port_open(server.port))
+    return server.is_alive and (is_socket_open(state) if server.private else is_port_open(server.port))
 
 
 def start_server(settings: Settings, previous: TemporalServer | None, try_server: TryServer) -> TemporalServer:
@@ -248,11 +248,11 @@ def build_server_command(binary: Path, database: Path, port: int, namespace: str
 def stop_server(server: TemporalServer) -> None:
     """Stop the server by its pid, if that is still the same process."""
     for signal_number, timeout_s in ((signal.SIGTERM, STOP_S), (signal.SIGKILL, STOP_S)):
-        if not server.alive:
+        if not server.is_alive:
             return
         os.kill(server.pid, signal_number)
         deadline = time.monotonic() + timeout_s
-        while server.alive and time.monotonic() < deadline:
+        while server.is_alive and time.monotonic() < deadline:
             reap_child(server.pid)
             time.sleep(0.02)
 

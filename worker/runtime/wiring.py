@@ -115,10 +115,10 @@ class Wiring:
     chain: str
     begins_operation: bool = False  # the survey of this command decides whether an operation may start
     timeout_s: float = 0.0  # the least wait for each answer of a node or member: `quorate --timeout`
-    tell: Callable[[str], None] = ignore_message  # prints a message if a survey takes long
-    may_act: Callable[[], None] = lambda: None  # raises if another daemon may be the active one
+    report_progress: Callable[[str], None] = ignore_message  # prints a message if a survey takes long
+    require_active_daemon: Callable[[], None] = lambda: None  # raises if another daemon may be the active one
     active_since: float = 0.0  # if other daemons stand by
-    heads_elsewhere: Callable[[], Mapping[str, str]] = dict  # heads of audit chains on other daemons
+    read_remote_heads: Callable[[], Mapping[str, str]] = dict  # heads of audit chains on other daemons
 
     @cached_property
     def secrets(self) -> SecretResolver:
@@ -143,7 +143,7 @@ class Wiring:
         return PatientClients(hosts, build_etcds(hosts))
 
     @cached_property
-    def prompt_etcds(self) -> ForwardedEtcds:
+    def short_timeout_etcds(self) -> ForwardedEtcds:
         """Clients with short timeouts for the probe: an answer after more than a second counts as none."""
         return ForwardedEtcds(GrpcEtcds(self.secrets, look_s=PROBE_TIMEOUT_S, call_s=PROBE_TIMEOUT_S), self.hosts)
 
@@ -152,14 +152,14 @@ class Wiring:
         return SshSignatures()
 
     @cached_property
-    def signing(self) -> Ed25519SigningKey:
+    def signing_key(self) -> Ed25519SigningKey:
         """The signing key, which the first daemon creates."""
         return load_signing_key(self.settings.state / SIGNING_KEY_FILE)
 
     def read_own_key(self) -> str:
         """Return the public key of this machine; "" if there is none. Reading a store creates no key."""
         try:
-            return self.signing.public_key if (self.settings.state / SIGNING_KEY_FILE).exists() else ""
+            return self.signing_key.public_key if (self.settings.state / SIGNING_KEY_FILE).exists() else ""
         except (Denied, OSError):
             return ""  # `doctor` names the cause; a restore must not depend on this key
 
@@ -175,21 +175,21 @@ class Wiring:
     @cached_property
     def stores(self) -> ConfiguredStores:
         return ConfiguredStores(
-            self.secrets, self.memory, self.settings.state, is_interactive=self.chain == CLI_CHAIN
+            self.secrets, self.store_cache, self.settings.state, is_interactive=self.chain == CLI_CHAIN
         )
 
     @cached_property
-    def memory(self) -> StoreCache:
+    def store_cache(self) -> StoreCache:
         return open_store_cache(self.settings)
 
-    def catalogued(self, settings: StoreSettings, cluster: str) -> CachedBackupIndex:
+    def open_backup_index(self, settings: StoreSettings, cluster: str) -> CachedBackupIndex:
         return CachedBackupIndex(
-            self.memory, settings.place, cluster, marks=MarkCheck(lambda: self.find_signers(cluster))
+            self.store_cache, settings.place, cluster, marks=MarkCheck(lambda: self.find_signers(cluster))
         )
 
-    def shelf(self, store: ObjectStore, settings: StoreSettings, cluster: str) -> BackupIndex:
+    def read_backup_index(self, store: ObjectStore, settings: StoreSettings, cluster: str) -> BackupIndex:
         """List the backups in the store now. Only new manifests are read."""
-        return self.catalogued(settings, cluster).look(store)
+        return self.open_backup_index(settings, cluster).compare_with_store(store)
 
     @cached_property
     def uploads(self) -> FileUploads:
@@ -197,28 +197,28 @@ class Wiring:
 
     @cached_property
     def surveyor(self) -> RestoreSurveyor:
-        adapters = (self.hosts, self.etcds, self.stores, self.certificates, self.cipher, self.signatures)
+        adapters = (self.hosts, self.etcds, self.stores, self.certificate_reader, self.cipher, self.signatures)
         terminal_timeouts = OPERATION_TIMEOUTS if self.begins_operation else TERMINAL_TIMEOUTS
         timeouts = terminal_timeouts if self.chain == CLI_CHAIN else SurveyTimeouts()
-        local_records = (self.catalogued, self.ticks.heights, self.left_out.of)
+        local_records = (self.open_backup_index, self.revision_samples.heights, self.left_out_records.read_members)
         return RestoreSurveyor(
             *adapters,
             *local_records,
-            why_no_kubeconfig=self.why_no_kubeconfig,
-            why_not_forwarded=self.why_not_forwarded,
-            why_no_rights=self.why_no_rights,
+            why_no_kubeconfig=self.explain_unusable_kubeconfig,
+            why_not_forwarded=self.explain_refused_forwarding,
+            why_no_rights=self.explain_missing_rights,
             patience=timeouts.extend(self.timeout_s),
             patient=self.patient_clients if self.begins_operation or self.chain != CLI_CHAIN else None,
             is_logged_in=self.hosts.is_logged_in,
-            tell=self.tell,
+            report_progress=self.report_progress,
             read_own_key=self.read_own_key,
             read_removed=self.removed_members.read,
         )
 
-    def why_not_forwarded(self, node: Node, host: str, port: int) -> str:
+    def explain_refused_forwarding(self, node: Node, host: str, port: int) -> str:
         return forwarding_refusal(self.hosts, node, host, port)
 
-    def why_no_kubeconfig(self, reference: str) -> str:
+    def explain_unusable_kubeconfig(self, reference: str) -> str:
         """Say why the kubeconfig is unusable; empty if it is readable and complete. No API server is contacted."""
         try:
             self.kube_apis.at(reference, "https://localhost")
@@ -226,7 +226,7 @@ class Wiring:
             return str(error)
         return ""
 
-    def why_no_rights(self, name: str, cluster: Cluster) -> str:
+    def explain_missing_rights(self, name: str, cluster: Cluster) -> str:
         return self.api_rights.why_none(name, cluster)
 
     @cached_property
@@ -234,14 +234,14 @@ class Wiring:
         from activities.cluster.api_rights import ApiRights
         from activities.cluster.tunnels import ForwardedApis
 
-        return ApiRights(ForwardedApis(self.prompt_apis, self.hosts))
+        return ApiRights(ForwardedApis(self.short_timeout_apis, self.hosts))
 
     @cached_property
-    def left_out(self) -> LeftOutRecords:
+    def left_out_records(self) -> LeftOutRecords:
         return LeftOutRecords(self.settings.operations)
 
     @cached_property
-    def ticks(self) -> SqliteRevisionSamples:
+    def revision_samples(self) -> SqliteRevisionSamples:
         """Samples of the revision clock.
 
         They have their own database, because they are only measurements and may be lost.
@@ -249,17 +249,17 @@ class Wiring:
         return SqliteRevisionSamples(self.settings.state / "clock.db")
 
     @cached_property
-    def clock(self) -> "RevisionSampler":
+    def revision_sampler(self) -> "RevisionSampler":
         from activities.cluster.revision_sampler import RevisionSampler
 
-        return RevisionSampler(self.etcds, self.ticks, time.time)
+        return RevisionSampler(self.etcds, self.revision_samples, time.time)
 
     @cached_property
-    def certificates(self) -> X509Reader:
+    def certificate_reader(self) -> X509Reader:
         return X509Reader()
 
     @cached_property
-    def composer(self) -> "X509Composer":
+    def certificate_composer(self) -> "X509Composer":
         from activities.adapters.x509_renewal import X509Composer
 
         return X509Composer()
@@ -271,16 +271,16 @@ class Wiring:
         return LocalCredentialFiles()
 
     @cached_property
-    def disks(self) -> "EtcdMetrics":
+    def etcd_metrics(self) -> "EtcdMetrics":
         from activities.adapters.etcd_metrics import EtcdMetrics
 
         return EtcdMetrics(self.secrets)
 
     @cached_property
-    def watcher(self) -> "HealthDetails":
+    def health_details(self) -> "HealthDetails":
         from activities.cluster.health_details import HealthDetails
 
-        return HealthDetails(self.etcds, self.disks, self.kube_apis, self.hosts)
+        return HealthDetails(self.etcds, self.etcd_metrics, self.kube_apis, self.hosts)
 
     @cached_property
     def kube_apis(self) -> "KubeApis":
@@ -289,14 +289,14 @@ class Wiring:
         return KubeApis(self.secrets)
 
     @cached_property
-    def prompt_apis(self) -> "KubeApis":
+    def short_timeout_apis(self) -> "KubeApis":
         from activities.adapters.kube_api import PROMPT_TIMEOUT, KubeApis
 
         return KubeApis(self.secrets, PROMPT_TIMEOUT)
 
     @cached_property
-    def credentials(self) -> CredentialExpiry:
-        return CredentialExpiry(self.secrets, self.certificates)
+    def credential_expiry(self) -> CredentialExpiry:
+        return CredentialExpiry(self.secrets, self.certificate_reader)
 
     @cached_property
     def webhooks(self) -> "HttpWebhooks":
@@ -306,7 +306,7 @@ class Wiring:
         return HttpWebhooks(find_proxy)
 
     @cached_property
-    def planning(self) -> "PlanActivities":
+    def plan_activities(self) -> "PlanActivities":
         return self._build_planning(self.surveyor)
 
     def _build_patient_planning(self, timeout_s: float) -> "PlanActivities":
@@ -319,7 +319,7 @@ class Wiring:
         from activities.cluster.tunnels import ForwardedApis
 
         hosts = surveyor.hosts
-        certificates = CertificateSurveyor(hosts, self.certificates, self.secrets)
+        certificates = CertificateSurveyor(hosts, self.certificate_reader, self.secrets)
         rolling = RollingSurveyor(surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases)
         return PlanActivities(surveyor, hosts, time, self.secrets, rolling.planners, self._build_patient_planning)
 
@@ -330,14 +330,14 @@ class Wiring:
         return LocalReleases()
 
     @cached_property
-    def remains(self) -> "ClaimScan":
+    def claim_scan(self) -> "ClaimScan":
         from activities.cluster.claim_scan import ClaimScan
 
         return ClaimScan(self.hosts)
 
     @cached_property
     def journals(self) -> FileJournals:
-        return FileJournals(self.settings.operations, self.chain, time.time, self.may_act)
+        return FileJournals(self.settings.operations, self.chain, time.time, self.require_active_daemon)
 
     @cached_property
     def services(self) -> Services:
@@ -348,19 +348,19 @@ class Wiring:
             journals=self.journals.at,
             cipher=self.cipher,
             signatures=self.signatures,
-            certificates=self.certificates,
+            certificates=self.certificate_reader,
             tick=send_heartbeat,
-            load_key=lambda: self.signing,
+            load_key=lambda: self.signing_key,
             find_signers=self.find_signers,
-            read_backup_index=self.shelf,
+            read_backup_index=self.read_backup_index,
         )
 
     @cached_property
-    def ledger(self) -> "RecordWriter":
+    def record_writer(self) -> "RecordWriter":
         from activities.engine.record_writer import RecordWriter
 
         return RecordWriter(
-            self.settings.operations, self.journals.at, self.stores, self.heads_elsewhere, self.note_outcome
+            self.settings.operations, self.journals.at, self.stores, self.read_remote_heads, self.note_outcome
         )
 
     def note_outcome(self, record_directory: Path) -> None:
@@ -371,32 +371,32 @@ class Wiring:
         return RemovedMemberNotes(self.settings.state)
 
     @cached_property
-    def trust(self) -> "HostKeyTrust":
+    def host_key_trust(self) -> "HostKeyTrust":
         from activities.adapters.known_hosts_files import LocalKnownHosts
         from activities.cluster.host_key_trust import HostKeyTrust
 
         return HostKeyTrust(self.hosts, LocalKnownHosts(), self.journals.at, time)
 
     @cached_property
-    def pruning(self) -> "PruneActivities":
+    def prune_activities(self) -> "PruneActivities":
         from activities.backup.backup_removal import PruneActivities
 
         return PruneActivities(self.services, self.settings.operations)
 
     @cached_property
-    def verifying(self) -> "VerifyActivities":
+    def verify_activities(self) -> "VerifyActivities":
         from activities.backup.backup_verification import VerifyActivities
 
         return VerifyActivities(self.services)
 
     @cached_property
-    def importing(self) -> "SnapshotImport":
+    def snapshot_import(self) -> "SnapshotImport":
         from activities.backup.snapshot_import import SnapshotImport
         from activities.backup.snapshot_upload import SnapshotActivities
 
-        return SnapshotImport(SnapshotActivities(self.services, self.signing, self.uploads))
+        return SnapshotImport(SnapshotActivities(self.services, self.signing_key, self.uploads))
 
-    def sandbox_session(
+    def open_sandbox_session(
         self, *, warn: Callable[[str], None], track_step: "StepTracker", tick: Callable[[str], None]
     ) -> "SandboxSession":
         """Open a sandbox session for a command that reads a backup itself.
@@ -413,13 +413,13 @@ class Wiring:
             services, sandbox, ApiServerActivities(services, build_session_ticket), warn, track_step
         )
 
-    def marking(self, cluster: str, store: str, ticket: Ticket) -> ObjectStore:
+    def open_audited_store(self, cluster: str, store: str, ticket: Ticket) -> ObjectStore:
         """Open a store of the cluster, and record every change to it as an action of this operation."""
-        return self.services.stores.at(self.settings.store(cluster, store), ticket)
+        return self.services.stores.at(self.settings.get_store(cluster, store), ticket)
 
-    def record(self, ticket: Ticket, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
+    def record_action(self, ticket: Ticket, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
         """Run and record an action of a command in its own process."""
-        return AuditWriter(self.journals.at(ticket.operation), ticket, place, time).called(argv, act)
+        return AuditWriter(self.journals.at(ticket.operation), ticket, place, time).record_call(argv, act)
 
 
 def send_heartbeat(text: str) -> None:
@@ -462,7 +462,7 @@ class InitWiring:
         return FileJournals(self.operations, "cli", time.time)
 
     @property
-    def home(self) -> Path:
+    def record_directory(self) -> Path:
         return self.operations / self.operation
 
     @cached_property
@@ -471,7 +471,7 @@ class InitWiring:
         return build_ssh_hosts(LocalSecrets(os.environ), lambda _command: True)
 
     @cached_property
-    def borrowed(self) -> "NodeFileSecrets":
+    def node_file_secrets(self) -> "NodeFileSecrets":
         """Secrets that are read from files on the nodes. Each read is recorded."""
         from activities.cluster.discovery import NodeFileSecrets
 
@@ -487,9 +487,9 @@ class InitWiring:
         from activities.cluster.discovery import ClusterDiscovery
 
         return ClusterDiscovery(
-            self.hosts, GrpcEtcds(self.borrowed), self.hosts, self.build_node, self.client_certificate
+            self.hosts, GrpcEtcds(self.node_file_secrets), self.hosts, self.build_node, self.client_certificate
         )
 
-    def record(self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
+    def record_action(self, place: str, argv: tuple[str, ...], act: Callable[[], T]) -> T:
         """Run and record an action on this machine."""
-        return AuditWriter(self.journals.at(self.operation), self.ticket, place, time).called(argv, act)
+        return AuditWriter(self.journals.at(self.operation), self.ticket, place, time).record_call(argv, act)

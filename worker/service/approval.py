@@ -56,7 +56,7 @@ class PendingApproval:
 async def read_pending_approval(control: OperationControl) -> PendingApproval:
     """Return the approval that the operation awaits now. Refusal if there is none."""
     run = control.run
-    awaiting = (await control.client.glimpse_of(run)).awaiting if run.open else None
+    awaiting = (await control.client.read_status(run)).awaiting if run.is_open else None
     if awaiting is None:
         raise Refusal(f"{run.operation} does not wait for an approval", next=advise("watch", run.operation))
     return PendingApproval(run, awaiting)
@@ -67,7 +67,7 @@ async def send_approval(
 ) -> str:
     """Send the approval, and return the operation's answer. The operation checks digest, person and signature."""
     approval = GivenApproval(pending.complete_digest(digest), actor, signature, pending.awaiting.until)
-    return str(await control.client.update(control.run, "approve", approval))
+    return str(await control.client.send_update(control.run, "approve", approval))
 
 
 def advise_handing_in(operation: str, digest: str) -> Advice:

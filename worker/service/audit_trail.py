@@ -41,7 +41,7 @@ def find_trail(wiring: Wiring, operation: str) -> OperationRecord:
     """Find the record of an operation. BadInput if it has no audit trail."""
     record = find_record(wiring, operation)
     if not record.chains:
-        raise BadInput(f"there is no audit trail of {operation} in {record.where}", next=advise("operations ls"))
+        raise BadInput(f"there is no audit trail of {operation} in {record.location}", next=advise("operations ls"))
     return record
 
 

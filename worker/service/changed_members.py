@@ -60,7 +60,7 @@ def delete_removed_members(plan: "Plan", settings: "Settings") -> tuple[str, ...
 
     cluster, files = plan.chosen.cluster, LocalCredentialFiles()
     removed_members = {step.member for step in plan.chosen.steps if step.verb == REMOVE_STEP.verb}
-    names = [each.name for each in settings.cluster(cluster).members if each.name in removed_members]
+    names = [each.name for each in settings.get_cluster(cluster).members if each.name in removed_members]
     if not names:
         return ()
     path, name_list = str(settings.path), ", ".join(names)

@@ -110,13 +110,13 @@ def get_process_state(node: NodeState, process: str) -> str:
 def read_cluster_health(wiring: Wiring, name: str, all_drills: tuple[DrillCoverage, ...]) -> ClusterHealth:
     """Survey one cluster. `all_drills` has the drills of all clusters, so that the records are read only once."""
     return build_cluster_health(
-        wiring, name, survey_cluster(wiring, name, shorten_timeouts(wiring.settings.cluster(name))), all_drills
+        wiring, name, survey_cluster(wiring, name, shorten_timeouts(wiring.settings.get_cluster(name))), all_drills
     )
 
 
 def await_starting_processes(wiring: Wiring, name: str, report_progress: Callable[[str], None]) -> None:
     """Survey until nothing has been starting for some time: a controller ends only when its lease has run out."""
-    cluster, last_awaited = shorten_timeouts(wiring.settings.cluster(name)), ""
+    cluster, last_awaited = shorten_timeouts(wiring.settings.get_cluster(name)), ""
     started_at = quiet_at = time.monotonic()
     while time.monotonic() - started_at < START_WAIT_S:
         context = DiagnosisContext(name, cluster, survey_cluster(wiring, name, cluster), datetime.now(UTC))
@@ -132,8 +132,8 @@ def await_starting_processes(wiring: Wiring, name: str, report_progress: Callabl
 
 def read_detailed_health(wiring: Wiring, name: str, *, waited: bool = False) -> ClusterHealth:
     """Survey one cluster and collect details at the same time; wait for the details only if the survey ends first."""
-    started_at, cluster = time.monotonic(), shorten_timeouts(wiring.settings.cluster(name))
-    vitals_query = wiring.watcher.ask(cluster)
+    started_at, cluster = time.monotonic(), shorten_timeouts(wiring.settings.get_cluster(name))
+    vitals_query = wiring.health_details.ask(cluster)
     survey = survey_cluster(wiring, name, cluster)
     vitals = vitals_query.heard(max(0.0, started_at + VITALS_S - time.monotonic()))
     health = build_cluster_health(wiring, name, replace(survey, vitals=vitals), read_drills(wiring), waited=waited)
@@ -144,7 +144,7 @@ def read_detailed_health(wiring: Wiring, name: str, *, waited: bool = False) -> 
 def survey_cluster(wiring: Wiring, name: str, cluster: Cluster) -> ClusterState:
     timeouts = SurveyTimeouts(cluster.ssh.connect_timeout_s, ANSWER_S, ANSWER_S, PEER_TEST_S).extend(wiring.timeout_s)
     surveyor = replace(wiring.surveyor, within_s=FRESH_S, patience=timeouts)
-    return surveyor.survey(name, cluster, wiring.settings.store(name))
+    return surveyor.survey(name, cluster, wiring.settings.get_store(name))
 
 
 def shorten_timeouts(cluster: Cluster) -> Cluster:
@@ -161,7 +161,7 @@ def read_drills(wiring: Wiring) -> tuple[DrillCoverage, ...]:
 def build_cluster_health(
     wiring: Wiring, name: str, survey: ClusterState, all_drills: tuple[DrillCoverage, ...], *, waited: bool = False
 ) -> ClusterHealth:
-    context = DiagnosisContext(name, wiring.settings.cluster(name), survey, datetime.now(UTC), waited)
+    context = DiagnosisContext(name, wiring.settings.get_cluster(name), survey, datetime.now(UTC), waited)
     drills = tuple(each for each in all_drills if each.cluster == name)
     waits = read_remedy_waits(wiring.settings.state, name, context.now.timestamp())
     diagnosis = (add_remedy_wait(each, waits) for each in collect_findings(context))
@@ -187,7 +187,7 @@ def estimate_current_loss(wiring: Wiring, context: DiagnosisContext) -> LossEsti
     if (newest := context.newest) is None:
         return None
     try:
-        ticks = wiring.ticks.since(context.name, newest.created_at.timestamp())
+        ticks = wiring.revision_samples.since(context.name, newest.created_at.timestamp())
     except Failed:
         ticks = ()
     return estimate_snapshot_loss(newest, ticks, context.now.timestamp())

@@ -108,7 +108,7 @@ async def wait_for_end(settings: Settings, timeout_s: float) -> bool:
 async def estimate_stop_time(settings: Settings) -> tuple[float, str]:
     """Return how long to wait, and for what: the steps that end first, or a server that does not answer."""
     try:
-        runs = await query_server(settings, lambda client: client.open())
+        runs = await query_server(settings, lambda client: client.list_open_runs())
     except QuorateError as error:
         return STOP_WITHOUT_SERVER_S, f"an answer: {error}"
     return STOP_S, ", ".join(f"a step of {run.operation}" for run in runs) or "its connections to close"
@@ -117,5 +117,5 @@ async def estimate_stop_time(settings: Settings) -> tuple[float, str]:
 def clean_up_daemon(settings: Settings) -> None:
     """Remove the status file of a killed daemon, and stop its Temporal server."""
     (settings.state / daemon_status.STATUS_FILE).unlink(missing_ok=True)
-    if server := temporal_server.read_known_server(settings.state):
+    if server := temporal_server.read_last_server(settings.state):
         temporal_server.stop_server(server)

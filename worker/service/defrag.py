@@ -51,7 +51,7 @@ def run_defrag(
 
 
 def build_database_space(wiring: Wiring, cluster: str, ticket: Ticket) -> DatabaseSpace:
-    settings = wiring.settings.cluster(cluster)
+    settings = wiring.settings.get_cluster(cluster)
     return DatabaseSpace(
         targets={member.name: build_etcd_target(settings, member) for member in settings.members},
         etcds=wiring.etcds,

@@ -24,7 +24,7 @@ def prepare_drill(
     """
     from worker.runtime.operations_client import get_version  # loads Temporal, which the lists do not need
 
-    settings.cluster(cluster)
+    settings.get_cluster(cluster)
     check_confirmed_name(cluster, confirm)
     request = build_drill_request(
         settings.inventory,

@@ -33,7 +33,7 @@ def compare_host_keys(wiring: Wiring, cluster: str = "") -> list[HostKeyComparis
     """Compare the keys of the machines of one cluster, or of all. No login is made."""
     machines = list_ssh_machines(wiring.settings, cluster)
     with ThreadPoolExecutor(MACHINES_AT_ONCE) as pool:
-        return list(pool.map(wiring.trust.compare, machines))
+        return list(pool.map(wiring.host_key_trust.compare, machines))
 
 
 def advise_trust(comparisons: list[HostKeyComparison]) -> list[Advice]:
@@ -44,7 +44,7 @@ def advise_trust(comparisons: list[HostKeyComparison]) -> list[Advice]:
             comment="with the fingerprint from its console",
         )
         for each in comparisons
-        if not each.equal and not each.said
+        if not each.equal and not each.error
     ]
 
 
@@ -65,7 +65,7 @@ def trust_host_key(
     """Pin the key that a machine shows, if it has this fingerprint. `fields` are filled in and recorded."""
     ticket = Ticket(make_operation_id("hosts-trust"), 1, 1, "trust", actor)
     with record_outcome(wiring, ticket.operation, "trusted", fields):
-        pin = wiring.trust.pin(node, fingerprint, ticket, reason)
+        pin = wiring.host_key_trust.pin(node, fingerprint, ticket, reason)
         fields.update(pinned_key_json(node, pin, ticket.operation))
     return TrustResult(node, pin, ticket.operation)
 
@@ -74,7 +74,7 @@ def list_ssh_machines(settings: Settings, cluster: str) -> tuple[Node, ...]:
     """List every machine once, because clusters may share a sandbox."""
     machines: list[Node] = []
     for name in [cluster] if cluster else sorted(settings.inventory.clusters):
-        cluster_settings = settings.cluster(name)
+        cluster_settings = settings.get_cluster(name)
         machines += list_machines(name, cluster_settings)
         if cluster_settings.sandbox:
             sandbox = build_sandbox_node(cluster_settings, cluster_settings.sandbox)

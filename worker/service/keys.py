@@ -56,7 +56,7 @@ class NewKey:
 
 
 def list_keys(wiring: Wiring, cluster: str) -> KeyList:
-    policy = wiring.settings.cluster(cluster).backup
+    policy = wiring.settings.get_cluster(cluster).backup
     backups = list_counting_backups(wiring, cluster)
     newest = backups[-1] if backups else None
     recipients = tuple(check_recipient(wiring.cipher, each, policy, newest) for each in policy.recipients)
@@ -98,7 +98,7 @@ def decrypt_newest_backup(
     fields.update(cluster=cluster, snapshot=newest.id, ok=False, identity=identity)
     if not newest.encryption:
         raise BadInput(f"{newest.id} is not encrypted, so it needs no key", next=advise("keys ls", cluster))
-    object_store = wiring.stores.at(wiring.settings.store(cluster, store))
+    object_store = wiring.stores.at(wiring.settings.get_store(cluster, store))
     drain_stream(read_snapshot(object_store, wiring.cipher, newest, (identity,)))
     fields.update(ok=True, size_bytes=newest.size_bytes, sha256=newest.sha256)
     return newest

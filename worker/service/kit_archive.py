@@ -62,7 +62,7 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
     for name in list_distinct_readers(wiring):
         try:
             signed_tools, unsigned_names = list_kept_tools(wiring, name)
-            contents |= read_tools(wiring.stores.at(wiring.settings.store(name)), signed_tools)
+            contents |= read_tools(wiring.stores.at(wiring.settings.get_store(name)), signed_tools)
             findings += [f"{each} is left out: no trusted key has signed it" for each in unsigned_names]
         except QuorateError as error:
             findings.append(f"the tools in the store of {name} are missing: {error}")
@@ -106,13 +106,13 @@ def list_distinct_readers(wiring: "Wiring") -> Iterable[str]:
     """Name one cluster for each combination of primary store and `trust`."""
     settings = wiring.settings
     return {
-        (settings.store(name).place, each.trust): name for name, each in settings.inventory.clusters.items()
+        (settings.get_store(name).place, each.trust): name for name, each in settings.inventory.clusters.items()
     }.values()
 
 
 def list_kept_tools(wiring: "Wiring", cluster: str) -> tuple[list[ToolManifest], list[str]]:
     """Return the signed tools in a cluster's store, and the names of the others. People run them as root."""
-    store = wiring.stores.at(wiring.settings.store(cluster))
+    store = wiring.stores.at(wiring.settings.get_store(cluster))
     sizes = list_object_sizes(store, f"{TOOLS_PREFIX}/")
     signed_tools = {each.manifest_key: each for each in read_signed_tools(store, sizes, wiring.find_signers(cluster))}
     unsigned_names = [

@@ -30,7 +30,7 @@ class SlowStep:
 
 def get_awaited_answer(status: "OperationStatus") -> str:
     """Return which kind of answer from a person it waits for, or nothing. A drill also waits if its child does."""
-    if status.closed:
+    if status.is_closed:
         return ""
     if status.awaiting or status.hold:
         return APPROVAL if status.awaiting else CHOICE
@@ -47,7 +47,7 @@ def advise_hold_choices(status: "OperationStatus") -> Advice:
     assert status.hold
     advice = NO_ADVICE
     for choice in reversed(status.hold.choices):
-        command = advise(choice, status.found.operation)
+        command = advise(choice, status.run.operation)
         advice = command.with_comment("or", then=advice) if advice else command
     return advice
 
@@ -60,17 +60,17 @@ def find_running_step(status: "OperationStatus", activity: "ActivityStatus") -> 
 
 def list_retried_activities(status: "OperationStatus") -> "list[ActivityStatus]":
     """List the activities that have failed and are tried again."""
-    return [each for each in status.heard if each.failure and each.attempt > 1]
+    return [each for each in status.activities if each.failure and each.attempt > 1]
 
 
 def list_slow_steps(status: "OperationStatus") -> list[SlowStep]:
     """List the steps that have run for a while, and have neither moved bytes nor failed."""
     hosts: dict[str, list[str]] = {}
-    for each in status.heard:
+    for each in status.activities:
         step, is_stalled = find_running_step(status, each), not (parse_byte_count(each.text) or each.failure)
         if step and is_stalled and each.started_at and time.time() - each.started_at >= get_slow_limit_s(step):
             hosts.setdefault(step, []).append(each.place)
-    advice = advise("doctor", status.found.cluster)
+    advice = advise("doctor", status.run.cluster)
     return [SlowStep(step, tuple(names), get_slow_limit_s(step), advice) for step, names in hosts.items()]
 
 

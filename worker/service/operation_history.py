@@ -147,7 +147,7 @@ def build_runs(record: OperationRecord, cluster: str, end_times: dict[str, float
     if kind not in list_outcomes():
         return
     for name in record.files:
-        if OUTCOME_KEY.search(f"/{name}") and (outcome := record.json(name)):
+        if OUTCOME_KEY.search(f"/{name}") and (outcome := record.parse_json_file(name)):
             yield RunOutcome(
                 cluster=sys.intern(cluster),  # a year of runs shares these few words
                 kind=sys.intern(kind),

@@ -36,9 +36,9 @@ class PlannedRequest:
 
 def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
-    if runbook == "restore":  # `wiring.planning` loads Temporal's library, which `plan restore` does not need
+    if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
         return wiring.surveyor.plan(request)
-    return wiring.planning.plan(get_runbook(runbook), request)
+    return wiring.plan_activities.plan(get_runbook(runbook), request)
 
 
 async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> PlannedRequest:
@@ -47,7 +47,7 @@ async def plan_operation(wiring: Wiring, runbook: str, request: OperationRequest
     Busy if an operation runs on the cluster. It is the reason even if the plan failed too.
     """
     # This loads Temporal's library first, because two threads that do so at once can wait for each other.
-    planning = await start_thread(lambda: wiring.planning)
+    planning = await start_thread(lambda: wiring.plan_activities)
     daemon_query = asyncio.create_task(has_free_daemon(wiring.settings, request.cluster))
     try:
         plan = await start_thread(lambda: planning.plan(get_runbook(runbook), request))
@@ -72,14 +72,14 @@ async def run_planned_operation(settings: Settings, planned: PlannedRequest, wai
 
 def survey_kept_data(wiring: Wiring, request: OperationRequest[TidyOptions]) -> "TidySurvey":
     """List the data that operations have kept on the nodes, and plan the removal of what is no longer needed."""
-    return wiring.planning.tidy(request)
+    return wiring.plan_activities.tidy(request)
 
 
 def find_adoptable_operation(wiring: Wiring, cluster: str) -> AdoptedOperation:
     """Read from the nodes which operation has claimed them, and where it has stopped."""
     from quorate.runbooks.adopt import find_adoption_point  # other operations load only their own runbook
 
-    return find_adoption_point(wiring.remains.found(cluster, wiring.settings.cluster(cluster)), cluster)
+    return find_adoption_point(wiring.claim_scan.found(cluster, wiring.settings.get_cluster(cluster)), cluster)
 
 
 async def adopt_operation(

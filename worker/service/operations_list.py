@@ -47,7 +47,7 @@ async def list_operations(
     return OperationList(
         records=await asyncio.to_thread(lambda: [each for each in records if each]),
         runs=[each for each in runs if each.operation in names],
-        statuses=[each for each in statuses if each.found.operation in names],
+        statuses=[each for each in statuses if each.run.operation in names],
         older_count=older_count,
         server_error=server_error,
     )
@@ -57,9 +57,9 @@ async def read_runs(
     client: "OperationsClient", limit: int
 ) -> "tuple[tuple[OperationRun, ...], tuple[OperationStatus, ...]]":
     """Return the runs that the server still has, and the status of those that are open. 0 means no limit."""
-    newest_runs, open_runs = await asyncio.gather(client.list_recent(limit), client.listed())
-    runs = tuple({each.run: each for each in (*open_runs, *newest_runs)}.values())
-    return runs, tuple(await asyncio.gather(*(client.glimpse_of(each) for each in runs if each.open)))
+    newest_runs, open_runs = await asyncio.gather(client.list_recent_runs(limit), client.list_indexed_open_runs())
+    runs = tuple({each.run_id: each for each in (*open_runs, *newest_runs)}.values())
+    return runs, tuple(await asyncio.gather(*(client.read_status(each) for each in runs if each.is_open)))
 
 
 def choose_operations(
@@ -69,7 +69,7 @@ def choose_operations(
     all_names = (*record_names, *(each.operation for each in runs))
     names = {name for name in all_names if kind in {"", get_operation_kind(name)}}
     oldest_first = sorted(names, key=lambda name: name.rpartition("-")[2])
-    choice = {*oldest_first[-limit:], *(each.operation for each in runs if each.open and each.operation in names)}
+    choice = {*oldest_first[-limit:], *(each.operation for each in runs if each.is_open and each.operation in names)}
     return choice, len(names) - len(choice)
 
 
@@ -77,8 +77,8 @@ async def read_open_status(settings: "Settings", operation: str) -> "OperationSt
     """Return the status of a running operation; None if it is closed, or if no server answers."""
 
     async def read_status(client: "OperationsClient") -> "OperationStatus | None":
-        run = next((each for each in await client.open() if each.operation == operation), None)
-        return await client.glimpse_of(run) if run else None
+        run = next((each for each in await client.list_open_runs() if each.operation == operation), None)
+        return await client.read_status(run) if run else None
 
     return await query_server_or_none(settings, read_status)
 
@@ -86,7 +86,7 @@ async def read_open_status(settings: "Settings", operation: str) -> "OperationSt
 async def find_latest_operation(settings: "Settings", warn: Callable[[str], None] = ignore) -> str:
     """Return the running operation, else the last that ended. Unreachable if no server answers."""
     try:
-        open_runs = await query_server(settings, lambda client: client.open(), warn)
+        open_runs = await query_server(settings, lambda client: client.list_open_runs(), warn)
     except NoDaemon:
         open_runs = ()
     if open_runs:
@@ -96,7 +96,7 @@ async def find_latest_operation(settings: "Settings", warn: Callable[[str], None
 
 def choose_main_operation(open_runs: "Iterable[OperationRun]") -> str:
     """Prefer a drill to the operations that it started, then one that changes nodes, then the newest."""
-    return max(open_runs, key=lambda each: (each.kind == "drill", each.changes_nodes, each.began)).operation
+    return max(open_runs, key=lambda each: (each.kind == "drill", each.changes_nodes, each.started_at)).operation
 
 
 async def read_final_result(settings: "Settings", operation: str) -> "RunbookResult | None":

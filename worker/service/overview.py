@@ -130,13 +130,13 @@ async def read_server_state(settings: Settings, warn: Callable[[str], None]) -> 
 
 
 async def query_server_state(operations: "OperationsClient") -> ServerState:
-    running = await operations.listed()
-    statuses = await asyncio.gather(*(operations.glimpse_of(each) for each in running if each.cleans_up))
+    running = await operations.list_indexed_open_runs()
+    statuses = await asyncio.gather(*(operations.read_status(each) for each in running if each.is_cancellable))
     waiting_last = sorted(statuses, key=lambda each: bool(get_awaited_answer(each)))
     state = ServerState(
         choose_shown_operations(running),
         await read_schedule_findings(operations),
-        {each.found.cluster: each for each in waiting_last},
+        {each.run.cluster: each for each in waiting_last},
     )
     try:
         await check_daemon_polls(operations)

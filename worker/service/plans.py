@@ -39,7 +39,7 @@ def choose_next_command(plan: Plan, typed_command: Advice) -> NextCommand:
         if best.id == LONGER_LOOK_OPTION:
             verb = typed_command.command.removeprefix(f"{PROGRAM} ")
             return NextCommand(advise_longer_look(verb, *typed_command.arguments))
-        if best.lossless and best.id != plan.chosen.runbook:
+        if best.is_lossless and best.id != plan.chosen.runbook:
             return NextCommand(best.advice)
     return ADVISERS.get(plan.chosen.runbook, advise_after_rolling_refusal)(plan)
 

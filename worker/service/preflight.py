@@ -39,9 +39,9 @@ def plan_preflight(
     """Survey the cluster and plan the measurement. Refusal if a gate is closed and not among the `overrides`."""
     if not 1 <= duration_s <= DURATION_MAX_S:
         raise BadInput(f"--duration is between 1s and {DURATION_MAX_S // 60}m")
-    settings = add_machines(wiring.settings.cluster(cluster), hosts)
+    settings = add_machines(wiring.settings.get_cluster(cluster), hosts)
     machines = [settings.member(name, cluster) for name in dict.fromkeys((*members, *hosts))] or settings.members
-    survey = wiring.surveyor.survey(cluster, settings, wiring.settings.store(cluster))
+    survey = wiring.surveyor.survey(cluster, settings, wiring.settings.get_store(cluster))
     plan = PreflightPlan(cluster, settings, survey, tuple(each.name for each in machines), duration_s, load)
     if refusals := split_gates(list_gates(PREFLIGHT_GATES, plan), overrides)[0]:
         message = "; ".join(f"{gate.id}: {gate.evidence}" for gate in refusals)
@@ -56,7 +56,7 @@ def run_preflight(
     ticket = Ticket(make_operation_id(KIND), 1, 1, KIND, actor)
     fields.update(operation=ticket.operation, cluster=plan.cluster, reason=reason)
     with record_outcome(wiring, ticket.operation, MEASURED, fields):
-        figures = SpeedSurvey(plan, wiring.services, wiring.disks, wiring.hosts, ticket).measure()
+        figures = SpeedSurvey(plan, wiring.services, wiring.etcd_metrics, wiring.hosts, ticket).measure()
         fields.update(measurement_json(figures, list_speed_findings(figures)))
     return figures
 

@@ -107,7 +107,7 @@ def read_last_outcome(directory: Path) -> dict[str, Any] | None:
 
 
 def read_stored_record(wiring: "Wiring", cluster: str, operation: str) -> OperationRecord | None:
-    settings = wiring.settings.store(cluster)
+    settings = wiring.settings.get_store(cluster)
     store, prefix = wiring.stores.at(settings), f"{get_record_directory(cluster, operation)}/"
     keys = [each.key for each in store.ls(prefix)] if "/" not in operation else []
     files = {key.removeprefix(prefix): b"".join(store.get(key)).decode(errors="replace") for key in keys}

@@ -37,7 +37,7 @@ def collect_report_input(wiring: Wiring, record: OperationRecord) -> ReportInput
         outcome=record.outcome or {},
         chains=record.chains,
         plan=plan,
-        where=record.where,
+        where=record.location,
         environment=settings.environment if settings else "",
         rto_s=objectives.rto if objectives else None,
         rpo_s=objectives.rpo if objectives else None,
@@ -67,10 +67,10 @@ def get_record_cluster(record: OperationRecord) -> str:
 
 def find_cluster_in_path(record: OperationRecord) -> str:
     """Return the cluster: a local record names it in a file, a stored one in its key."""
-    directory = Path(record.where)
+    directory = Path(record.location)
     if directory.is_dir():
         return read_operation_cluster(directory)
-    words = record.where.rstrip("/").split("/")
+    words = record.location.rstrip("/").split("/")
     return words[-3] if len(words) > 3 and words[-2] == "operations" else ""
 
 
@@ -86,9 +86,9 @@ def find_provenance(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
 
 
 def read_stored_provenance(wiring: Wiring, cluster: str, name: str) -> SnapshotProvenance:
-    settings = wiring.settings.store(cluster)
+    settings = wiring.settings.get_store(cluster)
     store = wiring.stores.at(settings)
-    index = wiring.shelf(store, settings, cluster)
+    index = wiring.read_backup_index(store, settings, cluster)
     manifest = next((each for each in index.manifests if each.id == name), None)
     if manifest is None:
         return SnapshotProvenance(why_not=f"{name} is no longer in {settings.url}: only its record is left")
@@ -96,12 +96,14 @@ def read_stored_provenance(wiring: Wiring, cluster: str, name: str) -> SnapshotP
     standing = index.standing(manifest)
     times = (("verified again", standing.verified), ("proved by a restore", standing.restored))
     events = tuple(f"{what} at {at:%Y-%m-%d %H:%M}Z" for what, at in times if at)
-    return SnapshotProvenance(manifest, signature, is_trusted, store.locked(manifest.key), (*events, *standing.words))
+    return SnapshotProvenance(
+        manifest, signature, is_trusted, store.describe_lock(manifest.key), (*events, *standing.words)
+    )
 
 
 def check_manifest_signature(wiring: Wiring, cluster: str, manifest: Manifest) -> tuple[str, bool | None]:
     """Return the signer, and whether the inventory trusts that key; None if the inventory lists no keys."""
-    trust = wiring.settings.cluster(cluster).trust
+    trust = wiring.settings.get_cluster(cluster).trust
     if not manifest.signature:
         return "not signed", False if trust else None
     try:
@@ -131,7 +133,7 @@ def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
     if snapshot_at is None:
         return DataLoss(), "unknown: the plan has no start time of the snapshot"
     try:
-        ticks = [tick for tick in wiring.ticks.since(cluster, snapshot_at) if tick.heard <= requested_at]
+        ticks = [tick for tick in wiring.revision_samples.since(cluster, snapshot_at) if tick.heard <= requested_at]
     except QuorateError as error:
         return DataLoss(), f"unknown: {error}"
     loss = estimate_loss(ticks, snapshot.cluster_id, snapshot.revision, snapshot_at, requested_at)

@@ -36,8 +36,8 @@ def build_sealed_report(wiring: Wiring, operation: str, form: str, actor: str) -
 
     report_input = collect_report_input(wiring, find_record(wiring, operation or LATEST_OPERATION))
     report = build_report(report_input, round(time.time(), 3), actor, get_version())
-    report = replace(report, sealed_by=format_fingerprint(wiring.signing.public_key))
-    return report, seal_report(report, form, wiring.signing)
+    report = replace(report, sealed_by=format_fingerprint(wiring.signing_key.public_key))
+    return report, seal_report(report, form, wiring.signing_key)
 
 
 def require_new_file(file: Path) -> None:
@@ -95,7 +95,7 @@ def find_key_owner(open_wiring: Callable[[], Wiring], key: str) -> str:
     """Return `own` for this installation's key, `trust` for one in the inventory, else ""."""
     try:
         wiring = open_wiring()
-        if (wiring.settings.state / SIGNING_KEY_FILE).is_file() and wiring.signing.public_key == key:
+        if (wiring.settings.state / SIGNING_KEY_FILE).is_file() and wiring.signing_key.public_key == key:
             return "own"
     except QuorateError:
         return ""
@@ -104,7 +104,7 @@ def find_key_owner(open_wiring: Callable[[], Wiring], key: str) -> str:
 
 def read_cluster_trends(wiring: Wiring, cluster: str) -> ClusterTrends:
     settings = wiring.settings
-    settings.cluster(cluster)
+    settings.get_cluster(cluster)
     trends = tuple(build_trends(list_trend_rows(wiring, cluster)))
     counts = read_removed_counts(settings.state).items()
     expired = sum(count for (owner, kind, _), count in counts if (owner, kind) == (cluster, "backup"))

@@ -52,12 +52,12 @@ def build_request(
 ) -> OperationRequest[Any]:
     """Build the request. BadInput for an unknown name, or for options that do not fit each other or the cluster."""
     assert type(options) is OPTIONS_BY_RUNBOOK.get(runbook, Options), f"these are not the options of {runbook}"
-    entry = settings.cluster(cluster)
+    entry = settings.get_cluster(cluster)
     entry.check_managed(cluster)
     actor = get_actor(requester.name)
     check_gates(requester.overrides, get_runbook(runbook).gates, requester.reason)
     check_break_glass(requester)
-    chosen_store = settings.store(cluster, store)
+    chosen_store = settings.get_store(cluster, store)
     request = build_operation_request(
         settings.inventory,
         cluster,

@@ -30,7 +30,7 @@ from quorate.schedule.temporal_names import (
     parse_schedule_task,
 )
 from worker.inventory_file import Settings
-from worker.runtime.concurrent_queries import ask_few_at_once
+from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT
 from worker.service.wanted_schedules import CATCHUP_MAX, WantedSchedule, list_wanted_schedules
@@ -81,20 +81,20 @@ async def read_schedule_memo(description: ScheduleDescription, key: str) -> str:
 class ScheduleRun:
     """One run of a schedule. `state` is the server's word, the other fields are from its result."""
 
-    workflow: str
-    run: str
-    at: float
+    workflow_id: str
+    run_id: str
+    started_at: float
     state: str  # running | completed | failed | timed_out | canceled | terminated
     result: DueResult | None = None
     operation: str = ""
-    waits: bool = False  # waits until fewer backups run at once
+    is_waiting: bool = False  # waits until fewer backups run at once
 
     @property
     def outcome(self) -> str:
         return self.result.outcome if self.result else self.state
 
     @property
-    def is_outlasted(self) -> bool:
+    def has_unfinished_operation(self) -> bool:
         """Whether its operation went on for longer than a run may take."""
         return self.state == "timed_out" and bool(self.operation)
 
@@ -103,7 +103,7 @@ class ScheduleRun:
         if self.state == "timed_out":
             within = f"within {CATCHUP_MAX.total_seconds() / 3600:.0f} h"
             return f"{self.operation} has not ended {within}" if self.operation else f"no daemon started it {within}"
-        if self.waits:
+        if self.is_waiting:
             return "it waits until other scheduled backups have ended"
         return self.result.reason if self.result else ""
 
@@ -115,13 +115,13 @@ class ScheduleStatus:
     id: str
     timing: str
     digest: str
-    paused: bool
+    is_paused: bool
     note: str
-    next: float | None
-    missed: int  # number of runs that were due while no server ran
-    skipped: int  # number of runs that were due before the previous one had ended
-    running: bool
-    last: ScheduleRun | None = None
+    next_run_at: float | None
+    missed_count: int  # number of runs that were due while no server ran
+    skipped_count: int  # number of runs that were due before the previous one had ended
+    is_running: bool
+    last_run: ScheduleRun | None = None
 
 
 def find_schedule_findings(
@@ -157,7 +157,7 @@ def find_schedule_differences(
 ) -> Iterator[Finding]:
     """Find differences between inventory and server; the server has the inventory that is in force."""
     is_same = (wanted.digest if wanted else None) == (status.digest if status else None)
-    if is_same or (wanted is None and status and status.paused):
+    if is_same or (wanted is None and status and status.is_paused):
         return
     message = (
         f"the schedule of {format_schedule_owner(schedule_id)} differs from the inventory, which says: "
@@ -176,7 +176,7 @@ def find_schedule_differences(
 def find_stopped_schedules(
     schedule_id: str, wanted: WantedSchedule | None, status: ScheduleStatus | None
 ) -> Iterator[Finding]:
-    if wanted and status and status.paused:
+    if wanted and status and status.is_paused:
         note = status.note or "no person and no reason are recorded"
         resume = advise_schedule_command("resume", schedule_id)
         yield Finding(
@@ -187,14 +187,14 @@ def find_stopped_schedules(
 def find_failed_runs(
     schedule_id: str, wanted: WantedSchedule | None, status: ScheduleStatus | None
 ) -> Iterator[Finding]:
-    if wanted and status and status.last and needs_attention(schedule_id, status.last):
+    if wanted and status and status.last_run and needs_attention(schedule_id, status.last_run):
         subject = (
             f"scheduled backup of {format_schedule_owner(schedule_id)}"
             if parse_schedule_task(schedule_id) == BACKUP_TASK
             else f"{format_schedule_owner(schedule_id)} on its schedule"
         )
-        message = f"the last {subject}: {status.last.outcome}"
-        evidence = status.last.reason or "see its findings"
+        message = f"the last {subject}: {status.last_run.outcome}"
+        evidence = status.last_run.reason or "see its findings"
         yield Finding("schedule-run", "WARN", message, evidence, advise_schedule_command("history", schedule_id))
 
 
@@ -208,7 +208,7 @@ def needs_attention(schedule_id: str, run: ScheduleRun) -> bool:
     task = parse_schedule_task(schedule_id)
     if run.outcome == SKIPPED_OUTCOME:
         return task not in {BACKUP_TASK, MAINTAIN_TASK}
-    if task == MAINTAIN_TASK and run.is_outlasted:
+    if task == MAINTAIN_TASK and run.has_unfinished_operation:
         return False
     return run.outcome not in GOOD_OUTCOMES
 
@@ -221,7 +221,7 @@ async def survey_schedules(
     wanted = list_wanted_schedules(settings, ownership)
     all_ids = sorted({*wanted, *await list_schedule_ids(client, ownership.names)})
     ids = [each for each in all_ids if parse_schedule_cluster(each) == cluster] if cluster else all_ids
-    statuses = await ask_few_at_once(partial(read_schedule_status, client), ids)
+    statuses = await query_few_at_once(partial(read_schedule_status, client), ids)
     return {each: (wanted.get(each), status) for each, status in zip(ids, statuses, strict=True)}
 
 
@@ -239,13 +239,13 @@ async def read_schedule_status(client: Client, schedule_id: str) -> ScheduleStat
         id=schedule_id,
         timing=await read_schedule_memo(description, "timing"),
         digest=await read_schedule_memo(description, "digest"),
-        paused=description.schedule.state.paused,
+        is_paused=description.schedule.state.paused,
         note=description.schedule.state.note or "",
-        next=get_next_run(description),
-        missed=description.info.num_actions_missed_catchup_window,
-        skipped=description.info.num_actions_skipped_overlap,
-        running=bool(description.info.running_actions),
-        last=await read_schedule_run(client, last.action, last.started_at) if last else None,
+        next_run_at=get_next_run(description),
+        missed_count=description.info.num_actions_missed_catchup_window,
+        skipped_count=description.info.num_actions_skipped_overlap,
+        is_running=bool(description.info.running_actions),
+        last_run=await read_schedule_run(client, last.action, last.started_at) if last else None,
     )
 
 
@@ -287,4 +287,4 @@ async def read_schedule_history(client: Client, schedule_id: str, limit: int) ->
         await read_schedule_run(client, ScheduleActionExecutionStartWorkflow(each.id, each.run_id), each.start_time)
         for each in executions
     ]
-    return tuple(sorted(runs, key=lambda each: each.at, reverse=True))
+    return tuple(sorted(runs, key=lambda each: each.started_at, reverse=True))

@@ -51,7 +51,7 @@ class ScheduleName:
 
     def build_id(self, settings: Settings) -> str:
         """Return the id on the server. The inventory needs to have the cluster, but not the schedule."""
-        settings.cluster(self.cluster)
+        settings.get_cluster(self.cluster)
         task = format_drill_task(self.drill) if self.drill else MAINTAIN_TASK if self.is_maintenance else BACKUP_TASK
         return read_ownership(settings).names.schedule(self.cluster, task)
 
@@ -137,18 +137,18 @@ async def trigger_schedule(
     schedule_id = find_schedule_id(settings, name)
     history_advice = advise_schedule_command("history", schedule_id)
     async with open_operations(settings, warn) as operations:
-        await operations.ready()
+        await operations.wait_for_worker()
         status = require_schedule(schedule_id, await read_schedule_status(operations.client, schedule_id))
-        if status.running:
+        if status.is_running:
             message = f"a run of the schedule of {format_schedule_owner(schedule_id)} has not ended"
             raise Busy(message, next=history_advice)
-        previous_run_id = status.last.run if status.last else ""
+        previous_run_id = status.last_run.run_id if status.last_run else ""
         await operations.client.get_schedule_handle(schedule_id).trigger()
         deadline, reason = time.monotonic() + START_TIMEOUT_S, ""
         while time.monotonic() < deadline:
             new_status = await read_schedule_status(operations.client, schedule_id)
-            run = new_status.last if new_status else None
-            if run and run.run != previous_run_id and (run.operation or run.state != "running"):
+            run = new_status.last_run if new_status else None
+            if run and run.run_id != previous_run_id and (run.operation or run.state != "running"):
                 return TriggeredRun(schedule_id, run)
             reason = run.reason if run else ""
             await asyncio.sleep(POLL_S)
@@ -192,7 +192,7 @@ async def switch_schedule(
     def record_switch() -> None:
         with record_outcome(wiring, ticket.operation, f"{switch.verb}d", fields):
             words = ("schedule", switch.verb, schedule_id, "--note", switch.note)
-            wiring.record(ticket, name.cluster, words, wait_for_switch)
+            wiring.record_action(ticket, name.cluster, words, wait_for_switch)
             fields["paused"] = switch.is_pause
 
     await asyncio.to_thread(record_switch)
@@ -201,8 +201,8 @@ async def switch_schedule(
 
 def check_switch(switch: ScheduleSwitch, status: ScheduleStatus) -> None:
     """Refuse a switch that changes nothing. The reason of a second pause would replace the first."""
-    if status.paused == switch.is_pause:
-        state = f"already paused: {status.note or 'no reason is recorded'}" if status.paused else "not paused"
+    if status.is_paused == switch.is_pause:
+        state = f"already paused: {status.note or 'no reason is recorded'}" if status.is_paused else "not paused"
         raise Refusal(
             f"the schedule of {format_schedule_owner(status.id)} is {state}",
             next=advise("schedule ls", parse_schedule_cluster(status.id)),
@@ -221,7 +221,7 @@ def require_schedule(schedule_id: str, status: ScheduleStatus | None) -> Schedul
 
 def find_schedule_id(settings: Settings, name: ScheduleName) -> str:
     """Return the id of the schedule. BadInput if the inventory has none."""
-    cluster, entry = name.cluster, settings.cluster(name.cluster)
+    cluster, entry = name.cluster, settings.get_cluster(name.cluster)
     prefix = f"{settings.path} has no schedule for"
     if name.drill:
         policy = entry.drills.scenarios.get(name.drill) if entry.drills else None

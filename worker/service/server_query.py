@@ -73,7 +73,7 @@ async def query_server_or_none(settings: "Settings", query: "Callable[[Operation
 
 async def list_open_operations(settings: "Settings") -> "tuple[OperationRun, ...] | None":
     """Return the running operations of all clusters; None if the server does not answer."""
-    return await query_server_or_none(settings, lambda client: client.open())
+    return await query_server_or_none(settings, lambda client: client.list_open_runs())
 
 
 def build_late_error(settings: "Settings", *, is_connected: bool) -> QuorateError:
@@ -84,8 +84,8 @@ def build_late_error(settings: "Settings", *, is_connected: bool) -> QuorateErro
 
     if is_connected:
         return StillRunning("the daemon runs, but did not answer in time", next=advise("operations ls"))
-    embedded_server = temporal_server.read_known_server(settings.state)
-    if settings.inventory.temporal.address or (embedded_server and embedded_server.alive):
+    embedded_server = temporal_server.read_last_server(settings.state)
+    if settings.inventory.temporal.address or (embedded_server and embedded_server.is_alive):
         return build_silent_error(settings, get_server_address(settings))
     return StillRunning("the daemon is starting", next=advise("operations ls"))
 
@@ -95,5 +95,5 @@ async def check_daemon_polls(client: "OperationsClient") -> None:
     from worker.runtime import daemon_status
 
     address = client.settings.inventory.temporal.address
-    if address and not daemon_status.is_daemon_ready(client.settings) and not await client.pollers(client.names):
+    if address and not daemon_status.is_daemon_ready(client.settings) and not await client.list_pollers(client.names):
         raise NoDaemon(f"no daemon is connected to Temporal at {address}", next=advise("up", "--detach"))

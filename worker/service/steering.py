@@ -31,9 +31,9 @@ class OperationControl:
     async def resolve_hold(self, choice: str, actor: str) -> str:
         """Resolve the present hold with a `HoldChoice`, and say what was done. Refusal if there is no hold."""
         run, operation = self.run, self.run.operation
-        hold = (await self.client.glimpse_of(run)).hold
-        if hold is None or not run.open:
-            if choice == "rollback" and run.kind == "restore" and not run.open:
+        hold = (await self.client.read_status(run)).hold
+        if hold is None or not run.is_open:
+            if choice == "rollback" and run.kind == "restore" and not run.is_open:
                 raise Refusal(
                     f"{operation} has ended, and clients may have written since; to return to the previous data, "
                     "restore what it has kept",
@@ -43,14 +43,14 @@ class OperationControl:
                 f"{operation} is not held, so there is nothing to {choice}", next=advise("watch", operation)
             )
         resolution = HoldResolution(hold.number, HoldChoice(choice), actor)
-        await self.client.update(run, "resolve", resolution, f"{operation}/{hold.number}/{choice}")
+        await self.client.send_update(run, "resolve", resolution, f"{operation}/{hold.number}/{choice}")
         return f"{choice} at step {hold.step} by {actor}"
 
     async def abort(self, actor: str) -> "RunbookResult":
         """End a held operation, and wait until its outcome is recorded. An unavailable store delays that."""
         await self.resolve_hold("abort", actor)
         try:
-            return await asyncio.wait_for(self.client.result(self.run), RECORDED_S)
+            return await asyncio.wait_for(self.client.read_result(self.run), RECORDED_S)
         except TimeoutError:
             raise StillRunning(
                 f"{self.run.operation} is aborted, but its outcome is not recorded yet",
@@ -59,9 +59,9 @@ class OperationControl:
 
     async def cancel(self, actor: str) -> str:
         """Stop the operation, and say what happens next. Refusal if it cannot be undone."""
-        if not self.run.cleans_up:
+        if not self.run.is_cancellable:
             raise Refusal(f"{self.run.operation} is a {self.run.kind}, which cannot be undone; it ends by itself")
-        effect = await self.client.update(self.run, "cancel", actor)
+        effect = await self.client.send_update(self.run, "cancel", actor)
         return f"cancelled by {actor}: {effect}"
 
 
@@ -71,13 +71,13 @@ async def control_operation(
 ) -> AsyncIterator[OperationControl]:
     """Connect, and find the operation. BadInput if the server does not have it."""
     async with open_operations(settings, warn) as client:
-        yield OperationControl(client, await client.find(operation))
+        yield OperationControl(client, await client.find_run(operation))
 
 
 def accept_regressions(settings: "Settings", operation: str) -> list[str]:
     """End the findings about what the operation has made worse, and return their messages."""
     records = RegressionRecords(settings.operations, settings.state)
-    if "/" in operation or not (open_records := records.list_open_of(operation)):
+    if "/" in operation or not (open_records := records.list_open_of_operation(operation)):
         raise BadInput(f"nothing is known to be worse since {operation}", next=Advice(PROGRAM))
     try:
         records.close(open_records)

@@ -32,7 +32,7 @@ class Waiting:
 async def run_operation(settings: "Settings", kind: str, request: Any, waiting: Waiting) -> "RunbookResult":
     """Start an operation, and wait for its result. Busy if another operation holds the cluster."""
     async with open_operations(settings, waiting.warn) as client:
-        run = await client.begin(kind, request)
+        run = await client.start_operation(kind, request)
         waiting.on_start(run)
         return await wait_for_result(client, run, waiting)
 
@@ -40,7 +40,7 @@ async def run_operation(settings: "Settings", kind: str, request: Any, waiting: 
 async def follow_operation(settings: "Settings", operation: str, waiting: Waiting) -> "RunbookResult":
     """Wait for the result of an operation that was started before. Members that it removed leave the inventory."""
     async with open_operations(settings, waiting.warn) as client:
-        result = await wait_for_result(client, await client.find(operation), waiting)
+        result = await wait_for_result(client, await client.find_run(operation), waiting)
     return await asyncio.to_thread(complete_member_change, result, settings)
 
 
@@ -48,13 +48,13 @@ async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiti
     """Wait for the result. Held, StillRunning and a cancelled wait leave the operation as it is."""
     status, expected_s = None, dict[str, float]()
     try:
-        async for status in client.watch(run, waiting.timeout_s, waiting.poll_s):
+        async for status in client.watch_status(run, waiting.timeout_s, waiting.poll_s):
             # The plan is recorded a moment after the operation starts.
             expected_s = expected_s or await asyncio.to_thread(read_expected_times, client.settings, run.operation)
             waiting.on_status(replace(status, expected_s=expected_s))
-        if status and status.hold and not status.closed:
+        if status and status.hold and not status.is_closed:
             raise build_held_error(status)
-        return await client.result(run)
+        return await client.read_result(run)
     except StillRunning as error:
         if status and status.awaiting:
             error.advice = advise_approval(status.awaiting, run.operation)

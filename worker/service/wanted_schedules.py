@@ -78,7 +78,7 @@ class WantedSchedule:
         return parse_schedule_cluster(self.id)
 
     @property
-    def what(self) -> str:
+    def description(self) -> str:
         if scenario := parse_schedule_scenario(self.id):
             return f"the drill {scenario} of {self.cluster}"
         return f"the {'maintenance' if self.is_maintenance else 'backup'} of {self.cluster}"
@@ -131,7 +131,7 @@ class WantedSchedule:
         """
         return min(self.expected_s, MAINTENANCE_LATE_S) if self.is_maintenance else self.expected_s
 
-    def laid(self, state: ScheduleState, next_run_at: float | None = None) -> temporal.Schedule:
+    def build_temporal_schedule(self, state: ScheduleState, next_run_at: float | None = None) -> temporal.Schedule:
         """Build Temporal's schedule. `next_run_at` is the next run of the schedule that it replaces."""
         return temporal.Schedule(
             action=ScheduleActionStartWorkflow(
@@ -149,7 +149,7 @@ class WantedSchedule:
                     "digest": self.digest,
                     "owner": self.owner,
                 },
-                static_summary=f"{self.what} that is due",
+                static_summary=f"{self.description} that is due",
             ),
             spec=self._build_spec(next_run_at),
             policy=SchedulePolicy(overlap=OVERLAP_POLICY, catchup_window=timedelta(seconds=self.catchup_s)),

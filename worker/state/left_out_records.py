@@ -42,7 +42,7 @@ class LeftOutRecords:
     def __post_init__(self) -> None:
         self.names = RecordNames(self.root, MEMBERSHIP_OPERATIONS)
 
-    def of(self, cluster: str) -> Mapping[str, LeftOutMember]:
+    def read_members(self, cluster: str) -> Mapping[str, LeftOutMember]:
         return self.read_by_cluster().get(cluster, {})
 
     def read_by_cluster(self) -> Mapping[str, Mapping[str, LeftOutMember]]:

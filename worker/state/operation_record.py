@@ -19,18 +19,18 @@ class OperationRecord:
     """The record of one operation; `where` names the directory or store of its files."""
 
     operation: str
-    where: str
+    location: str
     files: dict[str, str]
 
     @property
     def plan(self) -> dict[str, Any] | None:
-        return self.json("plan.json")
+        return self.parse_json_file("plan.json")
 
     @property
     def outcome(self) -> dict[str, Any] | None:
         """The last outcome: an adopted operation has several."""
         names = [name for name in self.files if OUTCOME_KEY.search(f"/{name}")]
-        return self.json(max(names, key=parse_turn)) if names else None
+        return self.parse_json_file(max(names, key=parse_turn)) if names else None
 
     @property
     def chains(self) -> dict[str, list[str]]:
@@ -41,7 +41,7 @@ class OperationRecord:
             if name.startswith("audit/")
         }
 
-    def json(self, name: str) -> dict[str, Any] | None:
+    def parse_json_file(self, name: str) -> dict[str, Any] | None:
         try:
             data = json.loads(self.files[name])
         except (KeyError, ValueError):

@@ -47,9 +47,11 @@ class RegressionRecords:
         names = [path.name for path in self.operations.iterdir()] if self.operations.is_dir() else []
         node_operations = [name for name in names if get_lock(name.rpartition("-")[0]) is Lock.NODES]
         node_operations.sort(key=lambda name: name.rpartition("-")[2])
-        return tuple(each for name in node_operations for each in self.list_open_of(name) if each.cluster == cluster)
+        return tuple(
+            each for name in node_operations for each in self.list_open_of_operation(name) if each.cluster == cluster
+        )
 
-    def list_open_of(self, operation: str) -> tuple[OpenRegression, ...]:
+    def list_open_of_operation(self, operation: str) -> tuple[OpenRegression, ...]:
         try:
             recorded = read_regressions(self.operations / operation)
         except OSError:

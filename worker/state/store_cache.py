@@ -32,4 +32,4 @@ def has_cached_backups(cache: StoreCache, inventory: Inventory, store: str) -> b
 
 
 def open_backup_index(settings: Settings, cluster: str, store: str = "") -> CachedBackupIndex:
-    return CachedBackupIndex(open_store_cache(settings), settings.store(cluster, store).place, cluster)
+    return CachedBackupIndex(open_store_cache(settings), settings.get_store(cluster, store).place, cluster)

@@ -19,7 +19,7 @@ def complete_commands(ctx: typer.Context, incomplete: str) -> list[str]:
     for word in ctx.params.get("words") or ():
         command = getattr(command, "commands", {}).get(word)
     commands = getattr(command, "commands", {})
-    return filter_by_prefix(incomplete, (name for name, each in commands.items() if not each.hidden))
+    return filter_by_prefix(incomplete, (name for name, each in commands.items() if not each.list_hidden_keys))
 
 
 def complete_clusters(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -75,7 +75,7 @@ def list_cached_snapshots(settings: "Settings", cluster: str) -> Iterator[str]:
     from quorate.backup.catalogue import MANIFEST_FILE
     from worker.state.store_cache import open_store_cache
 
-    listing = open_store_cache(settings).recall(settings.store(cluster).place, cluster, SHOWN_MAX).listing
+    listing = open_store_cache(settings).recall(settings.get_store(cluster).place, cluster, SHOWN_MAX).listing
     directories = {
         each.key.removesuffix(f"/{MANIFEST_FILE}") for each in listing if each.key.endswith(f"/{MANIFEST_FILE}")
     }

@@ -9,13 +9,13 @@ from worker.cli.common.output import print_warning
 from worker.service.requester import check_confirmed_name
 
 
-def check_confirmation(here: CliContext, verb: str, cluster: str, confirm: str) -> None:
+def check_confirmation(cli: CliContext, verb: str, cluster: str, confirm: str) -> None:
     """Check before any node is asked that a confirmation is possible: without a terminal there is no prompt."""
     check_confirmed_name(cluster, confirm)
     if not confirm and not sys.stdin.isatty():
         raise BadInput(
             f"`quorate {verb}` has to be confirmed, but there is no terminal to ask on: add --confirm {cluster}",
-            next=here.typed("--confirm", cluster, without=("confirm",)),
+            next=cli.rebuild_command("--confirm", cluster, without=("confirm",)),
         )
 
 

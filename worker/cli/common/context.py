@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from quorate.advice import NO_ADVICE, Advice, decode_advice
+from quorate.advice import NO_ADVICE, Advice
 from quorate.errors import QuorateError, Refusal
 from worker.cli.common.command_line import rebuild_command_line
 from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_warning
@@ -29,26 +29,29 @@ class CliContext:
     context: typer.Context | None = None
     timeout_s: float = 0.0  # of `--timeout`
 
-    def settings(self) -> "Settings":
+    def open_settings(self) -> "Settings":
         """The settings, for commands that use the state directory. Denied if another account owns it."""
         return open_settings(self.config)
 
-    def read(self) -> "Settings":
+    def read_settings(self) -> "Settings":
         """The inventory alone, without the state directory."""
         return read_settings(self.config)
 
-    def wiring(self, *, begins_operation: bool = False) -> "Wiring":
+    def build_wiring(self, *, begins_operation: bool = False) -> "Wiring":
         from worker.runtime.wiring import Wiring
 
         if begins_operation:
             return Wiring(
-                self.settings(), chain="cli", begins_operation=True, timeout_s=self.timeout_s, tell=print_warning
+                self.open_settings(),
+                chain="cli",
+                begins_operation=True,
+                timeout_s=self.timeout_s,
+                report_progress=print_warning,
             )
-        return Wiring(self.settings(), chain="cli", timeout_s=self.timeout_s)
+        return Wiring(self.open_settings(), chain="cli", timeout_s=self.timeout_s)
 
-    def format_advice(self, advice: Advice | str) -> str:
+    def format_advice(self, advice: Advice) -> str:
         """Format a command to run next, with the same inventory and the same `--timeout` as this one."""
-        advice = decode_advice(advice) if isinstance(advice, str) else advice
         return advice.format_line(config=str(self.config.resolve()) if self.config else "", timeout_s=self.timeout_s)
 
     @property
@@ -56,22 +59,22 @@ class CliContext:
         """How views write for this command's terminal."""
         return ViewStyle(self.format_advice, get_colours(), get_columns())
 
-    def typed(self, *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
+    def rebuild_command(self, *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
         """Return the typed command followed by `add`. Options that a person has to decide on are never added."""
         assert self.context is not None, "the root command sets it"
         return rebuild_command_line(self.context, *add, verb=verb, without=without)
 
 
-def cli_context(ctx: typer.Context) -> CliContext:
-    here = ctx.find_object(CliContext)
-    assert here is not None, "the root command sets it"
-    here.context = ctx
-    return here
+def get_cli_context(ctx: typer.Context) -> CliContext:
+    cli = ctx.find_object(CliContext)
+    assert cli is not None, "the root command sets it"
+    cli.context = ctx
+    return cli
 
 
 @contextmanager
 def json_errors(
-    here: CliContext,
+    cli: CliContext,
     output: OutputForm,
     fields: dict[str, Any],
     *,
@@ -91,7 +94,7 @@ def json_errors(
         if output is OutputForm.JSON:
             from quorate.runbooks import get_runbook
 
-            promised = get_runbook(runbook).empty_result() if runbook else {}
-            print_json({**promised, **fields, "error": error_json(error, here.format_advice)})
+            promised = get_runbook(runbook).build_empty_result() if runbook else {}
+            print_json({**promised, **fields, "error": error_json(error, cli.format_advice)})
             raise typer.Exit(error.exit_code) from error
         raise

@@ -16,16 +16,16 @@ DryRunOption = Annotated[
 ]
 
 
-def advise_real_command(here: CliContext, *add: str, without: Collection[str] = ()) -> Advice:
+def advise_real_command(cli: CliContext, *add: str, without: Collection[str] = ()) -> Advice:
     """Return the typed command without `--dry-run`."""
-    return here.typed(*add, without=("dry_run", "output", *without))
+    return cli.rebuild_command(*add, without=("dry_run", "output", *without))
 
 
 def end_dry_run(
-    here: CliContext, output: OutputForm, fields: dict[str, Any], plan: dict[str, Any], *, advice: Advice = NO_ADVICE
+    cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: dict[str, Any], *, advice: Advice = NO_ADVICE
 ) -> int:
     """End a dry run whose plan no gate refuses. For people, the command has printed the plan already."""
-    next_line = here.format_advice(advice or advise_real_command(here))
+    next_line = cli.format_advice(advice or advise_real_command(cli))
     if output is OutputForm.JSON:
         print_json({**fields, "outcome": PLANNED, "plan": plan, "next": next_line, "error": None})
     else:

@@ -38,15 +38,15 @@ SCRIPT_POLL_S = 2.0  # each query takes processor time from the daemon
 class LineDisplay:
     """The display without a terminal: each line is printed once. Scripts get only the reasons for waiting."""
 
-    here: CliContext
+    cli: CliContext
     output: OutputForm
     printed_lines: set[str] = field(default_factory=set)
 
     def show_status(self, status: "OperationStatus") -> None:
         if self.output is OutputForm.JSON:
-            self.print_new_lines((status.note, *format_notes(status, self.here.format_advice)), print_warning)
+            self.print_new_lines((status.note, *format_notes(status, self.cli.format_advice)), print_warning)
         else:
-            self.print_new_lines(format_progress_lines(status, self.here.format_advice), print_text)
+            self.print_new_lines(format_progress_lines(status, self.cli.format_advice), print_text)
 
     def print_new_lines(self, lines: Iterable[str], print_line: Callable[[str], None]) -> None:
         for line in lines:
@@ -79,9 +79,9 @@ class TreeDisplay:
     def render_status(self, status: "OperationStatus") -> str:
         if status.progress is None:
             return status.note or "…"
-        run, now, format_advice = status.found, time.time(), self.style.format_advice
+        run, now, format_advice = status.run, time.time(), self.style.format_advice
         footer = ""
-        if not (status.closed or status.hold):
+        if not (status.is_closed or status.hold):
             cancel_command = format_advice(advise("cancel", run.operation))
             footer = f"Ctrl-C only ends this display; the operation continues. To stop it: {cancel_command}"
         view = OperationView(
@@ -90,7 +90,7 @@ class TreeDisplay:
             activities=self.rates.measure_activities(status),
             expected=status.expected_s,
             note="\n".join([*format_notes(status, format_advice), status.note or footer]),
-            elapsed_s=now - run.began,
+            elapsed_s=now - run.started_at,
             now=now,
         )
         return render_step_tree(view, self.style.paint)
@@ -104,24 +104,26 @@ class TreeDisplay:
 class OperationFollower:
     """How one command waits for an operation. `fields` of its JSON output are filled in as they become known."""
 
-    here: CliContext
+    cli: CliContext
     output: OutputForm
     timeout_s: float
     fields: dict[str, Any]
 
-    def begin(self, settings: "Settings", kind: str, request: Any) -> "RunbookResult":
+    def start_and_wait(self, settings: "Settings", kind: str, request: Any) -> "RunbookResult":
         """Start an operation, then wait for its end."""
-        return self.wait(request.operation, lambda waiting: run_operation(settings, kind, request, waiting))
+        return self.run_waiting_service(
+            request.operation, lambda waiting: run_operation(settings, kind, request, waiting)
+        )
 
-    def follow(self, settings: "Settings", operation: str) -> "RunbookResult":
+    def follow_operation(self, settings: "Settings", operation: str) -> "RunbookResult":
         """Wait for an operation that was started before."""
-        return self.wait(operation, lambda waiting: follow_operation(settings, operation, waiting))
+        return self.run_waiting_service(operation, lambda waiting: follow_operation(settings, operation, waiting))
 
-    def wait(self, operation: str, service: Callable[[Waiting], Coroutine[Any, Any, T]]) -> T:
+    def run_waiting_service(self, operation: str, service: Callable[[Waiting], Coroutine[Any, Any, T]]) -> T:
         """Run a service that waits for the operation. After Ctrl-C, Detached says how to follow it again."""
         is_script = self.output is OutputForm.JSON
         is_tree = not is_script and sys.stdout.isatty()
-        display = TreeDisplay(self.here.style) if is_tree else LineDisplay(self.here, self.output)
+        display = TreeDisplay(self.cli.style) if is_tree else LineDisplay(self.cli, self.output)
         last_status = None
 
         def show_status(status: "OperationStatus") -> None:
@@ -151,17 +153,17 @@ class OperationFollower:
     def report_start(self, run: "OperationRun") -> None:
         self.fields["operation"] = run.operation
         if self.output is OutputForm.TABLE:
-            watch_command = self.here.format_advice(advise("watch", run.operation))
+            watch_command = self.cli.format_advice(advise("watch", run.operation))
             print_text(f"{run.operation} was sent to the daemon; to follow it again: {watch_command}")
 
 
-def print_result(result: "RunbookResult", here: CliContext, output: OutputForm) -> int:
+def print_result(result: "RunbookResult", cli: CliContext, output: OutputForm) -> int:
     """Print the result, and return the exit code."""
-    data = result_json(result, here.format_advice)
+    data = result_json(result, cli.format_advice)
     if output is OutputForm.JSON:
         print_json(data)
     else:
-        print_text(render_result(result, here.style))
+        print_text(render_result(result, cli.style))
         if data.get("error"):
             print_warning(format_error_lines(data["error"]["message"], data["error"]["next"]))
         elif data.get("next"):

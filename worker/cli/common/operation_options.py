@@ -158,12 +158,14 @@ class SharedOptions:
     break_glass: BreakGlassOption = False
     incident: IncidentOption = ""
     wait_timeout: WaitTimeoutOption = HOUR
-    who: ActorOption = ""
+    actor_option: ActorOption = ""
     output: OutputOption = OutputForm.TABLE
 
     @property
     def requester(self) -> Requester:
-        return Requester(self.who, tuple(self.override_gate or ()), self.reason, self.break_glass, self.incident)
+        return Requester(
+            self.actor_option, tuple(self.override_gate or ()), self.reason, self.break_glass, self.incident
+        )
 
 
 def add_shared_options(

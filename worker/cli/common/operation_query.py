@@ -16,12 +16,12 @@ T = TypeVar("T")
 
 
 def run_steering_command(
-    here: CliContext, operation: str, send: "Callable[[OperationControl], Awaitable[str]]", output: OutputForm
+    cli: CliContext, operation: str, send: "Callable[[OperationControl], Awaitable[str]]", output: OutputForm
 ) -> int:
     """Send a command to the operation, then print what was sent and how to follow its effect."""
-    with json_errors(here, output, {"operation": operation, "done": None}):
-        effect = send_to_operation(here.settings(), operation, send)
-    data = steering_json(operation, effect, here.format_advice)
+    with json_errors(cli, output, {"operation": operation, "done": None}):
+        effect = send_to_operation(cli.open_settings(), operation, send)
+    data = steering_json(operation, effect, cli.format_advice)
     if output is OutputForm.JSON:
         print_json(data)
     else:

@@ -15,7 +15,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.runbook import RunbookResult
 from quorate.runbooks import get_runbook
 from worker.cli.common.confirmation import ask_for_name, check_confirmation
-from worker.cli.common.context import CliContext, cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.dry_run import advise_real_command, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.operation_options import SOURCE_PARAMETERS, SharedOptions
@@ -43,51 +43,53 @@ def run_planned_command(
 
     `read_options` returns the runbook's own options. It is called here, so that its errors have all JSON fields.
     """
-    here, runbook, output = cli_context(ctx), get_runbook(name), shared.output
-    with json_errors(here, output, runbook.empty_result(), after_refusal=advise("page", name)) as fields:
-        wiring = here.wiring(begins_operation=True)
+    cli, runbook, output = get_cli_context(ctx), get_runbook(name), shared.output
+    with json_errors(cli, output, runbook.build_empty_result(), after_refusal=advise("page", name)) as fields:
+        wiring = cli.build_wiring(begins_operation=True)
         request = build_request(wiring.settings, name, cluster, shared.requester, read_options(), store=store)
         if not shared.dry_run:
-            check_confirmation(here, name, cluster, shared.confirm)
+            check_confirmation(cli, name, cluster, shared.confirm)
         planned = asyncio.run(plan_operation(wiring, name, request))
         plan = planned.plan
         fields |= {field: value for field, value in planned_result_json(plan).items() if field in fields}
         if plan.refusals:
-            return print_refusal(here, output, fields, use_other_store(plan, store))
+            return print_refusal(cli, output, fields, use_other_store(plan, store))
         if output is OutputForm.TABLE:
-            print_text(render_plan(plan, here.style))
+            print_text(render_plan(plan, cli.style))
         if shared.dry_run:
-            return end_planned_dry_run(here, output, fields, plan)
+            return end_planned_dry_run(cli, output, fields, plan)
         check_daemon_runs(wiring.settings, has_daemon=planned.has_daemon)
         if not shared.confirm:
             ask_for_name(runbook.question or name.capitalize(), cluster, fields)
-        result = follow_planned_operation(here, wiring.settings, planned, shared, fields)
-    return print_result(result, here, output)
+        result = follow_planned_operation(cli, wiring.settings, planned, shared, fields)
+    return print_result(result, cli, output)
 
 
 def follow_planned_operation(
-    here: CliContext, settings: Settings, planned: PlannedRequest, shared: SharedOptions, fields: dict[str, Any]
+    cli: CliContext, settings: Settings, planned: PlannedRequest, shared: SharedOptions, fields: dict[str, Any]
 ) -> RunbookResult:
     """Start the confirmed operation, and show its progress until it ends."""
-    follower = OperationFollower(here, shared.output, parse_duration_option(shared.wait_timeout), fields)
-    return follower.wait(planned.request.operation, lambda waiting: run_planned_operation(settings, planned, waiting))
+    follower = OperationFollower(cli, shared.output, parse_duration_option(shared.wait_timeout), fields)
+    return follower.run_waiting_service(
+        planned.request.operation, lambda waiting: run_planned_operation(settings, planned, waiting)
+    )
 
 
-def end_planned_dry_run(here: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
+def end_planned_dry_run(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
     """End a dry run. The next command of a restore names the source that was shown, as `plan restore` does."""
-    advice = advise_real_command(here)
+    advice = advise_real_command(cli)
     if plan.chosen.runbook == "restore":
-        advice = advise_real_command(here, *list_source_options(plan), without=SOURCE_PARAMETERS)
-    return end_dry_run(here, output, fields, dry_run_plan_json(plan, here.format_advice), advice=advice)
+        advice = advise_real_command(cli, *list_source_options(plan), without=SOURCE_PARAMETERS)
+    return end_dry_run(cli, output, fields, dry_run_plan_json(plan, cli.format_advice), advice=advice)
 
 
-def print_refusal(here: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
+def print_refusal(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
     """Report that gates refuse; nothing was started."""
-    next_command = choose_next_command(plan, here.typed())
+    next_command = choose_next_command(plan, cli.rebuild_command())
     if output is OutputForm.JSON:
-        print_json(fields | refusal_json(plan, next_command, here.format_advice))
+        print_json(fields | refusal_json(plan, next_command, cli.format_advice))
     else:
-        print_text(render_plan(plan, here.style))
+        print_text(render_plan(plan, cli.style))
         print_warning(f"error: refused, nothing was changed: {', '.join(gate.id for gate in plan.refusals)}")
-        print_warning(f"next: {next_command.format_line(here.format_advice)}")
+        print_warning(f"next: {next_command.format_line(cli.format_advice)}")
     return REFUSED_EXIT

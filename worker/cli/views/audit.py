@@ -23,7 +23,7 @@ def render_intact_trail(verification: TrailVerification, paint: TextColours) -> 
         else "not sealed yet: missing last lines cannot be detected"
     )
     size = f"{verification.record_count} records in {len(record.chains)} chain(s)"
-    return f"{paint.state('OK')}  {size}, {seal}\n  {record.where}"
+    return f"{paint.colour_state('OK')}  {size}, {seal}\n  {record.location}"
 
 
 def build_audit_rows(records: list[dict[str, Any]]) -> list[list[str]]:

@@ -33,7 +33,7 @@ def render_defrag_plan(plan: DefragPlan, paint: TextColours) -> str:
 
 
 def render_defrag_result(result: SpaceResult, paint: TextColours) -> str:
-    lines = [f"{paint.state('done')}  compacted to revision {result.revision}"]
+    lines = [f"{paint.colour_state('done')}  compacted to revision {result.revision}"]
     lines += [
         f"  {each.member}: {format_size(each.before_bytes)} before, {format_size(each.after_bytes)} now"
         for each in result.members

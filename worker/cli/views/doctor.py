@@ -10,7 +10,9 @@ from worker.service.doctor.check import DoctorCheck, InventoryLine
 
 def render_doctor_checks(checks: Sequence[DoctorCheck], inventory_path: Path, style: ViewStyle) -> str:
     """Render one line for each check, a summary, the lines to add to the inventory, and the remedies."""
-    lines = format_table([[style.paint.state(each.state), each.id, each.subject, each.evidence] for each in checks])
+    lines = format_table(
+        [[style.paint.colour_state(each.state), each.id, each.subject, each.evidence] for each in checks]
+    )
     failed, warnings = [each for each in checks if not each.ok], [each for each in checks if each.is_warning]
     summary = f"{len(checks) - len(failed)} of {len(checks)} checks passed"
     counts = (("a warning", len(warnings)), ("a note", sum(each.state == "NOTE" for each in checks)))

@@ -53,7 +53,7 @@ def render_last_drills(drills: "Sequence[DrillCoverage]", paint: TextColours) ->
         [
             each.cluster,
             each.scenario,
-            paint.state(each.verdict or "never"),
+            paint.colour_state(each.verdict or "never"),
             format_seconds((each.now - each.held).total_seconds()) if each.held else "-",
             each.why_due or "-",
             each.operation or "-",
@@ -65,7 +65,7 @@ def render_last_drills(drills: "Sequence[DrillCoverage]", paint: TextColours) ->
 
 def render_due_drills(drills: "Sequence[DrillCoverage]", style: ViewStyle) -> str:
     entries = (
-        f"{style.paint.state('WARN')} {each.cluster}: the drill {each.scenario} is due: {each.why_due}\n"
+        f"{style.paint.colour_state('WARN')} {each.cluster}: the drill {each.scenario} is due: {each.why_due}\n"
         f"   next: {style.format_advice(advise('drill start', each.scenario, each.cluster))}"
         for each in drills
     )

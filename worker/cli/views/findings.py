@@ -19,7 +19,9 @@ def render_finding(number: int, finding: Finding, style: ViewStyle, place: str =
     """Render a finding. It is wrapped between words; a command is never wrapped."""
     message = f"{place}: {finding.message}" if place else finding.message
     lines = [
-        wrap_quoted_lines(f"{number}. {style.paint.state(finding.level)} {finding.id}: {message}", style.columns),
+        wrap_quoted_lines(
+            f"{number}. {style.paint.colour_state(finding.level)} {finding.id}: {message}", style.columns
+        ),
         wrap_quoted_lines(f"   {finding.evidence}", style.columns),
     ]
     if finding.ways:

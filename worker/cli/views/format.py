@@ -19,7 +19,7 @@ class TextColours:
     def __call__(self, text: str, colour: str) -> str:
         return f"{OWN_ESCAPE}[{COLOURS[colour]}m{text}{OWN_ESCAPE}[0m" if self.on and text else text
 
-    def state(self, word: str) -> str:
+    def colour_state(self, word: str) -> str:
         good, bad = (
             {"OK", "ok", "active", "done", "verified", "restored", "thawed", "tidied", "laid", "maintained"}
             | {"rotated", "scaled", "migrated", "updated", "upgraded", "started", "good"},

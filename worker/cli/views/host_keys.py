@@ -10,9 +10,9 @@ from worker.service.json.host_keys import format_node_name
 def render_host_keys(comparisons: list[HostKeyComparison], style: ViewStyle) -> str:
     rows = [["", "CLUSTER", "NODE", "HOST", "TYPE", "PINNED", "SHOWN", ""]]
     for each in comparisons:
-        node, error = each.node, each.said
+        node, error = each.node, each.error
         machine = [
-            style.paint.state("OK" if each.equal else "FAIL"),
+            style.paint.colour_state("OK" if each.equal else "FAIL"),
             node.cluster,
             format_node_name(node),
             node.address,

@@ -55,7 +55,7 @@ def format_notes(health: ClusterHealth, style: ViewStyle) -> str:
 def render_header(health: ClusterHealth, paint: TextColours) -> str:
     context, survey = health.context, health.survey
     lines = [
-        f"{paint(context.name, 'bold')}  {context.settings.environment}  {paint.state(health.state)}",
+        f"{paint(context.name, 'bold')}  {context.settings.environment}  {paint.colour_state(health.state)}",
         f"cluster id {', '.join(survey.cluster_ids) or 'unknown'} · {context.now:%Y-%m-%d %H:%M:%S}Z",
         format_versions(health),
     ]
@@ -91,12 +91,12 @@ def build_member_row(health: ClusterHealth, name: str, paint: TextColours) -> li
     """Build the row of a member; `-` stands for an unknown value."""
     etcd = health.survey.etcd[name]
     if isinstance(etcd, NoAnswer):
-        return [name, "-", paint.state(describe_silence(etcd)), *["-"] * 7]
+        return [name, "-", paint.colour_state(describe_silence(etcd)), *["-"] * 7]
     alarms = sorted({kind for member, kind in etcd.alarms if member == etcd.member_id})
     return [
         name,
         health.get_member_role(name),
-        paint.state(get_member_health(health, name)),
+        paint.colour_state(get_member_health(health, name)),
         str(etcd.revision),
         str(health.get_revision_lag(name)),
         format_size(etcd.db_bytes),
@@ -114,13 +114,13 @@ def build_node_row(health: ClusterHealth, name: str, paint: TextColours) -> list
     node, fsync_s = health.survey.nodes.get(name), get_fsync_p99_s(health, name)
     fsync = "-" if fsync_s is None else format_short_duration(fsync_s)
     if node is None or isinstance(node, NoAnswer):
-        return [name, paint.state(describe_silence(node)), "-", "-", fsync, "-"]
+        return [name, paint.colour_state(describe_silence(node)), "-", "-", fsync, "-"]
     free_bytes = node.spaces.get(health.context.settings.etcd.data_dir)
     certificate = health.find_ending_certificate(name)
     return [
         name,
-        paint.state("ok"),
-        paint.state(health.context.unit(node).state),
+        paint.colour_state("ok"),
+        paint.colour_state(health.context.unit(node).state),
         "-" if free_bytes is None else format_size(free_bytes),
         fsync,
         f"{certificate.days_left:.0f} d  {certificate.path.rpartition('/')[2]}" if certificate else "-",
@@ -146,7 +146,7 @@ def build_unit_rows(health: ClusterHealth, paint: TextColours) -> list[list[str]
     rows = [["NODE", *(each.role.upper() for each in components)]]
     for name, node in health.survey.nodes.items():
         states = ["-" if isinstance(node, NoAnswer) else get_process_state(node, each.process) for each in components]
-        rows.append([name, *(paint.state(state) if state != "-" else "-" for state in states)])
+        rows.append([name, *(paint.colour_state(state) if state != "-" else "-" for state in states)])
     return rows
 
 

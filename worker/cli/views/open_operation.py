@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 def format_waiting(status: "OperationStatus", format_advice: AdviceFormat) -> Iterator[str]:
     """Yield everything that the operation waits for."""
-    if status.closed:
+    if status.is_closed:
         return
     if hold := status.hold:
         choices = format_advice(advise_hold_choices(status))
@@ -42,11 +42,11 @@ def format_progress_lines(status: "OperationStatus", format_advice: AdviceFormat
 def format_notes(status: "OperationStatus", format_advice: AdviceFormat) -> Iterator[str]:
     """Yield the notes to show while following. A held child of a drill does not end the following."""
     if status.awaiting:
-        yield format_approval(status.awaiting, status.found.operation, format_advice)
+        yield format_approval(status.awaiting, status.run.operation, format_advice)
     yield from format_failing_steps(status)
     yield from format_slow_steps(status, format_advice)
     if child := status.child:
-        yield from (f"{child.found.operation} {line}" for line in format_waiting(child, format_advice))
+        yield from (f"{child.run.operation} {line}" for line in format_waiting(child, format_advice))
 
 
 def format_approval(awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat) -> str:
@@ -54,7 +54,9 @@ def format_approval(awaiting: "AwaitedApproval", operation: str, format_advice: 
     from quorate.engine.approval import UNPROVED_APPROVAL, format_expiry  # it would delay the start of an operation
 
     approvers = ", ".join(awaiting.approved_by) or "none"
-    candidates = ", ".join(awaiting.asked) or ("no other person" if awaiting.approvers else "any other person")
+    candidates = ", ".join(awaiting.remaining_approvers) or (
+        "no other person" if awaiting.approvers else "any other person"
+    )
     proof = ", with an SSH key" if awaiting.signers else f" ({UNPROVED_APPROVAL}: the inventory lists no SSH keys)"
     count = f"{len(awaiting.approved_by)} of {awaiting.people} approved ({approvers})"
     return join_lines(

@@ -25,7 +25,7 @@ def format_operation_list(operations: OperationList, format_advice: AdviceFormat
     if operations.older_count:
         yield f"{operations.older_count} older operations are not shown: add --all, or --kind KIND"
     for status in operations.statuses:
-        yield from (f"\n{status.found.operation}: {line}" for line in format_waiting(status, format_advice))
+        yield from (f"\n{status.run.operation}: {line}" for line in format_waiting(status, format_advice))
     if operations.server_error:
         yield f"{operations.server_error}: running operations are unknown"
 

@@ -141,7 +141,8 @@ def format_hosts(plan: Plan) -> str:
         units = ", ".join(unit.unit for unit in (share.etcd, *share.control))
         actions = (
             f"Quorate stops {units}.\n"
-            f"    It renames and keeps {share.data(plan.operation).live}, and puts the restored data in its place."
+            f"    It renames and keeps {share.get_data_dir(plan.operation).live}, "
+            "and puts the restored data in its place."
         )
         if share.pushed:
             tool = share.pushed
@@ -173,7 +174,7 @@ def render_replace_plan(plan: Plan, colour: TextColours) -> str:
 
 def format_replace_host(plan: Plan, share: NodePlan) -> str:
     former_id = plan.chosen.replaced.former if plan.chosen.replaced else ""
-    data_dir = share.data(plan.operation).live
+    data_dir = share.get_data_dir(plan.operation).live
     return (
         f"  {share.member} ({share.node.host}): {share.etcd.unit} stops; member "
         f"{former_id or '(no longer listed)'} is removed and a learner added;\n"

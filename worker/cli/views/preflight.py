@@ -21,7 +21,7 @@ def render_figures(figures: Sequence[SpeedFigure], paint: TextColours) -> str:
             each.source,
             "unknown" if each.p99_s is None else format_ms(each.p99_s),
             str(each.samples),
-            paint.state(each.verdict),
+            paint.colour_state(each.verdict),
         )
         for each in figures
     ]

@@ -21,7 +21,7 @@ from worker.state.operation_record import OperationRecord, read_plan
 
 
 def render_record(record: OperationRecord, style: ViewStyle) -> str:
-    lines = [f"{style.paint(record.operation, 'bold')}  {record.where}"]
+    lines = [f"{style.paint(record.operation, 'bold')}  {record.location}"]
     plan, stored_plan, outcome = read_plan(record), record.plan or {}, record.outcome
     if plan and not outcome:  # a person who is asked for approval has to read all of it
         lines.append(f"\n{render_plan(plan, style)}\n")

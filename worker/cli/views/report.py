@@ -20,13 +20,13 @@ KEY_OWNERS = {
 
 
 def render_written_report(file: Path, report: Report, paint: TextColours) -> str:
-    return f"{paint.state(report.verdict.judgement)}  {file}: {report.title}, sealed by {report.sealed_by}"
+    return f"{paint.colour_state(report.verdict.judgement)}  {file}: {report.title}, sealed by {report.sealed_by}"
 
 
 def render_seal(file: Path, sealed: SealedReport, key_owner: str, paint: TextColours) -> str:
     report = sealed.report
     return (
-        f"{paint.state('OK' if key_owner else 'UNKNOWN KEY')}  {file}: unchanged since it was sealed\n"
+        f"{paint.colour_state('OK' if key_owner else 'UNKNOWN KEY')}  {file}: unchanged since it was sealed\n"
         f"  {report.operation}, {report.title}: {report.verdict.judgement}\n"
         f"  sealed by {format_fingerprint(sealed.key)}: {KEY_OWNERS[key_owner]}"
     )

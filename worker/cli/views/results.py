@@ -41,9 +41,9 @@ def render_result(result: "RunbookResult", style: ViewStyle) -> str:
 
 
 def render_operation_result(result: "OperationResult", style: ViewStyle) -> str:
-    lines = [f"{style.paint.state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
+    lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}  snapshot {result.snapshot}"]
     if not is_restore(result.operation):
-        lines = [f"{style.paint.state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
+        lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
     lines += format_regressions(result, style)
     if result.served_revision is not None:
         lines.append(
@@ -115,7 +115,7 @@ def format_differences(result: "OperationResult") -> Iterator[str]:
 def explain_outcome(result: "OperationResult") -> str:
     if result.outcome == "undone" and (result.findings or result.worse):
         return "Everything was undone, except for what the findings above name."
-    sentence = get_result_runbook(result).ending(result.outcome).sentence
+    sentence = get_result_runbook(result).get_ending(result.outcome).sentence
     return f"{sentence} But see what is WORSE, above." if result.worse and not result.error else sentence
 
 
@@ -123,7 +123,7 @@ def render_backup_result(result: "BackupResult", style: ViewStyle) -> str:
     source = "a file" if get_operation_kind(result.operation) == "import" else result.member or "a member"
     sizes = f"{format_size(result.size_bytes)} from {source}, {format_size(result.stored_bytes)} stored"
     lines = [
-        f"{style.paint.state(result.outcome)}  {result.snapshot}",
+        f"{style.paint.colour_state(result.outcome)}  {result.snapshot}",
         f"  revision {result.revision}, {sizes}, took {format_seconds(result.duration_s)}",
         f"  sha256   {result.sha256}",
     ]
@@ -133,7 +133,7 @@ def render_backup_result(result: "BackupResult", style: ViewStyle) -> str:
 
 def render_prune_result(result: "PruneResult", style: ViewStyle) -> str:
     counts = f"{len(result.removed)} removed, {result.kept} kept, {format_size(result.freed_bytes)} freed"
-    lines = [f"{style.paint.state(result.outcome)}  {result.operation}", f"  backups  {counts}"]
+    lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}", f"  backups  {counts}"]
     lines += [
         f"  stray    {each} removed: left by a dead attempt or an interrupted removal" for each in result.strays
     ]
@@ -146,7 +146,7 @@ def render_verify_result(result: "VerifyResult", style: ViewStyle) -> str:
     counts = f"{sound} sound, {quarantined} quarantined, {format_size(result.verified_bytes)} read"
     if not (sound or quarantined or result.findings):
         counts = "none was due; `--all` verifies them all again"
-    lines = [f"{style.paint.state(result.outcome)}  {result.operation}", f"  backups  {counts}"]
+    lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}", f"  backups  {counts}"]
     lines += [f"  newest   {result.newest or NO_USABLE_BACKUP}"]
     lines += [f"  finding  {each}" for each in result.findings]
     return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
@@ -155,7 +155,7 @@ def render_verify_result(result: "VerifyResult", style: ViewStyle) -> str:
 def render_prove_result(result: "ProveResult", style: ViewStyle) -> str:
     from quorate.sandbox.wording import describe_proof_facts
 
-    heading = f"{style.paint.state(result.outcome)}  {result.snapshot or result.operation}"
+    heading = f"{style.paint.colour_state(result.outcome)}  {result.snapshot or result.operation}"
     rows: list[tuple[str, str]] = []
     if result.snapshot:
         rows += [
@@ -171,16 +171,16 @@ def render_prove_result(result: "ProveResult", style: ViewStyle) -> str:
 
 def render_drill_result(result: "DrillResult", style: ViewStyle) -> str:
     """Render the verdict, the recovery times, the results of the checks, and what is left to do."""
-    lines = [f"{style.paint.state(result.outcome)}  {result.scenario} on {result.cluster}  {result.operation}"]
+    lines = [f"{style.paint.colour_state(result.outcome)}  {result.scenario} on {result.cluster}  {result.operation}"]
     lines += list(format_objectives(result))
     if result.probed:
         lines += [
             f"  {each.surface:<10} {each.made} {each.verb}s, {each.failed} failed, "
-            f"longest gap {format_seconds(result.probed.longest_s(each.surface, each.verb))}"
+            f"longest gap {format_seconds(result.probed.compute_longest_outage_s(each.surface, each.verb))}"
             for each in result.probed.tries
         ]
     marks = {True: "ok", False: "FAIL", None: "?"}
-    rows = [[style.paint.state(marks[each.passed]), each.id, each.observed] for each in result.checks]
+    rows = [[style.paint.colour_state(marks[each.passed]), each.id, each.observed] for each in result.checks]
     lines += ["", format_table([["", "CHECK", "OBSERVED"], *rows]), ""]
     lines += [f"  finding  {each}" for each in result.findings]
     lines += [f"  ran      {each}" for each in result.operations]

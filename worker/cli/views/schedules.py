@@ -23,16 +23,16 @@ def render_schedules(entries: Sequence[ScheduleEntry], style: ViewStyle) -> str:
 def list_schedule_cells(entry: ScheduleEntry, paint: TextColours) -> list[str]:
     cells, status = [entry.cluster, entry.id.partition(f"/{entry.cluster}/")[2], entry.timing], entry.status
     if status is None:
-        return [*cells, "-", "-", paint.state("-"), "0", "0"]
-    run = status.last
+        return [*cells, "-", "-", paint.colour_state("-"), "0", "0"]
+    run = status.last_run
     outcome = "-" if run is None else "waiting" if run.outcome == "running" and run.reason else run.outcome
     return [
         *cells,
-        paint("paused", "yellow") if status.paused else format_iso_time(status.next) or "-",
-        format_iso_time(run.at if run else None) or "-",
-        paint.state(outcome),
-        str(status.missed),
-        str(status.skipped),
+        paint("paused", "yellow") if status.is_paused else format_iso_time(status.next_run_at) or "-",
+        format_iso_time(run.started_at if run else None) or "-",
+        paint.colour_state(outcome),
+        str(status.missed_count),
+        str(status.skipped_count),
     ]
 
 
@@ -41,10 +41,10 @@ def format_schedule_notes(entry: ScheduleEntry, format_advice: AdviceFormat) -> 
     status = entry.status
     if entry.findings or status is None:
         return [f"{each.message}: {each.evidence}\n  next: {format_advice(each.advice)}" for each in entry.findings]
-    if status.paused:
+    if status.is_paused:
         return [show_on_one_line(f"{entry.cluster}: {status.note or 'paused'}")]
-    if status.last and status.last.outcome == "skipped":
-        return [f"{entry.cluster}: the last run was skipped: {status.last.reason}"]
+    if status.last_run and status.last_run.outcome == "skipped":
+        return [f"{entry.cluster}: the last run was skipped: {status.last_run.reason}"]
     return []
 
 
@@ -61,6 +61,6 @@ def render_schedule_runs(runs: Sequence[ScheduleRun], paint: TextColours) -> str
     for run in runs:
         snapshot, findings = (run.result.snapshot, run.result.findings) if run.result else ("", ())
         reason = "; ".join(filter(None, (run.reason, *findings)))
-        started_at = format_iso_time(run.at) or "-"
-        rows.append([started_at, paint.state(run.outcome), run.operation or "-", snapshot or "-", reason])
+        started_at = format_iso_time(run.started_at) or "-"
+        rows.append([started_at, paint.colour_state(run.outcome), run.operation or "-", snapshot or "-", reason])
     return format_table(rows)

@@ -22,7 +22,7 @@ def render_overview(overview: Overview, style: ViewStyle) -> str:
         for number, finding in enumerate(overview.machine_findings, 1 + len(overview.cluster_findings))
     ]
     parts += [
-        f"{cluster}: {status.found.operation} {line}"
+        f"{cluster}: {status.run.operation} {line}"
         for cluster, status in overview.server.statuses.items()
         for line in format_waiting(status, style.format_advice)
     ]
@@ -55,7 +55,7 @@ def build_cluster_row(health: ClusterHealth, server: ServerState, style: ViewSty
     unknown = "unknown: no daemon" if isinstance(server.error, NoDaemon) else "unknown"
     return (
         health.name,
-        style.paint.state(health.state),
+        style.paint.colour_state(health.state),
         format_quorum(health),
         format_newest_backup(health),
         format_seconds(objectives.rpo) if objectives else "none set",

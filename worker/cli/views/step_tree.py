@@ -49,9 +49,9 @@ class ByteRates:
 
     def measure_activities(self, status: "OperationStatus") -> tuple[PlaceActivity, ...]:
         activities, now = [], time.time()
-        for each in status.heard:
+        for each in status.activities:
             silent_s = max(0.0, now - each.heartbeat_at) if each.heartbeat_at else 0.0
-            wait_s = max(0.0, each.next_at - now) if each.next_at else 0.0
+            wait_s = max(0.0, each.next_attempt_at - now) if each.next_attempt_at else 0.0
             rate = self.update_rate(each.place, now, parse_byte_count(each.text))
             activities.append(
                 PlaceActivity(each.place, each.text, each.attempt, silent_s, rate, each.failure, wait_s)

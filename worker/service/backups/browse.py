@@ -29,7 +29,7 @@ def browse_backup(
         yield
 
     fields = dict[str, str | int](operation=request.operation, cluster=request.cluster, snapshot=request.snapshot)
-    session = wiring.sandbox_session(warn=report, track_step=announce_step, tick=ignore_progress)
+    session = wiring.open_sandbox_session(warn=report, track_step=announce_step, tick=ignore_progress)
     with record_outcome(wiring, request.operation, "browsed", fields), session.served(request) as backup:
         fields["exit"] = exit_code = read_backup(backup)
     if session.left:

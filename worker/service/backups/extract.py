@@ -65,7 +65,7 @@ def prepare_sandbox_session(
     """Find the snapshot, and prepare a session in which the sandbox serves it. `kind` begins the operation's id."""
     cluster = snapshot.partition("/")[0]
     request = build_extract_request(wiring.settings.inventory, cluster, make_operation_id(kind), actor)
-    store_settings = wiring.settings.store(cluster, store)
+    store_settings = wiring.settings.get_store(cluster, store)
     return replace(request, store=store_settings, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id)
 
 
@@ -101,7 +101,7 @@ def extract_objects(
     fields.update(operation=request.operation, cluster=request.cluster, snapshot=request.snapshot)
     fields.update(namespace=namespace)
     with record_outcome(wiring, request.operation, EXTRACTED, fields):
-        session = wiring.sandbox_session(
+        session = wiring.open_sandbox_session(
             warn=progress.show_note, track_step=progress.track_step, tick=progress.report_activity
         )
         with session.served(request) as backup, progress.track_step("read"):

@@ -103,20 +103,22 @@ class BackupReader:
         cache = open_backup_index(self.settings, cluster, self.store)
         if self.mode is ReadMode.REBUILD:
             cache.forget()
-        comparison = cache.glance(last=limit) if self.mode is ReadMode.CACHE else None
+        comparison = cache.read_cached_index(last=limit) if self.mode is ReadMode.CACHE else None
         if comparison is None:
             cache.marks = MarkCheck(lambda: self.wiring.find_signers(cluster))
-            index = cache.look(self.wiring.stores.at(self.settings.store(cluster, self.store)))
+            index = cache.compare_with_store(self.wiring.stores.at(self.settings.get_store(cluster, self.store)))
             older_count = max(0, len(index.manifests) - limit) if limit else 0
             comparison = ComparedIndex(replace(index, manifests=index.manifests[older_count:]), 0.0, older_count)
-        trust = self.settings.cluster(cluster).trust
-        distrust_reasons = cache.doubted(comparison.shelf, trust, lambda each: self._explain_distrust(each, trust))
-        is_from_cache = bool(comparison.compared)
+        trust = self.settings.get_cluster(cluster).trust
+        distrust_reasons = cache.find_distrust_reasons(
+            comparison.index, trust, lambda each: self._explain_distrust(each, trust)
+        )
+        is_from_cache = bool(comparison.compared_at)
         return ClusterBackups(
-            index=comparison.shelf,
+            index=comparison.index,
             distrust_reasons=distrust_reasons,
-            compared_at=datetime.fromtimestamp(comparison.compared, UTC) if is_from_cache else datetime.now(UTC),
-            cache_error=cache.said,
+            compared_at=datetime.fromtimestamp(comparison.compared_at, UTC) if is_from_cache else datetime.now(UTC),
+            cache_error=cache.cache_error,
             is_from_cache=is_from_cache,
             older_count=comparison.older,
         )

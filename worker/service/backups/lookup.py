@@ -43,13 +43,13 @@ def find_discount_reasons(wiring: Wiring, cluster: str, index: BackupIndex) -> M
 
     Manifests that themselves say they do not count are left out.
     """
-    trust = wiring.settings.cluster(cluster).trust
+    trust = wiring.settings.get_cluster(cluster).trust
     return {**index.quarantined, **find_untrusted_backups(index.manifests, trust, wiring.signatures)}
 
 
 def find_distrust(wiring: Wiring, manifest: Manifest) -> UntrustedBackup | None:
     """Return why the signature of a backup does not count; None if it counts."""
-    trust = wiring.settings.cluster(manifest.cluster).trust
+    trust = wiring.settings.get_cluster(manifest.cluster).trust
     reason = find_untrusted_backups((manifest,), trust, wiring.signatures).get(manifest.id)
     return UntrustedBackup(manifest, reason) if reason else None
 
@@ -66,5 +66,5 @@ def read_marks(wiring: Wiring, manifest: Manifest, store: str) -> MarkState:
 
 
 def read_backup_index(wiring: Wiring, cluster: str, store: str) -> BackupIndex:
-    store_settings = wiring.settings.store(cluster, store)
-    return wiring.catalogued(store_settings, cluster).look(wiring.stores.at(store_settings))
+    store_settings = wiring.settings.get_store(cluster, store)
+    return wiring.open_backup_index(store_settings, cluster).compare_with_store(wiring.stores.at(store_settings))

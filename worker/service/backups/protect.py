@@ -39,5 +39,5 @@ def change_protection(
     fields.update(operation=ticket.operation, cluster=manifest.cluster, snapshot=manifest.id, reason=reason)
     with record_outcome(wiring, ticket.operation, kind.value, fields):
         mark = Mark(manifest.directory, kind, datetime.now(UTC), change.actor, ticket.operation, reason)
-        write_mark(wiring.marking(manifest.cluster, change.store, ticket), mark, wiring.signing)
+        write_mark(wiring.open_audited_store(manifest.cluster, change.store, ticket), mark, wiring.signing_key)
         fields.update(protected=read_marks(wiring, manifest, change.store).protected)

@@ -45,17 +45,17 @@ def prepare_pull(
     files = {step: path for step, path in (("bundle", bundle_file), ("snapshot", snapshot_file)) if path}
     for path in files.values():
         require_new_file(path)
-    return Pull(manifest, store or wiring.settings.cluster(manifest.cluster).backup.stores[0], files)
+    return Pull(manifest, store or wiring.settings.get_cluster(manifest.cluster).backup.stores[0], files)
 
 
 def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str, Any]) -> None:
     """Write the files. The snapshot has the bytes that etcd sent."""
     cluster = pull.manifest.cluster
-    identities = wiring.settings.cluster(cluster).backup.identities
+    identities = wiring.settings.get_cluster(cluster).backup.identities
     for step, path in pull.files.items():
         with progress.track_step(step):
             read = read_bundle if step == "bundle" else read_snapshot
-            store = wiring.stores.at(wiring.settings.store(cluster, pull.store))
+            store = wiring.stores.at(wiring.settings.get_store(cluster, pull.store))
             pieces = read(store, wiring.cipher, pull.manifest, identities)
             write_new_file(path, progress.count_bytes(pieces, "written"))
         if step == "bundle":

@@ -23,7 +23,7 @@ def prepare_backup(
     settings: Settings, cluster: str, actor: str, *, accept_reason: str = "", member: str = "", kind: str = "backup"
 ) -> BackupRequest:
     """Prepare a backup. With `accept_reason` it counts although the cluster has shrunk. `kind` begins its id."""
-    settings.cluster(cluster)
+    settings.get_cluster(cluster)
     operation = make_operation_id(kind)
     return build_backup_request(settings.inventory, cluster, operation, actor, accepted=accept_reason, member=member)
 
@@ -46,7 +46,7 @@ def prepare_verification(
     """Prepare the verification of a cluster's backups: those that are due, or all with `include_recent`."""
     from quorate.runbooks.verify import build_verify_request
 
-    store_settings = settings.store(cluster, store)
+    store_settings = settings.get_store(cluster, store)
     request = build_verify_request(settings.inventory, cluster, make_operation_id("verify"), actor)
     return replace(request, store=store_settings, verify_within_s=0.0 if include_recent else request.verify_within_s)
 
@@ -62,7 +62,7 @@ def prepare_proof(
     from worker.service.backups.lookup import find_snapshot
 
     settings, (cluster, slash, _) = wiring.settings, snapshot.partition("/")
-    settings.cluster(cluster)
+    settings.get_cluster(cluster)
     request = build_prove_request(settings.inventory, cluster, make_operation_id("prove"), actor)
     snapshot_id = find_snapshot(wiring, snapshot, store, warn=warn).id if slash else ""
-    return replace(request, store=settings.store(cluster, store), snapshot=snapshot_id)
+    return replace(request, store=settings.get_store(cluster, store), snapshot=snapshot_id)

@@ -45,7 +45,7 @@ def prepare_import(
             f"--cluster-id {cluster_id!r}: expected up to 16 hexadecimal digits, as `cluster-id` in etcd's log"
         )
     if not (cluster_id and version):
-        state = wiring.surveyor.survey(cluster, settings.cluster(cluster), settings.store(cluster))
+        state = wiring.surveyor.survey(cluster, settings.get_cluster(cluster), settings.get_store(cluster))
         cluster_id = cluster_id or state.cluster_id
         version = version or min((each.version for each in state.answering.values()), default="")
     if not (cluster_id and version):
@@ -60,7 +60,7 @@ def store_import(wiring: Wiring, source: PreparedImport, progress: Progress, fie
     request = source.request
     fields["operation"] = request.operation
     with record_outcome(wiring, request.operation, "degraded", fields):
-        manifest = wiring.importing.store(
+        manifest = wiring.snapshot_import.store(
             build_import_input(request, source.origin),
             source.file,
             int(source.taken_at.timestamp()),

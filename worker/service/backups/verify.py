@@ -20,13 +20,13 @@ def verify_snapshot(
     """Verify a snapshot and its bundle. Corrupt if the snapshot is damaged; `latest` then skips it."""
     manifest = find_trusted_snapshot(wiring, snapshot, store, fields=fields, warn=warn)
     cluster, ticket = manifest.cluster, Ticket(make_operation_id("verify"), 1, 1, "verify", actor)
-    identities = wiring.settings.cluster(cluster).backup.identities
+    identities = wiring.settings.get_cluster(cluster).backup.identities
     fields.update(operation=ticket.operation, cluster=cluster)
     try:
         with record_outcome(wiring, ticket.operation, "sound", fields):
-            audited_store = wiring.marking(cluster, store, ticket)
-            wiring.verifying.proved(audited_store, manifest, identities, ticket)
-            if problem := wiring.verifying.bundle(audited_store, manifest, identities):
+            audited_store = wiring.open_audited_store(cluster, store, ticket)
+            wiring.verify_activities.proved(audited_store, manifest, identities, ticket)
+            if problem := wiring.verify_activities.bundle(audited_store, manifest, identities):
                 message = f"{manifest.id} is sound, but its bundle is not: {problem}"
                 raise Failed(message, next=advise("backup", cluster))
     except Corrupt as error:
@@ -42,7 +42,7 @@ def find_trusted_snapshot(
     """Find a snapshot. Refusal if its signature is not trusted."""
     manifest = find_snapshot(wiring, snapshot, store, warn=warn)
     fields.update(snapshot=manifest.id, ok=False, encrypted=manifest.encryption is not None)
-    trust = wiring.settings.cluster(manifest.cluster).trust
+    trust = wiring.settings.get_cluster(manifest.cluster).trust
     if trust and (problem := find_signature_problem(manifest, trust, wiring.signatures)):
         raise Refusal(f"{manifest.id}: {problem}", next=advise("snapshots ls", manifest.cluster))
     return manifest

@@ -28,8 +28,8 @@ def list_other_accounts() -> tuple[str, ...]:
 
 def is_server_private(settings: Settings) -> bool:
     """Whether other accounts cannot reach the server that runs, or the next one."""
-    server = temporal_server.read_known_server(settings.state)
-    if server and server.alive:
+    server = temporal_server.read_last_server(settings.state)
+    if server and server.is_alive:
         return bool(server.private)
     return temporal_server.can_be_private()
 

@@ -37,7 +37,7 @@ async def check_daemon(settings: Settings) -> DoctorCheck:
             return build_failure("daemon", subject, error, NO_ADVICE)
     message = "no daemon runs here, so no backup is taken"
     if settings.inventory.temporal.address:
-        pollers = await query_server_or_none(settings, lambda client: client.pollers(client.names))
+        pollers = await query_server_or_none(settings, lambda client: client.list_pollers(client.names))
         if pollers:
             return DoctorCheck("daemon", subject, ok=True, evidence="a daemon elsewhere is connected to Temporal")
         if pollers is None:

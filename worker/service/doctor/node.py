@@ -172,7 +172,7 @@ def check_stored_tool(wiring: Wiring, node: Node, tool: StoredTool) -> DoctorChe
             evidence=f"the node has no restore tool, and {tool.unsigned}",
             advice=remedy,
         )
-    store = wiring.stores.at(wiring.settings.store(node.cluster))
+    store = wiring.stores.at(wiring.settings.get_store(node.cluster))
     try:
         program = decompress_zstd(verify_sha256(store.get(tool.key), tool.stored_sha256, tool.key), tool.key)
         output = wiring.hosts.tried(node, ("version",), program)

@@ -16,12 +16,12 @@ def check_object_lock(store: ObjectStore, cluster: str, lock: Lock | None) -> st
     if lock is None:
         return "backups have no lock (backup.lock): anyone with the daemon's credentials can remove them"
     key = f"{cluster}/{LOCK_CANARY}"
-    if not (canaries := store.ls(key)) or not store.locked(key):
+    if not (canaries := store.ls(key)) or not store.describe_lock(key):
         if canaries:
             store.remove(key)
         store.put(key, (b"it must not be possible to remove this\n",), lambda _: None)
         store.lock(key, datetime.now(UTC) + LOCK_DURATION, lock.mode)
-    until = store.locked(key)
+    until = store.describe_lock(key)
     try:
         store.remove(key)
     except Denied:

@@ -37,7 +37,7 @@ def build_backup_lines(name: str, *lines: str) -> tuple[InventoryLine, ...]:
 
 def list_schedule_lines(settings: Settings, name: str) -> tuple[InventoryLine, ...]:
     """Return the lines that give the cluster a schedule that runs; none if it has one."""
-    policy = settings.cluster(name).backup
+    policy = settings.get_cluster(name).backup
     if policy.schedule and policy.schedule.is_usable(policy.expected_s):
         return ()
     has_usable_interval = INTERVAL_S_MIN <= policy.every <= INTERVAL_S_MAX
@@ -45,7 +45,7 @@ def list_schedule_lines(settings: Settings, name: str) -> tuple[InventoryLine, .
 
 
 def check_schedule(settings: Settings, name: str) -> DoctorCheck:
-    policy = settings.cluster(name).backup
+    policy = settings.get_cluster(name).backup
     if lines := list_schedule_lines(settings, name):
         return build_warning(
             "schedule", name, "backups are not scheduled: none is taken automatically", additions=lines
@@ -75,7 +75,7 @@ def warn_of_no_encryption(settings: Settings, name: str) -> DoctorCheck:
     """Name the lines for a key beside the inventory. The public key is a placeholder until that key exists."""
     key_file = settings.path.absolute().with_name(f"{name}-backup.key")
     recipient = read_public_key(key_file.with_name(f"{key_file.name}.pub"))
-    identities = dict.fromkeys((*settings.cluster(name).backup.identities, f"file:{key_file}"))
+    identities = dict.fromkeys((*settings.get_cluster(name).backup.identities, f"file:{key_file}"))
     create = f"ssh-keygen -q -t ed25519 -N '' -f {shlex.quote(str(key_file))}"
     lines = build_backup_lines(
         name,
@@ -84,7 +84,7 @@ def warn_of_no_encryption(settings: Settings, name: str) -> DoctorCheck:
         f"recipients: {format_scalar((recipient or 'PUBLIC_KEY',))}",
         f"identities: {format_scalar(tuple(identities))}",
     )
-    if (bundle := settings.cluster(name).backup.bundle) and bundle.unencrypted:  # not allowed with recipients
+    if (bundle := settings.get_cluster(name).backup.bundle) and bundle.unencrypted:  # not allowed with recipients
         kept_settings = f"ca_keys: {format_scalar(bundle.ca_keys)}, paths: {format_scalar(bundle.paths)}"
         lines += build_backup_lines(name, f"bundle: {{{kept_settings}}}")
     message = "backups are not encrypted: everyone who can read the store can read every Secret"
@@ -100,7 +100,7 @@ def read_public_key(path: Path) -> str:
 
 def check_offsite_store(settings: Settings, name: str) -> DoctorCheck:
     """Pass if the first store or any copy is on another machine."""
-    policy, stores = settings.cluster(name).backup, settings.inventory.stores
+    policy, stores = settings.get_cluster(name).backup, settings.inventory.stores
     locations = {each: locate_store(stores[each]) for each in policy.stores}
     if remote := next((each for each, location in locations.items() if location.is_remote), None):
         return DoctorCheck(
@@ -120,7 +120,7 @@ def check_offsite_store(settings: Settings, name: str) -> DoctorCheck:
 
 
 def check_retention(settings: Settings, name: str) -> DoctorCheck:
-    retention, schedule_lines = settings.cluster(name).backup.retention, list_schedule_lines(settings, name)
+    retention, schedule_lines = settings.get_cluster(name).backup.retention, list_schedule_lines(settings, name)
     if retention is None or retention.why_nothing_is_removed:
         lines = build_backup_lines(
             name, "# This removes older backups, also those that exist now. Choose your numbers.", RETENTION_LINE
@@ -134,7 +134,7 @@ def check_retention(settings: Settings, name: str) -> DoctorCheck:
 
 
 def check_proofs(settings: Settings, name: str) -> DoctorCheck:
-    cluster, lines = settings.cluster(name), list_schedule_lines(settings, name)
+    cluster, lines = settings.get_cluster(name), list_schedule_lines(settings, name)
     within_s = cluster.backup.restore_within
     if within_s and not lines:
         interval = format_setting_duration(within_s)

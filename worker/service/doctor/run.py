@@ -36,7 +36,7 @@ async def run_doctor(wiring: Wiring, cluster: str = "") -> list[DoctorCheck]:
     settings = wiring.settings
     names = [cluster] if cluster else sorted(settings.inventory.clusters)
     for name in names:
-        settings.cluster(name)
+        settings.get_cluster(name)
     cluster_ids: dict[str, str] = {}
     checks = await collect_checks(
         check_own_machine(settings), *(check_cluster(wiring, name, cluster_ids) for name in names)
@@ -82,7 +82,7 @@ def check_inventory(settings: Settings, cluster_ids: Mapping[str, str]) -> Itera
 
 async def check_cluster(wiring: Wiring, name: str, cluster_ids: dict[str, str]) -> list[DoctorCheck]:
     """Run all checks of one cluster at the same time, and return them in a fixed order. Add its id to the others."""
-    cluster = wiring.settings.cluster(name)
+    cluster = wiring.settings.get_cluster(name)
     return await collect_checks(
         start_thread(lambda: list(check_backups(wiring, name, cluster))),
         check_protection(wiring.settings, name),
@@ -93,7 +93,7 @@ async def check_cluster(wiring: Wiring, name: str, cluster_ids: dict[str, str]) 
 
 def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
     """Check the store, and the keys with which backups are encrypted and signed."""
-    store = wiring.settings.store(name)
+    store = wiring.settings.get_store(name)
     yield run_check(
         "store",
         f"{name} {store.url}",
@@ -119,7 +119,9 @@ def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[Docto
 def check_signing(wiring: Wiring, name: str, trust: tuple[str, ...]) -> DoctorCheck:
     """Check that the inventory trusts this machine's key, and name the line to add if it does not."""
     remedy = advise("reload", comment="after you have added the key to `trust`")
-    check = run_check("signing", name, lambda: check_signing_key(wiring.signing, trust), remedy, is_note=not trust)
+    check = run_check(
+        "signing", name, lambda: check_signing_key(wiring.signing_key, trust), remedy, is_note=not trust
+    )
     if check.ok or not (key := wiring.read_own_key()):
         return check
     return replace(check, additions=(InventoryLine(f"clusters.{name}", format_trust_line(trust, key)),))
@@ -134,7 +136,7 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
     ]
     yield from jump_checks
     jump_remedy = next((each.advice for each in jump_checks if not each.ok), NO_ADVICE)
-    survey = wiring.surveyor.survey(name, cluster, wiring.settings.store(name))
+    survey = wiring.surveyor.survey(name, cluster, wiring.settings.get_store(name))
     survey = wiring.surveyor.with_forwarding(name, cluster, survey)
     cluster_ids[name] = survey.cluster_id
     yield from check_other_signers(name, cluster, survey)

@@ -31,7 +31,7 @@ from worker.service.doctor.check import WarningText
 
 def check_sandbox(wiring: Wiring, name: str, sandbox: Sandbox, version: str) -> str:
     """Log in, and say where each program for the running etcd `version` comes from."""
-    node = build_sandbox_node(wiring.settings.cluster(name), sandbox)
+    node = build_sandbox_node(wiring.settings.get_cluster(name), sandbox)
     paths = tuple(filter(None, (sandbox.etcd, sandbox.api_server)))
     node_state = wiring.hosts.survey(
         node, Probe(paths=paths, spaces=(sandbox.data_dir,), tools=(sandbox.restore_tool,))
@@ -74,7 +74,7 @@ class SandboxProgramCheck:
         if get_minor_version(version) == self.minor:
             return f"restore tool {version}"
         own_tool = f"restore tool {version}, which has another version" if version else "no restore tool"
-        store = self.wiring.stores.at(self.wiring.settings.store(self.cluster))
+        store = self.wiring.stores.at(self.wiring.settings.get_store(self.cluster))
         try:
             signers = self.wiring.find_signers(self.cluster)
             stored_tool = choose_stored_tool(store, self.minor, self.node_state.architecture, signers)
@@ -115,11 +115,11 @@ class SandboxProgramCheck:
 
     @cached_property
     def _sources(self) -> tuple[PodSource, ...]:
-        return list_pod_sources(self.cluster, self.wiring.settings.cluster(self.cluster))
+        return list_pod_sources(self.cluster, self.wiring.settings.get_cluster(self.cluster))
 
     @cached_property
     def _records(self) -> tuple[ProgramRecord, ...]:
-        store = self.wiring.stores.at(self.wiring.settings.store(self.cluster))
+        store = self.wiring.stores.at(self.wiring.settings.get_store(self.cluster))
         return tuple(read_program_records(store, self.cluster, self.wiring.find_signers(self.cluster)))
 
     @cached_property

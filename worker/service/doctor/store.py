@@ -60,7 +60,7 @@ def remove_canary(store: ObjectStore, key: str) -> bool:
 def check_upload_listing(store: ObjectStore, cluster: str) -> tuple[str, ...]:
     """Return what cannot be cleaned up without the right to list uploads."""
     try:
-        store.unfinished(f"{cluster}/")
+        store.list_unfinished_uploads(f"{cluster}/")
     except Denied:
         return ("incomplete uploads are not cleaned up: set a lifecycle rule on the bucket",)
     return ()

@@ -7,7 +7,7 @@ from worker.state.operation_record import OperationRecord
 
 
 def trail_json(operation: str, record: OperationRecord) -> dict[str, Any]:
-    return {"operation": operation, "where": record.where, "records": parse_audit_records(record)}
+    return {"operation": operation, "where": record.location, "records": parse_audit_records(record)}
 
 
 def trail_verification_json(operation: str, verification: TrailVerification | None = None) -> dict[str, Any]:

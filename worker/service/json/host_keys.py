@@ -32,7 +32,7 @@ def host_keys_json(comparison: HostKeyComparison) -> dict[str, Any]:
         "port": node.ssh.port,
         "known_hosts": node.ssh.known_hosts,
         "equal": comparison.equal,
-        "said": comparison.said or None,
+        "said": comparison.error or None,
         "keys": [
             {"type": row.type, "pinned": list(row.pinned), "shown": row.shown or None, "standing": row.standing}
             for row in comparison.rows

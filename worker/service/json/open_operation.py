@@ -22,7 +22,7 @@ def open_operation_json(status: "OperationStatus", format_advice: AdviceFormat) 
     awaiting = active.awaiting
     return {
         "waits_for": get_awaited_answer(status) or None,
-        "approval": approval_json(awaiting, active.found.operation, format_advice) if awaiting else None,
+        "approval": approval_json(awaiting, active.run.operation, format_advice) if awaiting else None,
         "attempts": attempts_json(active),
     }
 
@@ -36,7 +36,7 @@ def approval_json(awaiting: "AwaitedApproval", operation: str, format_advice: Ad
         "until": format_expiry(awaiting.until),
         "people": awaiting.people,
         "approved_by": list(awaiting.approved_by),
-        "approvers": list(awaiting.asked),
+        "approvers": list(awaiting.remaining_approvers),
         "signed": bool(awaiting.signers),
         "reason": awaiting.reason or None,
         "command": format_advice(advise_approval(awaiting, operation)),
@@ -45,7 +45,7 @@ def approval_json(awaiting: "AwaitedApproval", operation: str, format_advice: Ad
 
 def unknown_result_json(operation: str | None) -> dict[str, Any]:
     """The fields of a result, for an operation of any kind that has given none."""
-    return {**get_runbook("restore").empty_result(), "steps": [], "operation": operation}
+    return {**get_runbook("restore").build_empty_result(), "steps": [], "operation": operation}
 
 
 def held_json(status: "OperationStatus") -> dict[str, Any]:
@@ -68,9 +68,9 @@ def attempts_json(status: "OperationStatus") -> list[dict[str, Any]]:
             "host": each.place,
             "attempt": each.attempt,
             "last_error": each.failure or None,
-            "next_attempt": format_utc_time(each.next_at) if each.next_at else None,
+            "next_attempt": format_utc_time(each.next_attempt_at) if each.next_attempt_at else None,
         }
-        for each in status.heard
+        for each in status.activities
     ]
 
 

@@ -21,7 +21,7 @@ def operation_json(
     """The record of one operation, and its status if it runs."""
     return {
         "operation": record.operation,
-        "where": record.where,
+        "where": record.location,
         "digest": compute_plan_digest(record),
         "plan": record.plan,
         "outcome": record.outcome,
@@ -49,7 +49,7 @@ def operation_rows_json(
     for run in runs:
         rows[run.operation] = add_run_fields(rows.get(run.operation, {}), run)
     for status in statuses:
-        rows[status.found.operation] |= open_operation_json(status, format_advice)
+        rows[status.run.operation] |= open_operation_json(status, format_advice)
     return sorted(rows.values(), key=lambda row: row["operation"].rpartition("-")[2], reverse=True)
 
 
@@ -65,7 +65,7 @@ def record_row_json(record: OperationRecord) -> dict[str, Any]:
         "cluster": plan.get("cluster")
         or outcome.get("cluster")
         or (snapshot or "").partition("/")[0]
-        or read_operation_cluster(Path(record.where))
+        or read_operation_cluster(Path(record.location))
         or None,
         "kind": get_operation_kind(record.operation),
         "outcome": outcome.get("outcome"),
@@ -79,12 +79,12 @@ def record_row_json(record: OperationRecord) -> dict[str, Any]:
 
 def add_run_fields(row: dict[str, Any], run: "OperationRun") -> dict[str, Any]:
     """Add the state on the server. The record has the outcome, the server knows whether the operation runs."""
-    state = row["state"] if row.get("outcome") and not run.open else run.state
+    state = row["state"] if row.get("outcome") and not run.is_open else run.state
     run_fields = {
         "operation": run.operation,
         "cluster": run.cluster,
         "kind": run.kind,
         "actor": run.actor or row.get("actor"),
-        "began": format_utc_time(run.began),
+        "began": format_utc_time(run.started_at),
     }
     return {"snapshot": None, "duration_s": None, **row, **run_fields, "state": state}

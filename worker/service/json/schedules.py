@@ -26,12 +26,12 @@ def schedule_json(entry: ScheduleEntry) -> dict[str, Any]:
         "cluster": entry.cluster,
         "schedule": entry.id,
         "timing": entry.timing,
-        "next": format_iso_time(status.next) if status else None,
-        "last": schedule_run_json(status.last) if status and status.last else None,
-        "paused": bool(status and status.paused),
+        "next": format_iso_time(status.next_run_at) if status else None,
+        "last": schedule_run_json(status.last_run) if status and status.last_run else None,
+        "paused": bool(status and status.is_paused),
         "note": (status.note if status else "") or None,
-        "missed": status.missed if status else 0,
-        "skipped": status.skipped if status else 0,
+        "missed": status.missed_count if status else 0,
+        "skipped": status.skipped_count if status else 0,
         "findings": [schedule_finding_json(each) for each in entry.findings],
     }
 
@@ -64,7 +64,7 @@ def schedule_history_json(cluster: str, schedule_id: str, runs: Iterable[Schedul
 
 def schedule_run_json(run: ScheduleRun) -> dict[str, Any]:
     return {
-        "at": format_iso_time(run.at),
+        "at": format_iso_time(run.started_at),
         "outcome": run.outcome,
         "operation": run.operation or None,
         "snapshot": (run.result.snapshot if run.result else "") or None,

@@ -151,9 +151,9 @@ def record_init(wiring: InitWiring, options: InitOptions) -> Iterator[None]:
         outcome = "written"
     finally:
         wiring.hosts.close()
-        if wiring.home.exists():
+        if wiring.record_directory.exists():
             record = {"operation": wiring.operation, "cluster": options.cluster.value, "outcome": outcome}
-            create_file(wiring.home / "outcome.json", json.dumps(record).encode(), 0o644)
+            create_file(wiring.record_directory / "outcome.json", json.dumps(record).encode(), 0o644)
             wiring.journals.at(wiring.operation).seal()
 
 
@@ -161,7 +161,7 @@ def find_api_url(options: InitOptions, wiring: InitWiring, nodes: tuple[VisitedN
     """Return the API server URL of our own kubeconfig, if no API server runs on the nodes."""
     if not options.own_kubeconfig or any(find_supervisor(each, API_SERVER_PROGRAM) for each in nodes):
         return ""
-    return find_server_url(wiring.borrowed.resolve(options.own_kubeconfig))
+    return find_server_url(wiring.node_file_secrets.resolve(options.own_kubeconfig))
 
 
 def build_draft_input(options: InitOptions, ssh: Ssh, nodes: tuple[VisitedNode, ...]) -> DraftInput:
@@ -223,7 +223,7 @@ def copy_own_kubeconfig(
     options: InitOptions, wiring: InitWiring, nodes: tuple[VisitedNode, ...], files: SecretFiles, dialog: SetupDialog
 ) -> bool:
     """Ask for a kubeconfig and copy it. False if the person names none."""
-    if content := ask_for_kubeconfig(read_cluster_authority(nodes, wiring.borrowed), dialog):
+    if content := ask_for_kubeconfig(read_cluster_authority(nodes, wiring.node_file_secrets), dialog):
         files.write(options.kubeconfig_copy, content)
     return bool(content)
 
@@ -236,6 +236,6 @@ def copy_node_files(
     kubeconfig = () if options.own_kubeconfig else list_kubeconfig_copies(nodes)
     paths = {options.pki / each.name: each for each in (*tls, *kubeconfig)}
     for path, each in paths.items():
-        content = wiring.borrowed.resolve(format_node_reference(each.host, each.path))
-        wiring.record(each.host, ("copy", each.path, str(path)), partial(files.write, path, content))
+        content = wiring.node_file_secrets.resolve(format_node_reference(each.host, each.path))
+        wiring.record_action(each.host, ("copy", each.path, str(path)), partial(files.write, path, content))
     return tuple(paths)

@@ -94,7 +94,7 @@ class HostKeyPins:
         for key in keys:
             line = f"{marker}{node.known_host_name} {key.type} {key.base64}"
             argv = ("pin", *marker.split(), key.type, key.fingerprint)
-            self.wiring.record(node.host, argv, partial(append_line, self.file, line))
+            self.wiring.record_action(node.host, argv, partial(append_line, self.file, line))
 
 
 def accept_host_keys(offered: KeysByHost, fingerprints: frozenset[str], dialog: SetupDialog) -> KeysByHost:
