@@ -81,11 +81,11 @@ class RotatedNode:
 
 
 def at_cluster(whole: Plan, step: str) -> ClusterStepInput:
-    return whole._cluster_task(replace(whole.chosen.steps[0], key=step), 1, "ann")
+    return whole._build_cluster_input(replace(whole.chosen.steps[0], key=step), 1, "ann")
 
 
 def at_node(whole: Plan, step: str) -> NodeStepInput:
-    return whole._node_task(replace(whole.chosen.steps[0], key=step), 1, "ann", whole.chosen.shares[0])
+    return whole._build_node_input(replace(whole.chosen.steps[0], key=step), 1, "ann", whole.chosen.shares[0])
 
 
 @pytest.fixture
