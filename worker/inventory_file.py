@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -50,7 +51,7 @@ class Settings:
 
     def advise(self, command: str, *, comment: str = "") -> Advice:
         """Advise a command of Quorate that names this inventory with `--config`."""
-        return advise(f"--config {self.path} {command}", comment=comment)
+        return advise(f"--config {shlex.quote(str(self.path))} {command}", comment=comment)
 
 
 def find_inventory_path(config_option: Path | None) -> Path:

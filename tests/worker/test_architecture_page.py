@@ -33,5 +33,5 @@ def test_files_named_in_developer_pages_exist(page: Path) -> None:
 
 def test_architecture_page_names_every_package() -> None:
     text = PAGES[0].read_text()
-    packages = [path.parent for name in PACKAGES for path in (ROOT / name).glob("*/__init__.py")]
+    packages = [path.parent for name in PACKAGES for path in (ROOT / name).glob("*/**/__init__.py")]
     assert [path.name for path in packages if f"`{path.name}/`" not in text] == []

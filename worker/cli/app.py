@@ -7,18 +7,19 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli import (
+    abort,
     accept,
     adopt,
     approve,
     audit,
     backup,
+    cancel,
     config,
     defrag,
     doctor,
     down,
     drill,
     freeze,
-    hold,
     hosts,
     init,
     inspect,
@@ -35,10 +36,13 @@ from worker.cli import (
     replace_member,
     report,
     restore,
+    retry,
+    rollback,
     rotate_authority,
     rotate_certificates,
     scale,
     schedule,
+    skip,
     snapshots,
     start_member,
     status,
@@ -149,11 +153,11 @@ app.command()(upgrade.upgrade)
 app.command()(start_member.start_member)
 app.command()(approve.approve)
 app.command()(watch.watch)
-app.command()(hold.retry)
-app.command()(hold.skip)
-app.command()(hold.rollback)
-app.command()(hold.abort)
-app.command()(hold.cancel)
+app.command()(retry.retry)
+app.command()(skip.skip)
+app.command()(rollback.rollback)
+app.command()(abort.abort)
+app.command()(cancel.cancel)
 app.command()(adopt.adopt)
 app.command()(accept.accept)
 app.add_typer(operations.app, name="operations")

@@ -1,0 +1,30 @@
+"""`quorate abort`: end a held operation without undoing it."""
+
+import typer
+
+from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.follow import print_result
+from worker.cli.common.operation_query import send_to_operation
+from worker.cli.common.options import ActorOption, OperationId, OutputOption
+from worker.cli.common.output import OutputForm
+from worker.service.inputs import get_actor
+
+
+def abort(
+    ctx: typer.Context,
+    operation: OperationId,
+    *,
+    actor_option: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """End a held operation without undoing it.
+
+    Nothing more is changed. Processes that the operation has barred stay barred, and its claims stay on the nodes.
+    The exit code is 10.
+    """
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, {"operation": operation}, runbook="restore"):
+        result = send_to_operation(
+            cli.open_settings(), operation, lambda control: control.abort(get_actor(actor_option))
+        )
+    return print_result(result, cli, output)

@@ -1,0 +1,26 @@
+"""`quorate cancel`: stop a running operation and undo it."""
+
+import typer
+
+from worker.cli.common.context import get_cli_context
+from worker.cli.common.operation_query import run_steering_command
+from worker.cli.common.options import ActorOption, OperationId, OutputOption
+from worker.cli.common.output import OutputForm
+from worker.service.inputs import get_actor
+
+
+def cancel(
+    ctx: typer.Context,
+    operation: OperationId,
+    *,
+    actor_option: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Stop a running operation and undo it.
+
+    The running step ends first. The operation is undone only if etcd was not started again. A proof by a restore
+    stops at once, and its files in the sandbox are removed.
+    """
+    return run_steering_command(
+        get_cli_context(ctx), operation, lambda control: control.cancel(get_actor(actor_option)), output
+    )

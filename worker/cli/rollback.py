@@ -1,0 +1,35 @@
+"""`quorate rollback`: undo a held operation."""
+
+import typer
+
+from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.follow import HOUR, OperationFollower, print_result
+from worker.cli.common.operation_query import send_to_operation
+from worker.cli.common.options import ActorOption, OperationId, OutputOption, WaitTimeoutOption
+from worker.cli.common.output import OutputForm
+from worker.service.inputs import get_actor, parse_duration_option
+from worker.service.json.open_operation import unknown_result_json
+
+
+def rollback(
+    ctx: typer.Context,
+    operation: OperationId,
+    *,
+    wait_timeout: WaitTimeoutOption = HOUR,
+    actor_option: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Undo a held operation.
+
+    The cluster returns to its state before the operation. This is possible as long as no client was admitted. The
+    restored data is kept on the nodes. After a successful rollback, the exit code is 9.
+    """
+    cli = get_cli_context(ctx)
+    fields = unknown_result_json(operation)
+    with json_errors(cli, output, fields, runbook="restore"):
+        settings, timeout_s = cli.open_settings(), parse_duration_option(wait_timeout)
+        send_to_operation(
+            settings, operation, lambda control: control.resolve_hold("rollback", get_actor(actor_option))
+        )
+        result = OperationFollower(cli, output, timeout_s, fields).follow_operation(settings, operation)
+    return print_result(result, cli, output)
