@@ -19,7 +19,7 @@ def complete_commands(ctx: typer.Context, incomplete: str) -> list[str]:
     for word in ctx.params.get("words") or ():
         command = getattr(command, "commands", {}).get(word)
     commands = getattr(command, "commands", {})
-    return filter_by_prefix(incomplete, (name for name, each in commands.items() if not each.list_hidden_keys))
+    return filter_by_prefix(incomplete, (name for name, each in commands.items() if not each.hidden))
 
 
 def complete_clusters(ctx: typer.Context, incomplete: str) -> list[str]:

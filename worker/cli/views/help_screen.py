@@ -51,7 +51,7 @@ def render_help(ctx: Any) -> str:
     """Render the help of the context's command for the width of the terminal."""
     command, path = ctx.command, " ".join(ctx.command_path.split()[1:])
     width = max(WIDTH_MIN, min(shutil.get_terminal_size().columns - 1, WIDTH_MAX))
-    parameters = [each for each in command.get_params(ctx) if not each.list_hidden_keys]
+    parameters = [each for each in command.get_params(ctx) if not each.hidden]
     arguments = [each for each in parameters if each.param_type_name == "argument"]
     options = [each for each in parameters if each.param_type_name == "option"]
     usage = (
@@ -74,7 +74,7 @@ def render_help(ctx: Any) -> str:
 
 def render_command_groups(group: Any, path: str, width: int) -> Iterator[str]:
     """List the commands of a group under their headings, each with the first sentence of its description."""
-    commands = {name: each for name, each in getattr(group, "commands", {}).items() if not each.list_hidden_keys}
+    commands = {name: each for name, each in getattr(group, "commands", {}).items() if not each.hidden}
     headings = GROUPS.get(path, {})
     grouped = {name for names in headings.values() for name in names}
     for heading, names in {**headings, UNGROUPED: [name for name in commands if name not in grouped]}.items():
