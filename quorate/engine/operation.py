@@ -6,7 +6,7 @@ from typing import Any, ClassVar, Generic
 
 from pydantic import GetCoreSchemaHandler
 from pydantic_core import CoreSchema, SchemaSerializer, core_schema
-from typing_extensions import TypeVar  # that of Python 3.11 has no default; pydantic brings this one along
+from typing_extensions import TypeVar  # that of Python 3.11 has no default
 
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.comparison.descriptions import Regression
