@@ -49,13 +49,14 @@ class Advice:
             options += ["--timeout", f"{timeout_s:g}s"]
         return " ".join((PROGRAM, *options, line.removeprefix(f"{PROGRAM} ")))
 
+    def format_comment(self, *, config: str = "") -> str:
+        """Format the comment, with the second command at its end."""
+        return ": ".join(filter(None, (self.comment, self.then.format_line(config=config) if self.then else "")))
+
     def format_line(self, *, config: str = "", timeout_s: float = 0.0) -> str:
         """Format the command and its comment as one line that a shell accepts."""
-        line = self.format_command(config=config, timeout_s=timeout_s)
-        remarks = [self.comment] if self.comment else []
-        if self.then:
-            remarks.append(self.then.format_line(config=config))
-        return f"{line}{COMMENT_MARK}{': '.join(remarks)}" if remarks else line
+        line, comment = self.format_command(config=config, timeout_s=timeout_s), self.format_comment(config=config)
+        return f"{line}{COMMENT_MARK}{comment}" if comment else line
 
 
 NO_ADVICE = Advice()

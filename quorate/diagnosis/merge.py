@@ -60,6 +60,6 @@ def merge_option_group(group: list[tuple[str, RecoveryOption]]) -> RecoveryOptio
 
 
 def add_other_members(advice: Advice, others: list[str]) -> Advice:
-    """Name the other members at the end of the comment."""
-    comments = filter(None, (advice.comment, f"the same on {', '.join(others)}"))
-    return replace(advice, comment="; ".join(comments))
+    """Name the other members at the end of the line."""
+    comments = filter(None, (advice.format_comment(), f"the same on {', '.join(others)}"))
+    return advice.with_comment("; ".join(comments))
