@@ -12,7 +12,6 @@ from activities.rolling.other_etcds import list_other_clusters
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
 from activities.streams.node_upload import send_to_node
 from quorate.advice import advise
-from quorate.backup.image_programs import list_pod_sources
 from quorate.converge import Receipt, require_success
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import CommandFailed, Failed, Refusal
@@ -32,9 +31,8 @@ from quorate.node.probe import Probe
 from quorate.node.restore_tool import PROGRAM_BYTES, ImagePrograms, UploadedTool
 from quorate.ports import ReleaseFiles, RemoteNode
 from quorate.remote.command import Command
-from quorate.runbooks.prove import ProveRequest, ProveStepInput
+from quorate.runbooks.prove import ProveRequest, ProveStepInput, build_sandbox_request
 from quorate.runbooks.upgrade import V2_UNCHECKED
-from quorate.sandbox.etcd_server import build_sandbox_node
 
 REHEARSED_PROGRAM = "new-etcd"
 V2_TOOL = "etcdutl"
@@ -208,25 +206,13 @@ def open_sandbox(cluster: RollingCluster) -> SandboxActivities:
 
 
 def build_proof(task: ClusterStepInput) -> ProveStepInput:
-    """Build the input for the steps of a proof, with the new etcd in place of the sandbox's own."""
+    """Build the input of a proof, with the new etcd in place of the sandbox's own, and no API server."""
     settings = task.settings
     if not (settings and settings.sandbox and task.store):
         raise Refusal("the inventory no longer has a sandbox")
-    sandbox = settings.sandbox
-    request = ProveRequest(
-        operation=task.operation,
-        cluster=task.cluster,
-        store=task.store,
-        node=build_sandbox_node(settings, sandbox),
-        data_dir=sandbox.data_dir,
-        etcd="",
-        restore_tool=sandbox.restore_tool,
-        actor=task.actor,
-        identities=settings.backup.identities,
-        trust=settings.trust,
-        images=list_pod_sources(task.cluster, settings),
-    )
-    return ProveStepInput(replace(request, etcd=f"{request.trial.home}/{REHEARSED_PROGRAM}"), task.step, task.turn)
+    request = build_sandbox_request(settings, task.cluster, task.store, operation=task.operation, actor=task.actor)
+    request = replace(request, etcd=f"{request.trial.home}/{REHEARSED_PROGRAM}", api_server="")
+    return ProveStepInput(request, task.step, task.turn)
 
 
 def rehearse_version(cluster: RollingCluster) -> dict[str, str]:

@@ -91,14 +91,15 @@ def rebuild_request(request: AnyRequest, inventory: Inventory) -> AnyRequest:
             own = build_backup_request(inventory, cluster, operation, actor, accepted=request.accepted)
             return replace(own, member=request.member if is_member else "")
         case VerifyRequest():
-            verify = replace(build_verify_request(inventory, cluster, operation, actor), store=store)
+            verify = build_verify_request(inventory, cluster, operation, actor, store=store)
             return verify if request.verify_within_s else replace(verify, verify_within_s=0.0)
         case ProveRequest():
-            proof = build_prove_request(inventory, cluster, operation, actor, request.snapshot, request.within_s)
-            return replace(proof, store=store)
+            return build_prove_request(
+                inventory, cluster, operation, actor, request.snapshot, request.within_s, store=store
+            )
         case PruneRequest():
             return replace(
-                build_prune_request(inventory, cluster, operation, actor), store=store, shown=request.shown
+                build_prune_request(inventory, cluster, operation, actor, store=store), shown=request.shown
             )
         case DrillRequest():
             # The command has demanded --in-production only if its own inventory says production.

@@ -10,6 +10,7 @@ from quorate.backup.image_programs import API_SERVER
 from quorate.errors import BadInput
 from quorate.inventory.machines import DEFAULT_API_SERVER
 from quorate.inventory.models import Inventory
+from quorate.inventory.stores import Store
 from quorate.kubernetes.kinds import KubeObject, ObjectSelector
 from quorate.kubernetes.manifest_cleanup import clean_object
 from quorate.kubernetes.skipped_objects import DELETED_REASON, UNREAD_KINDS, describe_object_changes, find_skip_reason
@@ -114,11 +115,13 @@ class NamespaceExtract:
         return any(len(json.dumps(each)) > APPLY_BYTES_MAX - APPLY_SPARE_BYTES for each in self.objects)
 
 
-def build_extract_request(inventory: Inventory, cluster: str, operation: str, actor: str) -> ProveRequest:
+def build_extract_request(
+    inventory: Inventory, cluster: str, operation: str, actor: str, *, store: Store | None = None
+) -> ProveRequest:
     """Build the request of a sandbox session. BadInput names what the inventory lacks."""
     sandbox = inventory.cluster(cluster).sandbox
     if sandbox and not sandbox.api_server:
-        request = build_prove_request(inventory, cluster, operation, actor)
+        request = build_prove_request(inventory, cluster, operation, actor, store=store)
         if any(each.supplies(API_SERVER) for each in request.images):
             return replace(request, api_server=DEFAULT_API_SERVER)
     if sandbox is None or not sandbox.api_server:
@@ -128,7 +131,7 @@ def build_extract_request(inventory: Inventory, cluster: str, operation: str, ac
             f"{cluster} has {lacks}, which is needed to read objects from a backup",
             next=advise("page", "extract", comment=f"add `sandbox: {add}` to clusters.{cluster} in the inventory"),
         )
-    return build_prove_request(inventory, cluster, operation, actor)
+    return build_prove_request(inventory, cluster, operation, actor, store=store)
 
 
 def extract_namespace(found: NamespaceContents, wanted: tuple[ObjectSelector, ...] = ()) -> NamespaceExtract:

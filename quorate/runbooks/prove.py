@@ -10,7 +10,7 @@ from quorate.backup.image_programs import PodSource, list_pod_sources
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
 from quorate.errors import BadInput, Refusal
-from quorate.inventory.models import Inventory
+from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.remote.command import Node
 from quorate.sandbox.etcd_server import SandboxTrial, build_sandbox_node
@@ -136,10 +136,26 @@ class ProveResult:
 
 
 def build_prove_request(
-    inventory: Inventory, cluster: str, operation: str, actor: str, snapshot: str = "", within_s: float = 0.0
+    inventory: Inventory,
+    cluster: str,
+    operation: str,
+    actor: str,
+    snapshot: str = "",
+    within_s: float = 0.0,
+    *,
+    store: Store | None = None,
 ) -> ProveRequest:
-    """Build the request; BadInput if the cluster has no sandbox."""
+    """Build the request of a proof, by default for the store that is written first."""
     settings = inventory.cluster(cluster)
+    store = store or inventory.stores[settings.backup.store]
+    request = build_sandbox_request(settings, cluster, store, operation=operation, actor=actor)
+    return replace(request, snapshot=snapshot, within_s=within_s)
+
+
+def build_sandbox_request(
+    settings: Cluster, cluster: str, store: Store, *, operation: str, actor: str
+) -> ProveRequest:
+    """Build the request to restore the newest backup in the sandbox; BadInput if the cluster has no sandbox."""
     if (sandbox := settings.sandbox) is None:
         raise BadInput(
             f"{cluster} has no sandbox, a machine outside every cluster where backups are restored to prove them",
@@ -148,7 +164,7 @@ def build_prove_request(
     return ProveRequest(
         operation=operation,
         cluster=cluster,
-        store=inventory.stores[settings.backup.store],
+        store=store,
         node=build_sandbox_node(settings, sandbox),
         data_dir=sandbox.data_dir,
         etcd=sandbox.etcd,
@@ -157,8 +173,6 @@ def build_prove_request(
         actor=actor,
         identities=settings.backup.identities,
         trust=settings.trust,
-        snapshot=snapshot,
-        within_s=within_s,
         images=list_pod_sources(cluster, settings),
     )
 

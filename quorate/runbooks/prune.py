@@ -85,12 +85,15 @@ class PruneResult:
     notes: tuple[str, ...] = ()
 
 
-def build_prune_request(inventory: Inventory, cluster: str, operation: str, actor: str) -> PruneRequest:
+def build_prune_request(
+    inventory: Inventory, cluster: str, operation: str, actor: str, *, store: Store | None = None
+) -> PruneRequest:
+    """Build the request, by default for the store that is written first."""
     settings = inventory.cluster(cluster)
     return PruneRequest(
         operation=operation,
         cluster=cluster,
-        store=inventory.stores[settings.backup.store],
+        store=store or inventory.stores[settings.backup.store],
         actor=actor,
         retention=settings.backup.retention,
         trust=settings.trust,

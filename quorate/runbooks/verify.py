@@ -66,12 +66,15 @@ class VerifyResult:
     notes: tuple[str, ...] = ()
 
 
-def build_verify_request(inventory: Inventory, cluster: str, operation: str, actor: str) -> VerifyRequest:
+def build_verify_request(
+    inventory: Inventory, cluster: str, operation: str, actor: str, *, store: Store | None = None
+) -> VerifyRequest:
+    """Build the request, by default for the store that is written first."""
     settings = inventory.cluster(cluster)
     return VerifyRequest(
         operation=operation,
         cluster=cluster,
-        store=inventory.stores[settings.backup.store],
+        store=store or inventory.stores[settings.backup.store],
         actor=actor,
         identities=settings.backup.identities,
         trust=settings.trust,

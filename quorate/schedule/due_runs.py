@@ -83,16 +83,14 @@ def build_due_backup(inventory: Inventory, cluster: str, version: str) -> DueBac
     """
     policy = inventory.clusters[cluster].backup
     stores = [inventory.stores[name] for name in policy.stores]
-    verify, prune = (
-        build_verify_request(inventory, cluster, "", SCHEDULE_ACTOR),
-        build_prune_request(inventory, cluster, "", SCHEDULE_ACTOR),
-    )
+    verify = tuple(build_verify_request(inventory, cluster, "", SCHEDULE_ACTOR, store=each) for each in stores)
+    prune = tuple(build_prune_request(inventory, cluster, "", SCHEDULE_ACTOR, store=each) for each in stores)
     within_s = policy.restore_within
     return DueBackup(
         build_backup_request(inventory, cluster, "", SCHEDULE_ACTOR),
         version,
-        verify=tuple(replace(verify, store=store) for store in stores),
-        prune=tuple(replace(prune, store=store) for store in stores) if policy.retention else (),
+        verify=verify,
+        prune=prune if policy.retention else (),
         prove=(build_prove_request(inventory, cluster, "", SCHEDULE_ACTOR, within_s=within_s),) if within_s else (),
     )
 
