@@ -15,7 +15,7 @@ from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
-from quorate.inventory.stores import Store as StoreSettings
+from quorate.inventory.stores import Store
 from quorate.node.certificates import Certificate
 from quorate.node.etcd_release import ReleaseProgram
 from quorate.node.probe import NodeState, Probe
@@ -328,7 +328,7 @@ class ObjectStore(Protocol):
 
 
 class ObjectStores(Protocol):
-    def at(self, settings: StoreSettings) -> ObjectStore: ...
+    def at(self, settings: Store) -> ObjectStore: ...
 
 
 class UploadRegistry(Protocol):

@@ -8,8 +8,7 @@ from typing import TypeVar
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
 from activities.cluster.unread_certificates import add_unread_certificates
-from quorate.comparison import kubernetes_observations as kubernetes
-from quorate.comparison import node_observations as on_node
+from quorate.comparison import kubernetes_observations, node_observations
 from quorate.comparison.observations import (
     NO_SECRETS,
     NODE_KINDS,
@@ -48,7 +47,7 @@ class ClusterObserver:
 
     def look(self, cluster: str, settings: Cluster, *, within_s: float) -> Look:
         """Observe everything. What fails, or does not answer in time, becomes a gap."""
-        unasked = Look(gaps=tuple(kubernetes.list_unasked_api_servers(settings)))
+        unasked = Look(gaps=tuple(kubernetes_observations.list_unasked_api_servers(settings)))
         return merge_looks((self._look(cluster, settings, None, within_s), unasked))
 
     def look_again(
@@ -73,25 +72,25 @@ class ClusterObserver:
         return merge_looks((*(look for _, look in seen), Look(gaps=tuple(gaps)), api_look.result(), objects))
 
     def _observe_node(self, settings: Cluster, node: Node, earlier: Earlier) -> tuple[NodeState, Look]:
-        state = self.hosts.survey(node, on_node.build_node_probe(settings, node.name))
+        state = self.hosts.survey(node, node_observations.build_node_probe(settings, node.name))
         state = add_unread_certificates(self.hosts, node, settings, state)
         certificates = {
             path: tuple(filter(None, map(self.certificates.read, pems))) for path, pems in state.signs.pems.items()
         }
-        uses = on_node.list_known_uses(earlier or (), node.name)
-        if earlier is None and (files := on_node.list_replaceable_files(settings, state)):
+        uses = node_observations.list_known_uses(earlier or (), node.name)
+        if earlier is None and (files := node_observations.list_replaceable_files(settings, state)):
             users = parse_file_users(self._read(node, build_user_listing(files)))
-            uses = on_node.select_file_uses(users, certificates)
+            uses = node_observations.select_file_uses(users, certificates)
         running = parse_service_listing(self._read(node, build_service_listing(uses)))
         settings_look = Look(
             (
-                *on_node.observe_certificates(node.name, state, certificates),
-                *on_node.observe_quota(settings, node.name, state),
+                *node_observations.observe_certificates(node.name, state, certificates),
+                *node_observations.observe_quota(settings, node.name, state),
             )
         )
         had_pods = any(each.node == node.name and each.kind in {Kind.STATIC_POD, Kind.POD} for each in earlier or ())
         expects_pods = had_pods or bool(state.programs.manifests)
-        services = on_node.observe_services(settings, node.name, running, uses, expects_pods=expects_pods)
+        services = node_observations.observe_services(settings, node.name, running, uses, expects_pods=expects_pods)
         return state, merge_looks((services, settings_look))
 
     def _read(self, node: Node, command: Command) -> str:
@@ -110,7 +109,7 @@ class ClusterObserver:
         answers = ask_all(urls, lambda url: self._ask_api(settings, nodes, url, check_api_server), within_s)
         return Look(
             tuple(
-                Observation(Kind.API_SERVER, kubernetes.find_url_machine(settings, url), url, *each)
+                Observation(Kind.API_SERVER, kubernetes_observations.find_url_machine(settings, url), url, *each)
                 for url, each in answers.items()
                 if not isinstance(each, NoAnswer)
             ),
@@ -135,9 +134,11 @@ class ClusterObserver:
         if not ready_urls:
             return Look(gaps=(Gap(OBJECT_KINDS, "", "no API server was ready to show Nodes and kubeadm's record"),))
         recorded = any(each.kind is Kind.KUBEADM for each in earlier or ())
-        images = kubernetes.find_running_images(states)
+        images = kubernetes_observations.find_running_images(states)
         readers: dict[str, Callable[[ApiServerClient], Look]] = {
-            "the list of Nodes": lambda api: kubernetes.observe_node_marks(settings, api.nodes(), earlier or ()),
+            "the list of Nodes": lambda api: kubernetes_observations.observe_node_marks(
+                settings, api.nodes(), earlier or ()
+            ),
             "kubeadm's record": lambda api: observe_kubeadm_record(api, images, seen_before=recorded),
         }
         answers = ask_all(
@@ -168,7 +169,7 @@ def select_sources(sources: Iterable[str], earlier: Earlier, get_source: Callabl
 def observe_kubeadm_record(api: ApiServerClient, images: RunningImages, *, seen_before: bool) -> Look:
     """Read the record. Without static pods there may be none, so a missing permission is not worth a word."""
     try:
-        return Look(tuple(kubernetes.observe_kubeadm_record(api.read_kubeadm_config(), images)))
+        return Look(tuple(kubernetes_observations.observe_kubeadm_record(api.read_kubeadm_config(), images)))
     except Forbidden:
         if images == RunningImages() and not seen_before:
             return Look()

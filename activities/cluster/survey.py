@@ -30,7 +30,7 @@ from quorate.etcd.members import EtcdStatus, EtcdTarget, build_etcd_target, comp
 from quorate.etcd.membership import get_member_list
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.inventory.stores import Store as StoreSettings
+from quorate.inventory.stores import Store
 from quorate.node.certificates import Certificate, normalize_address
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import find_restore_tool
@@ -116,7 +116,7 @@ class ClusterSurveyor:
     certificates: Certificates
     cipher: Cipher
     signatures: SignatureVerifier
-    catalogued: Callable[[StoreSettings, str], CachedBackupIndex]
+    catalogued: Callable[[Store, str], CachedBackupIndex]
     clocked: Callable[[str], dict[str, int]] = no_revision_clock  # highest revision of each cluster id
     left_out: Callable[[str], Mapping[str, LeftOutMember]] = (
         no_left_out_members  # members that restores have left out
@@ -128,7 +128,7 @@ class ClusterSurveyor:
     patient: PatientClients | None = None  # to take a longer look by itself after a time-out
     is_logged_in: Callable[[Node], bool] = assume_no_login
 
-    def survey(self, name: str, cluster: Cluster, store: StoreSettings, gone: Collection[str] = ()) -> ClusterState:
+    def survey(self, name: str, cluster: Cluster, store: Store, gone: Collection[str] = ()) -> ClusterState:
         """Query everything in parallel. A part that does not answer hides no other answer.
 
         No longer look is taken for the nodes in `gone`, which a person has given up.
@@ -156,9 +156,7 @@ class ClusterSurveyor:
             return seen
         return replace(seen, nodes={name: each for name, each in seen.nodes.items() if asked[name].done()})
 
-    def _survey(
-        self, name: str, cluster: Cluster, store: StoreSettings, asked: dict[str, "Future[Any]"]
-    ) -> ClusterState:
+    def _survey(self, name: str, cluster: Cluster, store: Store, asked: dict[str, "Future[Any]"]) -> ClusterState:
         """Run the queries, and add each pending one to `asked`."""
         began, asked_at = time.monotonic(), time.time()
         # Separate threads, because reads block without a leader.
@@ -227,7 +225,7 @@ class ClusterSurveyor:
             and self.is_logged_in(build_node(name, cluster, member))
         }
 
-    def _tooled(self, cluster: Cluster, store: StoreSettings, seen: ClusterState) -> ClusterState:
+    def _tooled(self, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
         """Add the store's restore tools for nodes that have none."""
         bare = {
             name: node for name, node in seen.reachable.items() if not find_restore_tool(cluster.etcd, node).version
@@ -329,7 +327,7 @@ class ClusterSurveyor:
         with self.etcds.at(member) as etcd:
             return etcd.linearizable_revision()
 
-    def _stored(self, name: str, cluster: Cluster, settings: StoreSettings) -> StoreContents:
+    def _stored(self, name: str, cluster: Cluster, settings: Store) -> StoreContents:
         catalogued = self.catalogued(settings, name)
         known = catalogued.read_cached_index(self.within_s, MANIFESTS_READ) if self.within_s else None
         if known:

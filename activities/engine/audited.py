@@ -15,7 +15,7 @@ from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
-from quorate.inventory.stores import Store as StoreSettings
+from quorate.inventory.stores import Store
 from quorate.node.probe import NodeState, Probe
 from quorate.ports import (
     AuditJournal,
@@ -281,6 +281,6 @@ class AuditedStores:
     journals: OpenJournal
     clock: Clock
 
-    def at(self, settings: StoreSettings, ticket: Ticket) -> ObjectStore:
+    def at(self, settings: Store, ticket: Ticket) -> ObjectStore:
         writer = AuditWriter(self.journals(ticket.operation), ticket, settings.url, self.clock)
         return AuditedStore(self.stores.at(settings), writer)

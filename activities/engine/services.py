@@ -8,7 +8,7 @@ from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores,
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.backup.signers import TrustedSigners
 from quorate.converge import Clock, Heartbeat
-from quorate.inventory.stores import Store as StoreSettings
+from quorate.inventory.stores import Store
 from quorate.ports import (
     Certificates,
     Cipher,
@@ -21,10 +21,10 @@ from quorate.ports import (
 )
 
 # Lists the present backups of a cluster in the store.
-ReadBackupIndex = Callable[[ObjectStore, StoreSettings, str], BackupIndex]
+ReadBackupIndex = Callable[[ObjectStore, Store, str], BackupIndex]
 
 
-def read_uncached_index(store: ObjectStore, _settings: StoreSettings, cluster: str) -> BackupIndex:
+def read_uncached_index(store: ObjectStore, _settings: Store, cluster: str) -> BackupIndex:
     """Read the whole index without a cache."""
     return load_backup_index(store, cluster)
 

@@ -47,6 +47,7 @@ class ProcessKind(ABC):
     before: str  # the state that the survey saw: an undo restores that state and no more
 
     inventory_key: ClassVar[str]  # the key under which an inventory names such a process
+    stop_words: ClassVar[str]  # they mark the command that stops it, from which an outage is measured
     restart_gap_s: ClassVar[int]  # how long it is away in one restart, rounded up from docs/performance.md
     is_run_by_kubelet: ClassVar[bool]  # then the kubelet starts it again, and no unit says who it runs as
     runs_from_image: ClassVar[bool]  # then its program is no file of the node, and an upgrade changes the image

@@ -56,6 +56,7 @@ class StaticPod(ProcessKind):
     before: str = "active"
 
     inventory_key = "manifest"
+    stop_words = "crictl stop "
     restart_gap_s = 35
     is_run_by_kubelet = True
     runs_from_image = True

@@ -118,4 +118,4 @@ class NodeServices:
 
 def is_stop_command(act: str) -> bool:
     """Whether a command in a receipt stops processes."""
-    return "systemctl stop " in act or "crictl stop " in act
+    return any(kind.stop_words in act for kind in PROCESS_KINDS)

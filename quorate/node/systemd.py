@@ -54,6 +54,7 @@ class SystemdUnit(ProcessKind):
     before: str = "active"
 
     inventory_key = "unit"
+    stop_words = "systemctl stop "
     restart_gap_s = 15
     is_run_by_kubelet = False
     runs_from_image = False

@@ -18,11 +18,7 @@ from quorate.node.etcd_servers_flag import find_listed_urls
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
-from quorate.node.supervised_processes import (
-    SupervisedProcess,
-    get_etcd_process,
-    get_process_kind,
-)
+from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process, get_process_kind
 from quorate.node.temporary_etcd import TemporaryEtcd
 from quorate.remote.command import build_node
 

@@ -13,9 +13,7 @@ from quorate.inventory.machines import Member
 from quorate.node.certificates import normalize_address
 from quorate.node.leaf_files import PEER, SERVER, list_leaf_places
 from quorate.node.speed_test import RoundTrips
-from quorate.node.supervised_processes import (
-    get_etcd_process,
-)
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.restore.environment_gates import check_unknown_clients
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, check_api_servers_listed, get_host
 from quorate.rolling.rolling_gates import (

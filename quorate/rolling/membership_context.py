@@ -25,9 +25,7 @@ from quorate.node.probe import UnitState
 from quorate.node.process_setup import NamedFile, ProcessSetup, build_process_setup
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.speed_test import RoundTrips
-from quorate.node.supervised_processes import (
-    get_etcd_process,
-)
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.ports import KubeNode
 from quorate.restore.replace_gates import ReplaceContext
 from quorate.rolling.api_servers import LOOPBACK_HOSTS, ApiProcess, find_owners, get_host, list_api_processes

@@ -22,9 +22,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.freeze_note import format_freeze_note, parse_freeze_note
 from quorate.node.probe import NodeState
 from quorate.node.process_kind import FROZEN_STATE
-from quorate.node.supervised_processes import (
-    get_etcd_process,
-)
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.restore.environment_gates import check_crictl
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
 from quorate.runbooks.longer_look import list_ways_after_timeouts

@@ -22,10 +22,7 @@ from quorate.node.block_removed import BlockedAddresses, has_block_rule, list_bl
 from quorate.node.member_join import JoiningEtcd
 from quorate.node.restore_tool import IMAGE_ETCD, get_etcd_image
 from quorate.node.static_pod import STOPPED_STATES
-from quorate.node.supervised_processes import (
-    SupervisedProcess,
-    get_etcd_process,
-)
+from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process
 from quorate.remote.command import format_root_shell
 from quorate.restore.node_plans import build_node_plan
 from quorate.restore.replace_gates import (

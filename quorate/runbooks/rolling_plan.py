@@ -14,10 +14,7 @@ from quorate.node.client_firewall import ClientFirewall
 from quorate.node.kubeadm_settings import API_PORT
 from quorate.node.kubelet_pods import NODE_GRACE_S
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
-from quorate.node.supervised_processes import (
-    SupervisedProcess,
-    get_process,
-)
+from quorate.node.supervised_processes import SupervisedProcess, get_process
 from quorate.node.systemd import SystemdUnit
 from quorate.remote.command import build_node
 from quorate.restore.node_plans import build_component, build_node_plan

@@ -22,9 +22,7 @@ from quorate.node.etcd_release import EtcdRelease, skips_v2_check
 from quorate.node.flag_edit import SettingsEdit
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.node.stranded_settings import Fate
-from quorate.node.supervised_processes import (
-    get_etcd_process,
-)
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.node.temporary_etcd import find_etcd_program
 from quorate.rolling.etcd_pin import UNPIN_COMMAND, describe_pin
 from quorate.rolling.rolling_gates import list_gate_ids, list_gates
