@@ -1,5 +1,6 @@
 """Edit the inventory on this machine after an operation has changed the members."""
 
+import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
@@ -7,6 +8,7 @@ from quorate.engine.runbook import RunbookResult
 from quorate.errors import QuorateError
 from quorate.runbooks import get_result_runbook
 from worker.service.settings import read_settings
+from worker.service.threads import start_thread
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult
@@ -16,7 +18,9 @@ if TYPE_CHECKING:
 ADDING_RUNBOOKS = ("scale", "migrate", "replace-member", "restore")
 
 
-def complete_member_change(result: RunbookResult, settings: "Settings", plan: "Plan | None" = None) -> RunbookResult:
+async def complete_member_change(
+    result: RunbookResult, settings: "Settings", plan: "Plan | None" = None
+) -> RunbookResult:
     """Delete removed members from the inventory, and add that to the findings. The daemon follows the edit by itself.
 
     Only the caller that has started the operation has its `plan`. For all others it is read from the record.
@@ -25,20 +29,27 @@ def complete_member_change(result: RunbookResult, settings: "Settings", plan: "P
     if not runbook.changes_members or result.outcome != runbook.success:
         return result
     change = cast("OperationResult", result)
-    settings = read_settings(settings.path)  # a person may have edited the file during the operation
-    if plan is None and not is_outdated(change, settings):
-        plan = find_recorded_plan(settings, change.operation)
-    return replace(change, findings=(*change.findings, *delete_removed_members(plan, settings))) if plan else result
+    # During the operation, a person may have edited the file or pointed its symbolic link to another one.
+    current = await start_thread(lambda: read_settings(settings.source or settings.path))
+    plan = plan or await start_thread(lambda: find_recorded_plan(current, change))
+    if plan is None:
+        return result
+    # Ctrl-C ends the wait for a store above at once, but it lets this edit finish.
+    findings = await asyncio.to_thread(delete_removed_members, plan, current)
+    return replace(change, findings=(*change.findings, *findings))
 
 
-def find_recorded_plan(settings: "Settings", operation: str) -> "Plan | None":
+def find_recorded_plan(settings: "Settings", result: "OperationResult") -> "Plan | None":
+    """Return the plan of the operation; None if no record has it, or if it may no longer be true."""
+    if is_outdated(result, settings):
+        return None
     # `watch` imports this module, and only the end of a member change needs the adapters.
     from worker.runtime.wiring import CLI_CHAIN, Wiring
     from worker.service.record_lookup import find_record
     from worker.state.operation_record import read_plan
 
     try:
-        return read_plan(find_record(Wiring(settings, chain=CLI_CHAIN), operation))
+        return read_plan(find_record(Wiring(settings, chain=CLI_CHAIN), result.operation))
     except QuorateError:
         return None  # `quorate inspect` reports members that only the inventory has
 

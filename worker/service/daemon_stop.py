@@ -13,6 +13,7 @@ from worker.inventory_file import Settings, find_inventory_path, salvage_setting
 from worker.runtime import daemon_status, temporal_server
 from worker.service.server_query import query_server
 from worker.service.settings import open_settings
+from worker.service.threads import start_thread
 from worker.state.state_directory import enter_state_directory
 
 STOP_S = 60.0  # three times the time that the daemon gives its steps
@@ -45,7 +46,7 @@ async def stop_daemon(settings: Settings, warn: Callable[[str], None]) -> daemon
     was_running = daemon_status.is_daemon_running(settings)
     if was_running:
         await end_daemon_process(settings, warn)
-    await asyncio.to_thread(clean_up_daemon, settings)
+    await start_thread(lambda: clean_up_daemon(settings))
     return daemon_status.read_daemon_state(settings, "is down" if was_running else "was not running")
 
 

@@ -67,7 +67,7 @@ async def run_planned_operation(settings: Settings, planned: PlannedRequest, wai
     """
     request = approve_shown_plan(planned.request, planned.plan, planned.timeout_s)
     result = await run_operation(settings, planned.plan.chosen.runbook, request, waiting)
-    return await asyncio.to_thread(complete_member_change, result, settings, planned.plan)
+    return await complete_member_change(result, settings, planned.plan)
 
 
 def survey_kept_data(wiring: Wiring, request: OperationRequest[TidyOptions]) -> "TidySurvey":
@@ -83,10 +83,10 @@ def find_adoptable_operation(wiring: Wiring, cluster: str) -> AdoptedOperation:
 
 
 async def adopt_operation(
-    settings: Settings, cluster: str, adopted: AdoptedOperation, who: str, waiting: Waiting
+    settings: Settings, cluster: str, adopted: AdoptedOperation, actor: str, waiting: Waiting
 ) -> RunbookResult:
     """Give the operation to the daemon, which holds it where it has stopped, and wait for that."""
-    request = build_adoption_request(settings, cluster, adopted, who)
+    request = build_adoption_request(settings, cluster, adopted, actor)
     return await run_operation(settings, adopted.plan.chosen.runbook, request, waiting)
 
 

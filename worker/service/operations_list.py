@@ -109,7 +109,7 @@ async def read_final_result(settings: "Settings", operation: str) -> "RunbookRes
         return None
     if any(each.operation == operation for each in await list_open_operations(settings) or ()):
         return None
-    return await asyncio.to_thread(complete_member_change, read_recorded_result(record.outcome), settings)
+    return await complete_member_change(read_recorded_result(record.outcome), settings)
 
 
 def read_time_span(record: OperationRecord) -> tuple[float, float, str | None]:

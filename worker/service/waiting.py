@@ -41,7 +41,7 @@ async def follow_operation(settings: "Settings", operation: str, waiting: Waitin
     """Wait for the result of an operation that was started before. Members that it removed leave the inventory."""
     async with open_operations(settings, waiting.warn) as client:
         result = await wait_for_result(client, await client.find_run(operation), waiting)
-    return await asyncio.to_thread(complete_member_change, result, settings)
+    return await complete_member_change(result, settings)
 
 
 async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiting: Waiting) -> "RunbookResult":
