@@ -30,9 +30,9 @@ from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.signing import SIGNING_KEY
 from worker.__main__ import run_command_line
-from worker.cli.plan import REPLACEMENT_FIELDS, RESTORE_FIELDS
 from worker.runtime.operations_client import OperationRun
 from worker.service.inputs import make_operation_id
+from worker.service.json.plans import REPLACEMENT_FIELDS, RESTORE_FIELDS
 from worker.service.json.schedules import HISTORY_FIELDS, RUN_FIELDS, SWITCH_FIELDS
 from worker.service.overview import choose_shown_operations
 

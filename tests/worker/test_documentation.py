@@ -18,11 +18,10 @@ from tests.support.interface import promised_answers
 from tests.support.released import SAMPLES, sample
 from tests.support.repository import ROOT
 from worker.cli import (
-    plan,
     preflight,
 )
 from worker.service.exit_codes import FINDINGS
-from worker.service.json import backups, defrag, drills, keys, reports, schedules
+from worker.service.json import backups, defrag, drills, keys, plans, reports, schedules
 from worker.service.kit_wheels import list_pages
 from worker.service.page_index import read_page_index
 
@@ -178,8 +177,8 @@ class TestCommands:
             *((each.name, each.json_fields) for each in list_runbooks() if each.serves),
             ("rotate-certificates", get_runbook("rotate-certificates").json_fields),
             ("preflight", preflight.FIELDS),
-            ("plan replace-member", plan.REPLACEMENT_FIELDS),
-            ("plan restore", plan.RESTORE_FIELDS),
+            ("plan replace-member", plans.REPLACEMENT_FIELDS),
+            ("plan restore", plans.RESTORE_FIELDS),
             ("defrag", defrag.DEFRAG_FIELDS),
             ("snapshots prune", get_runbook("prune").json_fields),
             ("snapshots verify", (*get_runbook("verify").json_fields, *backups.VERIFY_FIELDS)),

@@ -18,6 +18,7 @@ from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 from worker.service.json.defrag import DEFRAG_FIELDS, defrag_plan_json
+from worker.service.json.values import success_json
 
 
 def defrag(
@@ -57,7 +58,7 @@ def defrag(
             wiring, plan, fields=fields, report=print_text if output is OutputForm.TABLE else lambda _: None
         )
     if output is OutputForm.JSON:
-        print_json({**fields, "error": None})
+        print_json(success_json(fields))
     else:
         print_text(render_defrag_result(result, cli.style.paint))
     return FINDINGS if result.findings else 0

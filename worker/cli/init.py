@@ -18,7 +18,7 @@ from worker.service.inputs import get_actor, make_operation_id
 from worker.service.setup.dialog import REPEAT
 
 AGENT_IDENTITY = "agent"
-PARAMETER_BY_WORD = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "where"}
+PARAMETER_BY_WORD = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "address"}
 
 MemberAddress = Annotated[
     str, typer.Argument(metavar="[USER@]HOST", help="Name any member of the cluster, as you would type it for ssh.")
@@ -182,7 +182,7 @@ EtcdUnitOption = Annotated[
 
 def init(
     ctx: typer.Context,
-    where: MemberAddress,
+    address: MemberAddress,
     *,
     store: StoreOption = "",
     cluster: ClusterNameOption = "",
@@ -227,7 +227,7 @@ def init(
     if not 0 < port < 65536:
         raise BadInput(f"--port {port} is not a port: expected 1 to 65535")
     ssh = SshFlags(
-        destination=where,
+        destination=address,
         port=port if is_given(ctx, "port") else 0,
         jump=jump,
         identity=build_identity_reference(identity),

@@ -11,6 +11,7 @@ from worker.cli.common.output import OutputForm, print_json, print_text, print_w
 from worker.cli.views.keys import render_key_list, render_new_key
 from worker.service.exit_codes import FINDINGS
 from worker.service.json.keys import LS_FIELDS, ROTATE_FIELDS, TEST_FIELDS, key_list_json, new_key_json
+from worker.service.json.values import success_json
 
 app = typer.Typer(help="Manage the keys that decrypt backups.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -66,7 +67,7 @@ def try_identity(
             cli.build_wiring(), cluster, identity, store=store, fields=fields, warn=print_warning
         )
     if output is OutputForm.JSON:
-        print_json({**fields, "error": None})
+        print_json(success_json(fields))
     else:
         print_text(f"{identity} decrypts {newest.id}: {newest.size_bytes} bytes, sha256 {newest.sha256}")
     return 0

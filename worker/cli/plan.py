@@ -28,19 +28,6 @@ if TYPE_CHECKING:
     from quorate.advice import Advice
     from quorate.engine.plan import Plan
 
-RESTORE_FIELDS = ("cluster", "snapshot", "digest", "refusals", "overrides", "steps", "losses")
-REPLACEMENT_FIELDS = (
-    "cluster",
-    "member",
-    "digest",
-    "refusals",
-    "overrides",
-    "steps",
-    "losses",
-    "quorum",
-    "afterwards",
-)
-
 PlanOnlyOption = Annotated[
     bool, typer.Option("--dry-run", help="This option has no effect, because this command never changes anything.")
 ]
@@ -79,7 +66,7 @@ def restore(
     refuses.
     """
     from quorate.engine.options import RestoreOptions
-    from worker.service.json.plans import plan_json
+    from worker.service.json.plans import RESTORE_FIELDS, plan_json
     from worker.service.operations import make_plan
     from worker.service.plans import list_source_options, use_other_store
     from worker.service.requests import build_request
@@ -117,7 +104,7 @@ def replace_member(
     code is 4 if a gate refuses.
     """
     from quorate.engine.options import ReplacementOptions
-    from worker.service.json.plans import replacement_plan_json
+    from worker.service.json.plans import REPLACEMENT_FIELDS, replacement_plan_json
     from worker.service.operations import make_plan
     from worker.service.requests import build_request
 

@@ -13,6 +13,7 @@ from worker.cli.common.output import OutputForm, get_colours, print_json, print_
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.preflight import FIELDS, preflight_plan_json
+from worker.service.json.values import success_json
 
 MembersArgument = Annotated[
     list[str] | None,
@@ -81,7 +82,7 @@ def preflight(
             return end_dry_run(cli, output, {**fields, "cluster": cluster}, preflight_plan_json(plan))
         figures = run_preflight(wiring, plan, fields, actor=get_actor(actor_option), reason=reason)
     if output is OutputForm.JSON:
-        print_json({**fields, "error": None})
+        print_json(success_json(fields))
     else:
         print_text(render_figures(figures, get_colours()))
     return FINDINGS if fields["findings"] else 0

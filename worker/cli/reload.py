@@ -7,6 +7,7 @@ from worker.cli.common.options import ActorOption, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
+from worker.service.json.values import success_json
 
 
 def reload(ctx: typer.Context, *, actor_option: ActorOption = "", output: OutputOption = OutputForm.TABLE) -> int:
@@ -25,7 +26,7 @@ def reload(ctx: typer.Context, *, actor_option: ActorOption = "", output: Output
         fields.update(reload_json(status))
         check_reload_succeeded(status)
     if output is OutputForm.JSON:
-        print_json({**fields, "error": None})
+        print_json(success_json(fields))
     else:
         print_text(render_reload(status))
     return FINDINGS if status.problem else 0

@@ -15,6 +15,7 @@ from worker.cli.views.backups import REMOVING_NOTICE
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 from worker.service.json.backups import EXTRACT_FIELDS
+from worker.service.json.values import success_json
 
 NamespaceOption = Annotated[
     str, typer.Option("--namespace", "-n", metavar="NAME", help="Extract the objects of this namespace.")
@@ -78,7 +79,7 @@ def extract(
                 wiring, extraction, progress, fields=fields, advise_other_backup=partial(advise_same_command, cli)
             )
     if output is OutputForm.JSON:
-        print_json({**fields, "error": None})
+        print_json(success_json(fields))
     else:
         print_text(render_extract_result(result))
     return FINDINGS if result.findings else 0

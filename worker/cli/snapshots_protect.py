@@ -9,6 +9,7 @@ from worker.cli.common.options import ActorOption, OutputOption, SnapshotId, Sto
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.service.inputs import get_actor
 from worker.service.json.backups import PROTECT_FIELDS
+from worker.service.json.values import success_json
 
 ProtectReasonOption = Annotated[
     str,
@@ -63,7 +64,7 @@ def mark_snapshot(
         change = ProtectionChange(snapshot=snapshot, store=store, protects=protects, actor=actor, reason=reason)
         change_protection(cli.build_wiring(), change, fields=fields, warn=print_warning)
     if output is OutputForm.JSON:
-        print_json({**fields, "error": None})
+        print_json(success_json(fields))
     else:
         state = "protected: retention does not remove it" if fields["protected"] else "no longer protected"
         print_text(f"{fields['snapshot']} is {state}")

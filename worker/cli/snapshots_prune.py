@@ -14,6 +14,7 @@ from worker.cli.views.backups import render_prune_preview
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.backups import prune_preview_json
+from worker.service.json.values import success_json
 from worker.service.requester import check_confirmed_name
 
 
@@ -49,7 +50,7 @@ def prune(
             print_text(render_prune_preview(preview))
         if not confirm:
             if output is OutputForm.JSON:
-                print_json({**fields, "findings": list(preview.findings), "error": None})
+                print_json(success_json(fields, findings=list(preview.findings)))
             elif preview.has_removals:
                 advice = cli.rebuild_command("--confirm", cluster, without=("confirm", "dry_run", "output"))
                 print_text(f"\nnext: {cli.format_advice(advice)}")

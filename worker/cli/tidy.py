@@ -14,6 +14,7 @@ from worker.cli.common.operation_options import OVERRIDE_PARAMETERS, SharedOptio
 from worker.cli.common.options import ClusterName
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.inputs import parse_duration_option
+from worker.service.json.values import success_json
 from worker.service.requester import check_confirmed_name
 
 RUNBOOK = "tidy"
@@ -45,7 +46,7 @@ def tidy(
     from worker.service.requests import build_request
 
     cli, output = get_cli_context(ctx), shared.output
-    fields = {**get_runbook(RUNBOOK).build_empty_result(), "kept": [], "frees_bytes": None, "unseen": {}}
+    fields = get_runbook(RUNBOOK).build_empty_result() | kept_data_json(None)
     with json_errors(cli, output, fields, after_refusal=advise("page", RUNBOOK)):
         check_confirmed_name(cluster, shared.confirm)
         wiring = cli.build_wiring(begins_operation=bool(shared.confirm) and not shared.dry_run)
@@ -62,7 +63,7 @@ def tidy(
             return end_dry_run(cli, output, fields, plan_json(plan, cli.format_advice), advice=removal)
         if not shared.confirm or plan is None:
             if output is OutputForm.JSON:
-                print_json({**fields, "error": None})
+                print_json(success_json(fields))
             elif plan:
                 print_text(f"\nnext: {cli.format_advice(removal)}")
             return 0

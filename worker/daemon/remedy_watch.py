@@ -27,7 +27,6 @@ from quorate.diagnosis.remedy_guards import (
 )
 from quorate.diagnosis.remedy_wait import RemedyWait
 from quorate.engine.operation import OperationRequest
-from quorate.engine.plan import Gate
 from quorate.engine.runbook import Lock
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, build_etcd_target
@@ -41,6 +40,7 @@ from quorate.rolling.rolling_gates import list_gates
 from quorate.runbooks import get_runbook
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import OPERATION_TIMEOUTS, Wiring
+from worker.service.plans import describe_gates
 from worker.service.requests import approve_shown_plan, build_remedy_request
 from worker.service.schedule_status import survey_schedules
 from worker.state.remedy_waits import write_remedy_waits
@@ -58,10 +58,6 @@ class LoopRunner(Protocol):
     """Runs a call in the daemon's event loop, and returns its result to the calling thread."""
 
     def __call__(self, call: Coroutine[Any, Any, T], /) -> T: ...
-
-
-def describe_gates(gates: Iterable[Gate]) -> str:
-    return "; ".join(f"{gate.id}: {gate.evidence}" for gate in gates)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """The Temporal client of all commands: start, find, follow and steer operations.
 
-Modules that only following needs are imported address, so that they do not delay the start of an operation.
+Modules that only following needs are imported late, so that they do not delay the start of an operation.
 """
 
 import asyncio

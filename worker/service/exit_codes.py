@@ -1,8 +1,7 @@
 """Exit codes of results. An error carries its own code (quorate/errors.py); docs/exit-codes.md lists all of them."""
 
-from quorate.errors import NotApproved, Refusal, Unreachable
+from quorate.errors import Refusal, Unreachable
 
 FINDINGS = 3  # the work is done, and something needs attention
 REFUSED_EXIT = Refusal.exit_code
-NOT_APPROVED = NotApproved.exit_code
 UNREACHABLE = Unreachable.exit_code

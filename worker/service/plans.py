@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.advice import PROGRAM, Advice, AdviceFormat, advise
 from quorate.cluster.late_answers import advise_longer_look
-from quorate.engine.plan import Plan, RecoveryOption
+from quorate.engine.plan import Gate, Plan, RecoveryOption
 from quorate.engine.step_input import NodeStepInput
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 
@@ -94,6 +94,10 @@ ADVISERS = {
     "thaw": advise_inspection,
     "lay": advise_inspection,
 }
+
+
+def describe_gates(gates: Iterable[Gate]) -> str:
+    return "; ".join(f"{gate.id}: {gate.evidence}" for gate in gates)
 
 
 def has_only_overridable_gates(plan: Plan) -> bool:

@@ -14,6 +14,7 @@ from quorate.rolling.speed_limits import SpeedFigure
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
 from worker.service.json.preflight import MEASURED, measurement_json
+from worker.service.plans import describe_gates
 from worker.service.record_lookup import record_outcome
 from worker.service.requester import check_gates
 
@@ -44,7 +45,7 @@ def plan_preflight(
     survey = wiring.surveyor.survey(cluster, settings, wiring.settings.get_store(cluster))
     plan = PreflightPlan(cluster, settings, survey, tuple(each.name for each in machines), duration_s, load)
     if refusals := split_gates(list_gates(PREFLIGHT_GATES, plan), overrides)[0]:
-        message = "; ".join(f"{gate.id}: {gate.evidence}" for gate in refusals)
+        message = describe_gates(refusals)
         raise Refusal(message, next=advise("page", refusals[0].id))
     return plan
 

@@ -88,7 +88,9 @@ def build_remedy_request(settings: Settings, cluster: str, remedy: Remedy) -> Op
     return replace(request, backup=build_backup_request(settings.inventory, cluster, "", request.actor))
 
 
-def build_adoption_request(settings: Settings, cluster: str, adopted: AdoptedOperation, who: str) -> OperationRequest:
+def build_adoption_request(
+    settings: Settings, cluster: str, adopted: AdoptedOperation, actor: str
+) -> OperationRequest:
     """Build the request that continues an operation with the plan that the nodes have kept."""
     plan = adopted.plan
     request = build_operation_request(
@@ -96,7 +98,7 @@ def build_adoption_request(settings: Settings, cluster: str, adopted: AdoptedOpe
         cluster,
         build_options(plan.chosen.runbook, snapshot=plan.snapshot.id),
         operation=plan.operation,
-        actor=get_actor(who),
+        actor=get_actor(actor),
         takes_backup=True,  # the plan may have yet to take one
     )
     return replace(request, store=plan.chosen.store, adopted=adopted)

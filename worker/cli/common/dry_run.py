@@ -8,8 +8,7 @@ import typer
 from quorate.advice import NO_ADVICE, Advice
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import OutputForm, print_json, print_text
-
-PLANNED = "planned"
+from worker.service.json.values import dry_run_json
 
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show the plan and stop. Nothing is changed, and no question is asked.")
@@ -27,7 +26,7 @@ def end_dry_run(
     """End a dry run whose plan no gate refuses. For people, the command has printed the plan already."""
     next_line = cli.format_advice(advice or advise_real_command(cli))
     if output is OutputForm.JSON:
-        print_json({**fields, "outcome": PLANNED, "plan": plan, "next": next_line, "error": None})
+        print_json(dry_run_json(fields, plan, next_line))
     else:
         print_text(f"\nThis was a dry run: nothing was changed.\nnext: {next_line}")
     return 0

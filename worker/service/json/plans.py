@@ -5,10 +5,23 @@ from typing import TYPE_CHECKING, Any
 from quorate.advice import AdviceFormat
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Gate, Plan
-from worker.service.plans import NextCommand, get_replaced_member, list_step_hosts, sum_freed_bytes
+from worker.service.plans import NextCommand, describe_gates, get_replaced_member, list_step_hosts, sum_freed_bytes
 
 if TYPE_CHECKING:
     from activities.cluster.plan_activities import TidySurvey
+
+RESTORE_FIELDS = ("cluster", "snapshot", "digest", "refusals", "overrides", "steps", "losses")
+REPLACEMENT_FIELDS = (
+    "cluster",
+    "member",
+    "digest",
+    "refusals",
+    "overrides",
+    "steps",
+    "losses",
+    "quorum",
+    "afterwards",
+)
 
 
 def plan_json(plan: Plan, format_advice: AdviceFormat) -> dict[str, Any]:
@@ -87,7 +100,7 @@ def planned_result_json(plan: Plan) -> dict[str, Any]:
 
 def refusal_json(plan: Plan, next_command: NextCommand, format_advice: AdviceFormat) -> dict[str, Any]:
     """Return the fields of a result whose plan the gates refuse."""
-    message = "; ".join(f"{gate.id}: {gate.evidence}" for gate in plan.refusals)
+    message = describe_gates(plan.refusals)
     return {
         "outcome": "refused",
         "refusals": [gate_json(gate) for gate in plan.refusals],
@@ -95,7 +108,10 @@ def refusal_json(plan: Plan, next_command: NextCommand, format_advice: AdviceFor
     }
 
 
-def kept_data_json(survey: "TidySurvey") -> dict[str, Any]:
+def kept_data_json(survey: "TidySurvey | None") -> dict[str, Any]:
+    """The fields are empty until the nodes have been surveyed."""
+    if survey is None:
+        return {"kept": [], "frees_bytes": None, "unseen": {}}
     return {
         "kept": [
             {

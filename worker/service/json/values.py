@@ -1,4 +1,4 @@
-"""The parts that all JSON outputs share: plain values, and the `error` object."""
+"""The parts that all JSON outputs share: plain values, the `error` object, and the end of a dry run."""
 
 from typing import Any
 
@@ -16,3 +16,13 @@ def to_json_value(value: object) -> Any:
 def error_json(error: QuorateError, format_advice: AdviceFormat) -> dict[str, str]:
     """Build the `error` object of the JSON output."""
     return {"kind": error.kind, "message": str(error), "next": format_advice(error.advice)}
+
+
+def success_json(fields: dict[str, Any], **more_fields: object) -> dict[str, Any]:
+    """Complete the fields of a command that has ended without an error."""
+    return {**fields, **more_fields, "error": None}
+
+
+def dry_run_json(fields: dict[str, Any], plan: dict[str, Any], next_line: str) -> dict[str, Any]:
+    """Complete the fields of a dry run whose plan no gate refuses."""
+    return success_json(fields, outcome="planned", plan=plan, next=next_line)
