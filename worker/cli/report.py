@@ -96,10 +96,10 @@ def make_report(
     was.
     """
     from worker.cli.views.report import render_written_report
-    from worker.service.reports import build_sealed_report, require_new_file, write_report_file
+    from worker.service.reports import build_sealed_report, require_new_report_file, write_report_file
 
     if to:
-        require_new_file(to)
+        require_new_report_file(to)
     report, text = build_sealed_report(get_cli_context(ctx).build_wiring(), operation, form, get_actor(actor_option))
     if to:
         write_report_file(to, text)

@@ -1,12 +1,12 @@
 """Read the audit trail of an operation, and verify that it is complete."""
 
-import json
 from dataclasses import dataclass
 from typing import Any
 
 from quorate.advice import advise
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.errors import BadInput, Corrupt
+from quorate.report.audit_acts import read_audit_records
 from worker.runtime.wiring import Wiring
 from worker.service.record_lookup import add_stored_chains, find_record
 from worker.state.operation_record import OperationRecord
@@ -56,13 +56,5 @@ def verify_trail(wiring: Wiring, operation: str) -> TrailVerification:
 
 def parse_audit_records(record: OperationRecord) -> list[dict[str, Any]]:
     """Parse the records that are readable, and sort them by time. `verify_trail` reports the others."""
-    entries = []
-    for chain, lines in record.chains.items():
-        for line in lines:
-            try:
-                data = json.loads(line)
-            except ValueError:
-                continue
-            if isinstance(data, dict):
-                entries.append({"time": "", "seq": 0, **data, "chain": chain})
+    entries = ({"time": "", "seq": 0, **data, "chain": chain} for chain, data in read_audit_records(record.chains))
     return sorted(entries, key=lambda each: (each["time"], each["chain"], each["seq"]))

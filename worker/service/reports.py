@@ -40,7 +40,7 @@ def build_sealed_report(wiring: Wiring, operation: str, form: str, actor: str) -
     return report, seal_report(report, form, wiring.signing_key)
 
 
-def require_new_file(file: Path) -> None:
+def require_new_report_file(file: Path) -> None:
     if file.exists():
         raise BadInput(f"{file} already exists; a report is written to a new file")
 

@@ -72,7 +72,7 @@ class LeftOutRecords:
         if cached and cached.is_final:
             return cached
         directory = self.root / name
-        outcome = read_last_outcome(directory)
+        outcome = read_outcome_name(directory)
         approved_plan = read_json_object(directory / "plan.json").get("chosen") or {}
         return MembershipRecord(
             str(approved_plan.get("cluster", "")),
@@ -99,7 +99,7 @@ def read_membership_change(
     )
 
 
-def read_last_outcome(directory: Path) -> str:
+def read_outcome_name(directory: Path) -> str:
     """Return the last outcome: an adopted operation has several. Empty while it runs."""
     last_path = max(directory.glob("outcome*.json"), key=lambda path: parse_turn(path.name), default=None)
     return str(read_json_object(last_path).get("outcome", "")) if last_path else ""

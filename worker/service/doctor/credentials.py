@@ -62,13 +62,12 @@ def check_certificate_file(wiring: Wiring, subject: str, reference: str) -> Doct
     try:
         return check_certificate_expiry(subject, reference, wiring.secrets.resolve(reference))
     except QuorateError as error:
-        return DoctorCheck(
-            "certificate",
-            subject,
-            ok=False,
-            evidence=str(error),
-            advice=advise_editing_inventory(f"store a certificate at {reference}"),
-        )
+        return report_unreadable_certificate(subject, reference, error)
+
+
+def report_unreadable_certificate(subject: str, reference: str, error: QuorateError) -> DoctorCheck:
+    advice = advise_editing_inventory(f"store a certificate at {reference}")
+    return DoctorCheck("certificate", subject, ok=False, evidence=str(error), advice=advice)
 
 
 def check_kubeconfig(wiring: Wiring, subject: str, reference: str) -> DoctorCheck:
@@ -124,13 +123,7 @@ def check_ssh_certificate(wiring: Wiring, subject: str, reference: str) -> Docto
     try:
         certificate = load_ssh_public_identity(wiring.secrets.resolve(reference).strip())
     except QuorateError as error:
-        return DoctorCheck(
-            "certificate",
-            subject,
-            ok=False,
-            evidence=str(error),
-            advice=advise_editing_inventory(f"store a certificate at {reference}"),
-        )
+        return report_unreadable_certificate(subject, reference, error)
     except ValueError:
         certificate = None
     if not isinstance(certificate, SSHCertificate):

@@ -40,7 +40,6 @@ def cluster_json(health: ClusterHealth, server: ServerState, format_advice: Advi
 
 
 def quorum_json(health: ClusterHealth) -> dict[str, Any]:
-
     survey = health.survey
     return {
         "state": get_quorum_state(health.context),
