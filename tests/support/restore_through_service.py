@@ -26,6 +26,7 @@ from worker.service.json.plans import plan_json
 from worker.service.operations import plan_operation, run_planned_operation
 from worker.service.requester import Requester
 from worker.service.requests import build_request
+from worker.service.server_query import open_operations
 from worker.service.steering import control_operation
 from worker.service.waiting import Waiting, follow_operation
 
@@ -76,6 +77,13 @@ async def restore_with_hold(fakes: OperationsOnFakes, wiring: Wiring) -> dict[st
     return report
 
 
+async def wait_for_poller(settings: Settings) -> None:
+    """Wait until the server knows the worker. Before that, an operation is refused for lack of a daemon."""
+    async with asyncio.timeout(60), open_operations(settings) as client:
+        while not await client.list_pollers(client.names):  # noqa: ASYNC110 - only the server knows
+            await asyncio.sleep(0.05)
+
+
 async def main(temporal_binary: str, directory: str) -> None:
     server = await WorkflowEnvironment.start_local(
         dev_server_existing_path=temporal_binary, data_converter=pydantic_data_converter
@@ -84,6 +92,7 @@ async def main(temporal_binary: str, directory: str) -> None:
         fakes = OperationsOnFakes(server.client, Path(directory))
         wiring, data_before = build_wiring(fakes, server.client.service_client.config.target_host), fakes.live
         async with fakes.worker():
+            await wait_for_poller(wiring.settings)
             report = await restore_with_hold(fakes, wiring)
     restored_nodes = [name for name, data in fakes.live.items() if data != data_before[name]]
     sys.stdout.write(json.dumps({**report, "restored_nodes": restored_nodes, "modules": sorted(sys.modules)}))

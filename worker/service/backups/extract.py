@@ -64,9 +64,11 @@ def prepare_sandbox_session(
 ) -> ProveRequest:
     """Find the snapshot, and prepare a session in which the sandbox serves it. `kind` begins the operation's id."""
     cluster = snapshot.partition("/")[0]
-    request = build_extract_request(wiring.settings.inventory, cluster, make_operation_id(kind), actor)
-    store_settings = wiring.settings.get_store(cluster, store)
-    return replace(request, store=store_settings, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id)
+    settings, operation = wiring.settings, make_operation_id(kind)
+    request = build_extract_request(
+        settings.inventory, cluster, operation, actor, store=settings.get_store(cluster, store)
+    )
+    return replace(request, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id)
 
 
 def prepare_extraction(

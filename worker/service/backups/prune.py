@@ -35,8 +35,10 @@ class PrunePreview:
 def preview_prune(wiring: Wiring, cluster: str, actor: str, *, store: str = "") -> PrunePreview:
     """Read the store, and decide as a run does that a person confirms. Nothing is removed."""
     store_settings = wiring.settings.get_store(cluster, store)
-    request = build_prune_request(wiring.settings.inventory, cluster, make_operation_id("prune"), actor)
-    request = replace(request, store=store_settings, shown=())
+    request = build_prune_request(
+        wiring.settings.inventory, cluster, make_operation_id("prune"), actor, store=store_settings
+    )
+    request = replace(request, shown=())
     decisions, strays, hidden_keys = wiring.prune_activities.look(wiring.stores.at(store_settings), request)
     findings = (*list_retention_findings(decisions), *describe_hidden_objects(hidden_keys))
     removable_ids = tuple(each.manifest.id for each in decisions if not each.stays)

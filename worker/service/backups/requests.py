@@ -47,8 +47,10 @@ def prepare_verification(
     from quorate.runbooks.verify import build_verify_request
 
     store_settings = settings.get_store(cluster, store)
-    request = build_verify_request(settings.inventory, cluster, make_operation_id("verify"), actor)
-    return replace(request, store=store_settings, verify_within_s=0.0 if include_recent else request.verify_within_s)
+    request = build_verify_request(
+        settings.inventory, cluster, make_operation_id("verify"), actor, store=store_settings
+    )
+    return replace(request, verify_within_s=0.0) if include_recent else request
 
 
 def prepare_proof(
@@ -62,7 +64,8 @@ def prepare_proof(
     from worker.service.backups.lookup import find_snapshot
 
     settings, (cluster, slash, _) = wiring.settings, snapshot.partition("/")
-    settings.get_cluster(cluster)
-    request = build_prove_request(settings.inventory, cluster, make_operation_id("prove"), actor)
-    snapshot_id = find_snapshot(wiring, snapshot, store, warn=warn).id if slash else ""
-    return replace(request, store=settings.get_store(cluster, store), snapshot=snapshot_id)
+    store_settings = settings.get_store(cluster, store)
+    request = build_prove_request(
+        settings.inventory, cluster, make_operation_id("prove"), actor, store=store_settings
+    )
+    return replace(request, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id if slash else "")
