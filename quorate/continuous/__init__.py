@@ -1,0 +1,1 @@
+"""Continuous backup: the change log of a cluster, its moments, and how a moment becomes a snapshot."""

@@ -1,0 +1,50 @@
+"""The writes of a cluster as the change log holds them, and a moment of that log."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """One put or one deletion of a key, with the fields of etcd's `KeyValue`. A deletion has only its key."""
+
+    key: bytes
+    value: bytes = b""
+    create_revision: int = 0
+    version: int = 0  # 1 for a new key, and one more with each put
+    lease: int = 0
+
+    @property
+    def is_deletion(self) -> bool:
+        return self.version == 0
+
+
+@dataclass(frozen=True, slots=True)
+class Transaction:
+    """All changes of one revision, in etcd's order.
+
+    etcd records no times. The revision was written after `not_before` and before `not_after`, in seconds since 1970
+    by the daemon's clock. The two are close while the follower is up to date, and far apart while it catches up.
+    """
+
+    revision: int
+    changes: tuple[Change, ...]
+    not_before: float
+    not_after: float
+    leases: tuple[tuple[int, int], ...] = ()  # id and granted seconds of each lease that the follower had not seen
+
+
+# Reads the transactions after a backup up to a moment, in order. Each call begins again, so that none is kept.
+TransactionReader = Callable[[], Iterator[Transaction]]
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """A revision that can be restored: a backup, and the changes of one chain after it."""
+
+    backup: str  # the id of the backup that the changes are folded into
+    chain: str
+    revision: int
+    chain_hash: str  # over the changes of the chain up to the revision; merging segments keeps it
+    not_before: float  # as in the transaction of the revision
+    not_after: float
