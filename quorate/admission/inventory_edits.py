@@ -49,7 +49,7 @@ def merge_protections(known: Inventory, new: Inventory) -> Inventory:
 
 
 def list_weakening_edits(old: Inventory, new: Inventory) -> tuple[str, ...]:
-    """Describe every edit that shortens a retention, drops a recipient or lowers approval."""
+    """Describe every edit that shortens a retention or the change log, drops a recipient or lowers approval."""
     of_clusters = tuple(
         f"clusters.{name}.{edit}"
         for name, cluster in new.clusters.items()
@@ -63,6 +63,10 @@ def list_weakening_edits(old: Inventory, new: Inventory) -> tuple[str, ...]:
 def describe_weakened_cluster(old: Cluster, new: Cluster) -> Iterator[str]:
     if is_retention_shorter(old.backup.retention, new.backup.retention):
         yield "backup.retention keeps fewer backups"
+    if old.backup.continuous and not new.backup.continuous:
+        yield "backup.continuous is switched off"
+    if old.backup.continuous and new.backup.continuous and new.backup.continuous.keep < old.backup.continuous.keep:
+        yield "backup.continuous.keep keeps fewer moments"
     if set(old.backup.recipients) - set(new.backup.recipients):
         yield "backup.recipients drops a recipient"
     if is_approval_lower(old.approval, new.approval):

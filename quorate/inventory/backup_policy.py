@@ -1,4 +1,4 @@
-"""The backup policy of a cluster: schedule, encryption, bundle, retention."""
+"""The backup policy of a cluster: schedule, change log, encryption, bundle, retention."""
 
 from collections.abc import Mapping
 from operator import not_
@@ -67,7 +67,7 @@ INTERVAL_S_MAX = 100 * 365 * 86400.0  # well below the longest duration that Tem
 
 
 def expand_switch(value: object) -> object:
-    """Expand `on` to a schedule with defaults and `off` to none; YAML reads both as booleans."""
+    """Expand `on` to a section with its defaults and `off` to none; YAML reads both as booleans."""
     if value is True or value == "on":
         return {}
     return None if value is False or value == "off" else value
@@ -127,6 +127,34 @@ class Bundle(StrictModel):
 
 
 BundleSwitch = Bundle | Literal["on", "off"] | bool | None
+FLUSH_S_MIN, FLUSH_S_MAX = 0.1, 3600.0
+
+
+class Continuous(StrictModel):
+    """The change log: the daemon stores each write within `every`, and each moment can be restored for `keep`.
+
+    While the store is away, up to `spool_mib` of the log wait on the state disk.
+    """
+
+    every: Annotated[Duration, Field(ge=FLUSH_S_MIN, le=FLUSH_S_MAX)] = 1.0
+    keep: Annotated[Period, Field(le=INTERVAL_S_MAX)] = 7 * 86400.0
+    spool_mib: int = Field(default=1024, ge=1)
+
+    @model_validator(mode="before")
+    @classmethod
+    def check_mapping(cls, given: object) -> object:
+        if isinstance(given, str):
+            raise ValueError("expected on, off or {every: 1s, keep: 7d}")  # noqa: TRY004 - pydantic needs ValueError
+        return given
+
+    @model_validator(mode="after")
+    def check_keep(self) -> Self:
+        if self.keep < RETENTION_S_MIN:
+            raise ValueError("expected keep of at least 1h: write it with a unit, such as 7d for days (m is minutes)")
+        return self
+
+
+ContinuousSwitch = Continuous | Literal["on", "off"] | bool | None
 BACKUP_PRESETS: Mapping[str, Mapping[str, object]] = {
     "daily-7": {
         "schedule": {"every": "24h", "jitter": "10m"},
@@ -148,7 +176,8 @@ class Backup(StrictModel):
     compared by the next `verify`; where none was restored in the sandbox for `restore_within`, the newest is then.
     Without a `schedule` nothing is taken by itself; `every` alone says when one is late. A `preset` fills in what is
     left out: `daily-7` is a backup a day, proved again every day, kept for seven. With `first_at_once` the schedule
-    starts its first run immediately if the store has no backup of the cluster.
+    starts its first run immediately if the store has no backup of the cluster. With `continuous` the daemon also
+    stores every write between two backups.
     """
 
     preset: Literal["daily-7"] | None = None
@@ -157,6 +186,9 @@ class Backup(StrictModel):
     every: Period = 3600.0
     schedule: Annotated[Schedule | None, BeforeValidator(expand_switch, json_schema_input_type=ScheduleSwitch)] = None
     first_at_once: bool = Field(default=False, exclude_if=not_)  # older versions refuse a payload that has it
+    continuous: Annotated[
+        Continuous | None, BeforeValidator(expand_switch, json_schema_input_type=ContinuousSwitch)
+    ] = Field(default=None, exclude_if=not_)
     shrink_percent: int = Field(default=50, ge=0, le=100)
     when_sick: Literal["refuse", "degraded"] = "refuse"
     compare_mib: int = Field(default=1024, ge=0)

@@ -1,0 +1,51 @@
+"""What the daemon publishes about the follower of each cluster, for commands, metrics and alerts."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+STALE_S = 30.0  # the daemon publishes every few seconds, so an older state is that of a daemon that has ended
+
+GapCause = Literal["compacted", "missing-revision", "other-cluster", "lower-revision", "other-content"]
+
+
+@dataclass(frozen=True, slots=True)
+class ChainEnd:
+    """The end of a chain. The moments after `revision` and before the next full backup cannot be restored."""
+
+    chain: str
+    revision: int  # the last one that the chain has
+    cause: GapCause
+    reason: str  # a sentence for people
+    found_at: float
+    closed_at: float = 0.0  # when the next chain had its full backup; 0 while it has none
+
+
+@dataclass(frozen=True, slots=True)
+class FollowerState:
+    """The state of one follower. Times are seconds since 1970 by the daemon's clock, and 0 is unknown."""
+
+    cluster: str
+    published_at: float = 0.0
+    chain: str = ""
+    member: str = ""  # the member that is watched; "" if none is
+    has_backup: bool = False  # without a full backup, no moment of the chain can be restored
+    cluster_revision: int = 0  # the newest that the cluster is known to have
+    received_revision: int = 0
+    stored_revision: int = 0  # the newest in the store
+    stored_at: float = 0.0  # when the stored revision was written, at the latest
+    complete_at: float = 0.0  # the store has every write before this time, heartbeats aside: the recovery point
+    spooled_bytes: int = 0  # on the state disk, and not offsite
+    stuck_reason: str = ""  # why the log does not advance; "" if it does
+    gaps: tuple[ChainEnd, ...] = ()  # the last ones, the oldest first
+
+    @property
+    def behind_revisions(self) -> int:
+        """The revisions that the cluster has and the store lacks, heartbeats included."""
+        return max(0, self.cluster_revision - self.stored_revision)
+
+    def compute_behind_s(self, now: float) -> float | None:
+        """Return how many seconds of writes a restore from the log could lose now; None if that is unknown."""
+        return max(0.0, now - self.complete_at) if self.complete_at and self.has_backup else None
+
+    def is_stale(self, now: float) -> bool:
+        return abs(now - self.published_at) > STALE_S

@@ -1,0 +1,26 @@
+"""The file in which the active daemon publishes the state of its followers."""
+
+from collections.abc import Iterable
+from pathlib import Path
+
+from pydantic import TypeAdapter
+
+from quorate.continuous.follower_state import FollowerState
+
+FOLLOWERS_FILE = "followers.json"
+STATES_FORMAT = TypeAdapter(tuple[FollowerState, ...])
+
+
+def read_follower_states(state: Path) -> dict[str, FollowerState]:
+    """Read the last published states, by cluster. A file that is missing or damaged has none."""
+    try:
+        return {each.cluster: each for each in STATES_FORMAT.validate_json((state / FOLLOWERS_FILE).read_bytes())}
+    except (OSError, ValueError):
+        return {}
+
+
+def write_follower_states(state: Path, states: Iterable[FollowerState]) -> None:
+    """Replace the file at once. It is not synced, because the next one follows within seconds."""
+    partial = state / f"{FOLLOWERS_FILE}.part"
+    partial.write_bytes(STATES_FORMAT.dump_json(tuple(states)))
+    partial.replace(state / FOLLOWERS_FILE)
