@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from types import ModuleType
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
@@ -66,29 +67,27 @@ class GrpcEtcds:
 
     @contextmanager
     def at(self, target: EtcdTarget) -> Iterator[EtcdClient]:
-        channel = self._channel(target)
+        channel = self.open_channel(target, grpc)
         try:
-            login = self._login(target, channel)
+            login = EtcdLogin(target, channel, self.read_password(target)) if target.user else None
             yield GrpcEtcd(
                 target, channel, login, look_s=self.look_s, call_s=self.call_s, refusal=lambda: self._refusal(target)
             )
         finally:
             channel.close()
 
-    def _login(self, target: EtcdTarget, channel: grpc.Channel) -> "EtcdLogin | None":
-        if not target.user:
-            return None
-        password = self._own(target.password).decode().rstrip("\n")
-        return EtcdLogin(target, channel, password)
+    def read_password(self, target: EtcdTarget) -> str:
+        return self._own(target.password).decode().rstrip("\n")
 
-    def _channel(self, target: EtcdTarget) -> grpc.Channel:
+    def open_channel(self, target: EtcdTarget, library: ModuleType) -> Any:
+        """Open a channel of `library`, which is `grpc` or `grpc.aio`."""
         parts = urlsplit(target.url)
         if parts.scheme == "http":
-            return grpc.insecure_channel(target.dial or parts.netloc, CHANNEL_OPTIONS)
+            return library.insecure_channel(target.dial or parts.netloc, CHANNEL_OPTIONS)
         ca, cert, key = (self._own(each) if each else None for each in (target.ca, target.cert, target.key))
         named = [("grpc.ssl_target_name_override", parts.hostname)] if target.dial else []
         credentials = grpc.ssl_channel_credentials(ca, key, cert)
-        return grpc.secure_channel(target.dial or parts.netloc, credentials, [*CHANNEL_OPTIONS, *named])
+        return library.secure_channel(target.dial or parts.netloc, credentials, [*CHANNEL_OPTIONS, *named])
 
     def _own(self, reference: str) -> bytes:
         """Read a secret. Its failure must not look like a silent member, which was never asked."""

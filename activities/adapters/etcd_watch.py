@@ -1,0 +1,195 @@
+"""The watch over all keys of an etcd member, and the calls beside it, on an event loop (grpc.aio)."""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from contextlib import ExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from itertools import groupby
+from typing import Any, TypeVar
+
+import grpc
+from google.protobuf.message import Message
+
+from activities.adapters import etcd_rpc_pb2 as rpc
+from activities.adapters.etcd_client import RANGE_END_ALL, STALE_TOKEN_MESSAGES, GrpcEtcds, format_hex
+from activities.adapters.etcd_connection import CALL_S, map_grpc_error, map_grpc_errors
+from activities.cluster.tunnels import Tunnels, tunnel_to_member
+from quorate.continuous.changes import Change
+from quorate.continuous.watch import ClusterHead, ClusterSetup, WatchAnswer, WatchedMember
+from quorate.errors import Denied, Failed, Missing, Unreachable
+from quorate.etcd.key_differences import PAGE_KEYS
+from quorate.etcd.members import EtcdTarget
+
+R = TypeVar("R", bound=Message)
+HEAD_S = 3.0  # a member that needs longer for a linearizable read is left
+REQUIRE_LEADER = ("hasleader", "true")  # a member without a leader ends the watch, and does not just stay silent
+
+
+@dataclass(frozen=True, slots=True)
+class GrpcWatchedMembers:
+    """Connects to members, through their nodes if the inventory says so."""
+
+    etcds: GrpcEtcds
+    tunnels: Tunnels
+
+    @asynccontextmanager
+    async def connect(self, target: EtcdTarget) -> AsyncIterator[WatchedMember]:
+        with ExitStack() as stack:
+            if target.through:
+                target = await self._open_tunnel(target, stack)
+            password = self.etcds.read_password(target) if target.user else ""
+            async with self.etcds.open_channel(target, grpc.aio) as channel:
+                yield GrpcWatchedMember(target, channel, password)
+
+    async def _open_tunnel(self, target: EtcdTarget, stack: ExitStack) -> EtcdTarget:
+        """Log in to the node in a thread. If the caller is cancelled meanwhile, the tunnel is closed when it opens."""
+        assert target.through
+        tunnel, opened = tunnel_to_member(self.tunnels, target.through, target), ExitStack()
+        opening = asyncio.create_task(asyncio.to_thread(opened.enter_context, tunnel))
+        stack.callback(opening.add_done_callback, lambda _: opened.close())
+        return await asyncio.shield(opening)
+
+
+@dataclass(slots=True)
+class GrpcWatchedMember:
+    target: EtcdTarget
+    channel: Any
+    password: str = field(repr=False)
+    token: str | None = field(default=None, repr=False)  # None before the login, "" if etcd requires none
+
+    async def read_head(self) -> ClusterHead:
+        request = rpc.RangeRequest(key=RANGE_END_ALL, count_only=True)  # one key, so that etcd counts nothing
+        header = (await self._call("KV/Range", request, rpc.RangeResponse, HEAD_S)).header
+        return ClusterHead(format_hex(header.cluster_id), header.revision)
+
+    async def read_setup(self) -> ClusterSetup:
+        status = await self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+        listed = await self._call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse)
+        members = sorted(f"{format_hex(each.ID)} {sorted(each.peerURLs)} {each.isLearner}" for each in listed.members)
+        return ClusterSetup(", ".join(members), await self._read_auth(), status.dbSizeInUse)
+
+    async def _read_auth(self) -> str:
+        """Read the auth revision. etcd 3.4 does not tell it, so there the names of users and roles stand for it."""
+        try:
+            status = await self._call("Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse)
+        except Denied as error:
+            return await self._read_auth_names() if "unknown method" in str(error) else ""
+        return f"{status.enabled} {status.authRevision}"
+
+    async def _read_auth_names(self) -> str:
+        try:
+            users = await self._call("Auth/UserList", rpc.AuthListRequest(), rpc.AuthListResponse)
+            roles = await self._call("Auth/RoleList", rpc.AuthListRequest(), rpc.AuthListResponse)
+        except Denied:
+            return ""
+        return f"{sorted(users.names)} {sorted(roles.names)}"
+
+    async def read_granted_s(self, lease: int) -> int:
+        request = rpc.LeaseTimeToLiveRequest(ID=lease)
+        try:
+            return (await self._call("Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse)).grantedTTL
+        except Missing:
+            return 0
+
+    async def read_live_keys(self, revision: int) -> AsyncIterator[dict[bytes, int]]:
+        start = RANGE_END_ALL
+        while start:
+            request = rpc.RangeRequest(
+                key=start, range_end=RANGE_END_ALL, limit=PAGE_KEYS, revision=revision, keys_only=True
+            )
+            page = await self._call("KV/Range", request, rpc.RangeResponse)
+            yield {each.key: each.mod_revision for each in page.kvs}
+            start = page.kvs[-1].key + b"\0" if page.more else b""
+
+    async def watch(self, start_revision: int) -> AsyncGenerator[WatchAnswer, None]:
+        what = f"Watch of {self.target.name} ({self.target.url})"
+        create = rpc.WatchCreateRequest(
+            key=RANGE_END_ALL,
+            range_end=RANGE_END_ALL,
+            start_revision=start_revision,
+            progress_notify=True,
+            fragment=True,
+        )
+        stream = self.channel.stream_stream(
+            "/etcdserverpb.Watch/Watch",
+            request_serializer=rpc.WatchRequest.SerializeToString,
+            response_deserializer=rpc.WatchResponse.FromString,
+        )(metadata=(REQUIRE_LEADER, *await self._log_in()))
+        try:
+            with map_grpc_errors(what):
+                await stream.write(rpc.WatchRequest(create_request=create))
+                async for answer in read_answers(stream, what):
+                    yield answer
+        except (asyncio.InvalidStateError, grpc.aio.BaseError) as error:  # the stream has ended before the request
+            raise map_grpc_error(error, what) from error
+        finally:
+            stream.cancel()
+
+    async def _log_in(self) -> tuple[tuple[str, str], ...]:
+        """Return the metadata of a call, after a login if there is no token yet."""
+        if self.target.user and self.token is None:
+            request = rpc.AuthenticateRequest(name=self.target.user, password=self.password)
+            try:
+                self.token = (await self._send("Auth/Authenticate", request, rpc.AuthenticateResponse, CALL_S)).token
+            except Failed as error:
+                if "authentication is not enabled" not in str(error):
+                    raise
+                self.token = ""
+        return (("token", self.token),) if self.token else ()
+
+    async def _call(self, method: str, request: Message, answer: type[R], deadline_s: float = CALL_S) -> R:
+        """Call a method, and log in again if the token is no longer valid."""
+        try:
+            return await self._send(method, request, answer, deadline_s, await self._log_in())
+        except Denied as error:
+            if not self.target.user or not any(each in str(error) for each in STALE_TOKEN_MESSAGES):
+                raise
+        self.token = None
+        return await self._send(method, request, answer, deadline_s, await self._log_in())
+
+    async def _send(
+        self,
+        method: str,
+        request: Message,
+        answer: type[R],
+        deadline_s: float,
+        metadata: tuple[tuple[str, str], ...] = (),
+    ) -> R:
+        call = self.channel.unary_unary(
+            f"/etcdserverpb.{method}",
+            request_serializer=type(request).SerializeToString,
+            response_deserializer=answer.FromString,
+        )
+        with map_grpc_errors(f"{method.split('/')[1]} of {self.target.name} ({self.target.url})"):
+            response: R = await call(request, timeout=deadline_s, metadata=metadata)
+        return response
+
+
+async def read_answers(stream: Any, what: str) -> AsyncIterator[WatchAnswer]:
+    """Yield whole revisions. A fragment may end within a revision, whose events then wait for the next fragment."""
+    unfinished: list[tuple[int, Change]] = []
+    while (response := await stream.read()) is not grpc.aio.EOF:
+        if response.compact_revision:
+            yield WatchAnswer(compact_revision=response.compact_revision)
+            return
+        if response.canceled:
+            raise map_grpc_error(RuntimeError(response.cancel_reason or "the member has cancelled it"), what)
+        events = [*unfinished, *map(convert_event, response.events)]
+        open_revision = events[-1][0] if response.fragment and events else 0
+        unfinished = [each for each in events if each[0] == open_revision]
+        if not response.created:
+            yield WatchAnswer(group_changes(each for each in events if each[0] != open_revision))
+    raise Unreachable(f"{what}: the member has ended it")
+
+
+def convert_event(event: rpc.Event) -> tuple[int, Change]:
+    record = event.kv
+    if event.type == rpc.Event.DELETE:
+        return record.mod_revision, Change(record.key)
+    return record.mod_revision, Change(record.key, record.value, record.create_revision, record.version, record.lease)
+
+
+def group_changes(events: Iterable[tuple[int, Change]]) -> tuple[tuple[int, tuple[Change, ...]], ...]:
+    return tuple(
+        (revision, tuple(change for _, change in group)) for revision, group in groupby(events, lambda each: each[0])
+    )

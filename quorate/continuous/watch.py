@@ -1,0 +1,58 @@
+"""What the follower learns from a member, and the interface through which it asks."""
+
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Protocol
+
+from quorate.continuous.changes import Change
+from quorate.etcd.members import EtcdTarget
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterHead:
+    """A linearizable reading: no write that was acknowledged before the request has a higher revision."""
+
+    cluster_id: str
+    revision: int
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSetup:
+    """What a watch does not show. `members` and `auth` are only compared; "" is unknown."""
+
+    members: str
+    auth: str
+    db_in_use_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class WatchAnswer:
+    """Whole revisions with their changes, in order. An answer without any is a progress notice.
+
+    If `compact_revision` is set, the watch has ended, because the member has no history before that revision.
+    """
+
+    revisions: tuple[tuple[int, tuple[Change, ...]], ...] = ()
+    compact_revision: int = 0
+
+
+class WatchedMember(Protocol):
+    """One member, asked from an event loop. Every call but `watch` has a deadline."""
+
+    async def read_head(self) -> ClusterHead: ...
+
+    async def read_setup(self) -> ClusterSetup: ...
+
+    async def read_granted_s(self, lease: int) -> int:
+        """Return the time that the lease was granted for; 0 if it has ended."""
+
+    def read_live_keys(self, revision: int) -> AsyncIterator[dict[bytes, int]]:
+        """Yield the keys at a revision in pages, each key with the revision of its last write."""
+
+    def watch(self, start_revision: int) -> AsyncGenerator[WatchAnswer, None]:
+        """Watch all keys. Unreachable if the member ends the watch, as it does when it has no leader."""
+
+
+class WatchedMembers(Protocol):
+    def connect(self, target: EtcdTarget) -> AbstractAsyncContextManager[WatchedMember]: ...
