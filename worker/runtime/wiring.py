@@ -33,6 +33,7 @@ from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.signers import TrustedSigners
 from quorate.cluster.late_answers import LONGER_LOOK_S
+from quorate.continuous.follower_state import FollowerState
 from quorate.errors import Denied, QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
@@ -48,6 +49,7 @@ from worker.state.store_cache import open_store_cache
 if TYPE_CHECKING:
     from activities.adapters.credential_files import LocalCredentialFiles
     from activities.adapters.etcd_metrics import EtcdMetrics
+    from activities.adapters.etcd_watch import GrpcWatchedMembers
     from activities.adapters.kube_api import KubeApis
     from activities.adapters.release_files import LocalReleases
     from activities.adapters.s3_store import S3Stores
@@ -119,6 +121,7 @@ class Wiring:
     require_active_daemon: Callable[[], None] = lambda: None  # raises if another daemon may be the active one
     active_since: float = 0.0  # if other daemons stand by
     read_remote_heads: Callable[[], Mapping[str, str]] = dict  # heads of audit chains on other daemons
+    follower_states: dict[str, FollowerState] = field(default_factory=dict)  # by cluster; only the daemon has any
 
     @cached_property
     def secrets(self) -> SecretResolver:
@@ -132,6 +135,12 @@ class Wiring:
     @cached_property
     def etcds(self) -> ForwardedEtcds:
         return build_etcds(self.hosts)
+
+    @cached_property
+    def watched_members(self) -> "GrpcWatchedMembers":
+        from activities.adapters.etcd_watch import GrpcWatchedMembers
+
+        return GrpcWatchedMembers(GrpcEtcds(self.secrets), self.hosts)
 
     @cached_property
     def patient_clients(self) -> PatientClients:
