@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, OpenJournal
 from quorate.backup.catalogue import BackupIndex, load_backup_index
@@ -19,6 +20,8 @@ from quorate.ports import (
     RemoteNodes,
     SignatureVerifier,
 )
+
+DEFAULT_FOLD_DIRECTORY = Path("/var/tmp")  # noqa: S108 - the file has no name, and is encrypted
 
 # Lists the present backups of a cluster in the store.
 ReadBackupIndex = Callable[[ObjectStore, Store, str], BackupIndex]
@@ -45,6 +48,7 @@ class Services:
     find_signers: Callable[[str], TrustedSigners]  # by cluster
     read_backup_index: ReadBackupIndex = read_uncached_index
     clock: Clock = time
+    fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted temporary file of a fold
 
 
 def build_services(
@@ -61,6 +65,7 @@ def build_services(
     find_signers: Callable[[str], TrustedSigners],
     read_backup_index: ReadBackupIndex = read_uncached_index,
     clock: Clock = time,
+    fold_directory: Path = DEFAULT_FOLD_DIRECTORY,
 ) -> Services:
     """Put the recorders of the audit trail in front of the connections."""
     return Services(
@@ -76,4 +81,5 @@ def build_services(
         find_signers,
         read_backup_index,
         clock,
+        fold_directory,
     )

@@ -27,7 +27,7 @@ from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
 from activities.cluster.tunnels import ForwardedEtcds, forwarding_refusal
 from activities.engine.audited import AuditedHosts, AuditWriter
-from activities.engine.services import Services, build_services
+from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
@@ -362,7 +362,13 @@ class Wiring:
             load_key=lambda: self.signing_key,
             find_signers=self.find_signers,
             read_backup_index=self.read_backup_index,
+            fold_directory=self.fold_directory,
         )
+
+    @property
+    def fold_directory(self) -> Path:
+        """Where a fold keeps its encrypted temporary file. A machine that only reads may have no state directory."""
+        return self.settings.state if os.access(self.settings.state, os.W_OK) else DEFAULT_FOLD_DIRECTORY
 
     @cached_property
     def record_writer(self) -> "RecordWriter":

@@ -1,0 +1,22 @@
+"""A moment in words."""
+
+from quorate.continuous.changes import Moment
+from quorate.text.times import format_utc_time, format_zoned_time
+
+EXACT_INTERVAL_S = 5.0  # a write with a longer interval arrived while the follower was catching up
+
+
+def describe_moment(moment: Moment) -> str:
+    """Name the revision and its time, in the zone of this process and in UTC."""
+    return f"revision {moment.revision}, written {describe_interval(moment.not_before, moment.not_after)}"
+
+
+def describe_interval(not_before: float, not_after: float) -> str:
+    if not_after - not_before <= EXACT_INTERVAL_S:
+        return f"at {format_zoned_time(not_after)}"
+    return f"between {format_zoned_time(not_before)} and {format_zoned_time(not_after)}"
+
+
+def describe_moment_in_utc(moment: Moment) -> str:
+    """Name the revision and the time by which it was written, for text that is stored."""
+    return f"revision {moment.revision}, written by {format_utc_time(moment.not_after)}"
