@@ -94,6 +94,36 @@ groups:
           summary: "A restore of {{ $labels.cluster }} could lose more than its objective allows"
           description: "A restore of {{ $labels.cluster }} now could lose {{ $value | humanizeDuration }} of writes. That is more than objectives.rpo."
           runbook: runbooks/alerts/QuorateRPOBreached.md
+      - alert: QuorateLogBehind
+        expr: >-
+          time() - quorate_log_complete_timestamp_seconds > quorate_log_expected_interval_seconds + 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The change log of {{ $labels.cluster }} is behind"
+          description: "The store lacks recent writes of {{ $labels.cluster }}. `quorate inspect {{ $labels.cluster }}` says why."
+          runbook: runbooks/alerts/QuorateLogBehind.md
+      - alert: QuorateLogGap
+        expr: >-
+          quorate_log_gap_open == 1 or time() - (quorate_log_last_gap_timestamp_seconds > 0) < 3600
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The change log of {{ $labels.cluster }} has a gap"
+          description: "The moments inside the gap cannot be restored. `quorate inspect {{ $labels.cluster }}` names the cause."
+          runbook: runbooks/alerts/QuorateLogGap.md
+      - alert: QuorateLogNotOffsite
+        expr: >-
+          quorate_log_spooled_bytes > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A part of the change log of {{ $labels.cluster }} is not offsite"
+          description: "{{ $value | humanize1024 }}B wait on the daemon's state disk, because the store does not take them."
+          runbook: runbooks/alerts/QuorateLogNotOffsite.md
       - alert: QuorateOperationHeld
         expr: >-
           quorate_run_held > 0

@@ -122,7 +122,10 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
         yield Finding("store-unreachable", "FAIL", message, case.seen.store, instead)
         return
     objectives = case.settings.objectives
-    allowed_s = objectives.rpo if objectives else LATE_FACTOR * case.settings.backup.expected_s
+    policy = case.settings.backup
+    allowed_s = objectives.rpo if objectives else LATE_FACTOR * policy.expected_s
+    if policy.continuous:  # the log meets the objective between two backups, and has findings of its own
+        allowed_s = max(allowed_s, LATE_FACTOR * policy.expected_s)
     take = advise("backup", case.name) if case.seen.has_quorum else advise("snapshots ls", case.name)
     if case.claim:
         return  # until the operation ends, its new cluster id is not on record

@@ -7,6 +7,7 @@ from functools import cache
 from typing import Literal
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
+from quorate.continuous.follower_state import FollowerState
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.revision_clock import LossEstimate, RevisionSample, estimate_loss
@@ -110,10 +111,20 @@ METRICS = (
     Metric("quorate_restore_proof_objective_seconds", "`objectives.restore_proof`; absent if it is not set."),
     Metric(
         "quorate_rpo_current_seconds",
-        "Time span of the writes that a restore from the newest snapshot would lose now, by the revision "
-        "clock: a lower bound (least) and an upper bound (most). Absent without a snapshot.",
+        "Time span of the writes that a restore of the newest snapshot, or of the newest moment of the change log, "
+        "would lose now: a lower bound (least) and an upper bound (most). Absent without a snapshot.",
         ("cluster", "bound"),
     ),
+    Metric("quorate_log_expected_interval_seconds", "`backup.continuous.every`; absent without a change log."),
+    Metric(
+        "quorate_log_complete_timestamp_seconds",
+        "The store has every write before this time, heartbeats aside; 0 if no moment of the log is known.",
+    ),
+    Metric("quorate_log_behind_revisions", "Revisions that the cluster has and the stored change log lacks."),
+    Metric("quorate_log_stuck", "Whether an error keeps the change log from advancing (1, 0)."),
+    Metric("quorate_log_spooled_bytes", "Size of the segments that wait on the state disk and are not offsite."),
+    Metric("quorate_log_gap_open", "Whether the change log has a gap that no full backup has closed yet (1, 0)."),
+    Metric("quorate_log_last_gap_timestamp_seconds", "Time when the last gap was found; 0 if none is known."),
     Metric("quorate_cluster_revision", "Highest revision of the cluster that the revision clock has recorded."),
     Metric(
         "quorate_clock_last_tick_timestamp_seconds",
@@ -318,6 +329,21 @@ def estimate_snapshot_loss(latest: Manifest, ticks: Iterable[RevisionSample], no
 def sample_loss(name: str, lost: LossEstimate) -> Iterator[MetricSample]:
     yield MetricSample("quorate_rpo_current_seconds", (name, "least"), lost.least_s)
     yield MetricSample("quorate_rpo_current_seconds", (name, "most"), lost.most_s)
+
+
+def sample_change_log(name: str, every_s: float, follower: FollowerState | None) -> Iterator[MetricSample]:
+    """Sample the change log. Before the follower has reported, it has no known moment, and the rest is absent."""
+    complete_at = follower.complete_at if follower and follower.has_backup else 0.0
+    yield MetricSample("quorate_log_expected_interval_seconds", (name,), every_s)
+    yield MetricSample("quorate_log_complete_timestamp_seconds", (name,), complete_at)
+    if follower is None:
+        return
+    gap = follower.gaps[-1] if follower.gaps else None
+    yield MetricSample("quorate_log_behind_revisions", (name,), follower.behind_revisions)
+    yield MetricSample("quorate_log_stuck", (name,), float(bool(follower.stuck_reason)))
+    yield MetricSample("quorate_log_spooled_bytes", (name,), follower.spooled_bytes)
+    yield MetricSample("quorate_log_gap_open", (name,), float(gap is not None and not gap.closed_at))
+    yield MetricSample("quorate_log_last_gap_timestamp_seconds", (name,), gap.found_at if gap else 0.0)
 
 
 def sample_members(name: str, heard: Mapping[str, EtcdStatus | NoAnswer]) -> Iterator[MetricSample]:

@@ -19,6 +19,7 @@ PROPOSED_OUTCOME, MENDING_OUTCOME = "proposed", "mending"  # of a remedy
 BLOCKED_OUTCOME, RESOLVED_OUTCOME = "blocked", "resolved"  # of an obstacle to backups, and of an incident
 WORSE_OUTCOME = "worse"  # beside the outcome of an operation
 NOT_IN_FORCE_OUTCOME = "not-in-force"  # of an edit of the inventory
+LOG_OUTCOME = "incomplete-log"  # of a finding about the change log
 SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     "failed": "critical",
     "suspect": "critical",
@@ -32,6 +33,7 @@ SEVERITY_BY_OUTCOME: dict[str, Severity] = {
     MENDING_OUTCOME: "warning",
     WORSE_OUTCOME: "warning",
     NOT_IN_FORCE_OUTCOME: "warning",
+    LOG_OUTCOME: "warning",
     "undone": "warning",
     "degraded": "warning",
     "incomplete": "warning",
@@ -44,6 +46,7 @@ TITLE_BY_OUTCOME = {
     APPROVAL_OUTCOME: "{kind} waits for approval",
     MENDING_OUTCOME: "the daemon has started {kind} as a remedy",
     BLOCKED_OUTCOME: "the daemon cannot take a backup",
+    LOG_OUTCOME: "the change log in the store is incomplete",
     WORSE_OUTCOME: "something is worse after {kind}",
     NOT_IN_FORCE_OUTCOME: "the inventory in force differs from the file",
 }
@@ -119,7 +122,9 @@ def build_run_notifications(
             )
 
 
-def build_obstacle_notification(obstacle: BackupObstacle, incident: str, *, since: float, now: float) -> Notification:
+def build_obstacle_notification(
+    obstacle: BackupObstacle, incident: str, *, since: float, now: float, outcome: str = BLOCKED_OUTCOME
+) -> Notification:
     """Build the notification of an obstacle. It is a new one for each day that the obstacle lasts."""
     at = since + (now - since) // REMIND_S * REMIND_S
     return Notification(
@@ -128,7 +133,7 @@ def build_obstacle_notification(obstacle: BackupObstacle, incident: str, *, sinc
         obstacle.cluster,
         "",
         "backup",
-        BLOCKED_OUTCOME,
+        outcome,
         obstacle.message[:WHY_MAX],
         command=str(obstacle.advice),
         incident=incident,

@@ -10,6 +10,8 @@ from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
+from quorate.continuous.follower_state import FollowerState
+from quorate.diagnosis.change_log import estimate_loss_with_log
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
@@ -18,6 +20,7 @@ from quorate.monitoring.metrics import (
     estimate_snapshot_loss,
     sample_backup_keys,
     sample_catalogue,
+    sample_change_log,
     sample_copy,
     sample_credentials,
     sample_loss,
@@ -143,6 +146,11 @@ class ClusterMonitor:
     def primary_store(self) -> StoreMonitor:
         return self.stores[0]
 
+    @property
+    def follower(self) -> FollowerState | None:
+        """The state of the cluster's follower; None without a change log, and before the follower has reported."""
+        return self.wiring.follower_states.get(self.name) if self.cluster.backup.continuous else None
+
     def publish_initial_samples(self) -> None:
         """Publish the samples that need no answer from the cluster or a store."""
         self.board.publish(f"settings of {self.name}", sample_settings(self.name, self.cluster))
@@ -161,9 +169,14 @@ class ClusterMonitor:
 
     def publish_clock(self) -> None:
         samples = [*sample_revision_clock(self.name, self.wiring.revision_samples.last(self.name))]
+        follower, now = self.follower, time.time()
+        if policy := self.cluster.backup.continuous:
+            samples += sample_change_log(self.name, policy.every, follower)
         if latest := self.primary_store.newest_backup:
             ticks = self.wiring.revision_samples.since(self.name, latest.created_at.timestamp())
-            samples += sample_loss(self.name, estimate_snapshot_loss(latest, ticks, time.time()))
+            samples += sample_loss(
+                self.name, estimate_loss_with_log(estimate_snapshot_loss(latest, ticks, now), follower, now)
+            )
         self.board.publish(f"clock of {self.name}", samples)
 
     def check_credentials(self) -> None:

@@ -1,13 +1,17 @@
-"""Collect the reasons why the daemon cannot take a backup, for `/readyz`, metrics and webhooks."""
+"""Collect the reasons why the daemon cannot take a backup, for `/readyz`, metrics and webhooks.
+
+The findings about a change log go to the webhooks in the same way, but they do not prevent a backup.
+"""
 
 import socket
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from quorate.diagnosis.change_log import LATE_S, diagnose_change_log
 from quorate.monitoring.incidents import format_incident
 from quorate.monitoring.metrics import MetricSample, RunOutcome
-from quorate.monitoring.notifications import Notification, build_obstacle_notification
+from quorate.monitoring.notifications import BLOCKED_OUTCOME, LOG_OUTCOME, Notification, build_obstacle_notification
 from quorate.monitoring.obstacles import BackupObstacle, find_schedule_obstacle, find_store_obstacle
 from worker.daemon.cluster_monitor import ClusterMonitor
 from worker.daemon.health import DaemonReadiness
@@ -23,6 +27,7 @@ class ObstacleWatch:
     possible_since: dict[str, float] = field(default_factory=dict)  # by cluster: since when a backup could have run
     incident_starts: dict[str, float] = field(default_factory=dict)  # by incident: when it began
     notifications: tuple[Notification, ...] = ()
+    started_at: float = field(default_factory=time.time)
 
     def check_clusters(self, clusters: Sequence[ClusterMonitor], now: float) -> tuple[MetricSample, ...]:
         """Publish the present obstacles, and return whether a backup of each cluster is possible."""
@@ -35,14 +40,21 @@ class ObstacleWatch:
             else tuple(each for cluster in clusters for each in self._find_cluster_obstacles(cluster, now))
         )
         self.readiness.cluster_obstacles = () if own_obstacle else obstacles
+        log_obstacles = [each for cluster in clusters for each in self._find_log_obstacles(cluster, now)]
         by_incident = {
             format_incident(each.cluster or socket.gethostname(), each.cause): each
-            for each in obstacles
+            for each in (*obstacles, *log_obstacles)
             if not each.operation
         }
         self.incident_starts = {name: self.incident_starts.get(name, now) for name in by_incident}
         self.notifications = tuple(
-            build_obstacle_notification(each, name, since=self.incident_starts[name], now=now)
+            build_obstacle_notification(
+                each,
+                name,
+                since=self.incident_starts[name],
+                now=now,
+                outcome=LOG_OUTCOME if each in log_obstacles else BLOCKED_OUTCOME,
+            )
             for name, each in by_incident.items()
         )
         blocked_clusters = {each.cluster for each in obstacles}
@@ -52,6 +64,13 @@ class ObstacleWatch:
             )
             for each in clusters
         )
+
+    def _find_log_obstacles(self, monitor: ClusterMonitor, now: float) -> Iterator[BackupObstacle]:
+        """Find what is wrong with a change log. After a start of the daemon, the follower has time to catch up."""
+        policy, follower = monitor.cluster.backup.continuous, monitor.follower
+        if policy and follower and now - self.started_at > LATE_S:
+            for each in diagnose_change_log(policy, follower, now):
+                yield BackupObstacle(each.id, f"{each.message}: {each.evidence}", each.advice, monitor.name)
 
     def _find_cluster_obstacles(self, monitor: ClusterMonitor, now: float) -> Iterator[BackupObstacle]:
         name, policy = monitor.name, monitor.cluster.backup

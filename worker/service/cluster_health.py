@@ -9,7 +9,9 @@ from activities.cluster.cached_backup_index import FRESH_S
 from activities.cluster.survey import SurveyTimeouts
 from quorate.advice import advise
 from quorate.cluster.state import ClusterState
+from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.certificate_expiry import find_first_expiry
+from quorate.diagnosis.change_log import diagnose_change_log, estimate_loss_with_log
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
@@ -26,6 +28,7 @@ from quorate.node.probe import NodeState
 from worker.runtime.open_regressions import find_regression_findings
 from worker.runtime.wiring import Wiring
 from worker.service.operation_history import read_drill_coverage
+from worker.state.follower_states import read_follower_states
 from worker.state.remedy_waits import read_remedy_waits
 
 SHORTER_BY_S = 2.0
@@ -48,9 +51,10 @@ class ClusterHealth:
 
     context: DiagnosisContext
     findings: tuple[Finding, ...]
-    loss: LossEstimate | None = None  # if the newest backup were restored now; None if there is no backup
+    loss: LossEstimate | None = None  # if the newest backup or moment were restored now; None if there is no backup
     notes: tuple[Finding, ...] = ()  # possible improvements; they do not make a cluster less healthy
     drills: tuple[DrillCoverage, ...] = ()
+    follower: FollowerState | None = None  # None without a change log, or if no daemon has reported it here
 
     @property
     def name(self) -> str:
@@ -65,6 +69,12 @@ class ClusterHealth:
         """One word: FAIL, WARN or OK."""
         levels = {finding.level for finding in self.findings}
         return "FAIL" if "FAIL" in levels else "WARN" if levels else "OK"
+
+    @property
+    def uses_log(self) -> bool:
+        """Whether the change log has a later moment than the newest backup."""
+        follower, newest = self.follower, self.context.newest
+        return bool(follower and newest and follower.has_backup and follower.stored_revision > newest.revision)
 
     @property
     def proof_objective_s(self) -> float | None:
@@ -165,8 +175,21 @@ def build_cluster_health(
     drills = tuple(each for each in all_drills if each.cluster == name)
     waits = read_remedy_waits(wiring.settings.state, name, context.now.timestamp())
     diagnosis = (add_remedy_wait(each, waits) for each in collect_findings(context))
-    findings = (*diagnosis, *find_regression_findings(wiring, context), *find_due_drills(drills))
-    return ClusterHealth(context, findings, estimate_current_loss(wiring, context), drills=drills)
+    follower = read_follower_states(wiring.settings.state).get(name) if context.settings.backup.continuous else None
+    findings = (
+        *diagnosis,
+        *find_log_findings(context, follower),
+        *find_regression_findings(wiring, context),
+        *find_due_drills(drills),
+    )
+    loss = estimate_current_loss(wiring, context, follower)
+    return ClusterHealth(context, findings, loss, drills=drills, follower=follower)
+
+
+def find_log_findings(context: DiagnosisContext, follower: FollowerState | None) -> Iterator[Finding]:
+    """List the findings about the change log; none while an operation claims the nodes: it may stop etcd."""
+    if (policy := context.settings.backup.continuous) and follower and not context.claim:
+        yield from diagnose_change_log(policy, follower, context.now.timestamp())
 
 
 def find_due_drills(drills: Iterable[DrillCoverage]) -> Iterator[Finding]:
@@ -182,12 +205,15 @@ def find_due_drills(drills: Iterable[DrillCoverage]) -> Iterator[Finding]:
             )
 
 
-def estimate_current_loss(wiring: Wiring, context: DiagnosisContext) -> LossEstimate | None:
-    """Estimate the loss with the revision clock; if it cannot be read, from the age of the backup alone."""
+def estimate_current_loss(
+    wiring: Wiring, context: DiagnosisContext, follower: FollowerState | None
+) -> LossEstimate | None:
+    """Estimate the loss with the change log and the revision clock; without them, from the age of the backup alone."""
     if (newest := context.newest) is None:
         return None
     try:
         ticks = wiring.revision_samples.since(context.name, newest.created_at.timestamp())
     except Failed:
         ticks = ()
-    return estimate_snapshot_loss(newest, ticks, context.now.timestamp())
+    now = context.now.timestamp()
+    return estimate_loss_with_log(estimate_snapshot_loss(newest, ticks, now), follower, now)

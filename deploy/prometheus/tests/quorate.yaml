@@ -167,6 +167,73 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="QuorateRPOBreached",alertstate="firing",cluster="bad",severity="critical"}'
             value: 1
+  - name: QuorateLogBehind
+    interval: 1m
+    input_series:
+      - series: 'quorate_log_expected_interval_seconds{cluster="bad"}'
+        values: 1x60
+      - series: 'quorate_log_expected_interval_seconds{cluster="good"}'
+        values: 1x60
+      - series: 'quorate_log_complete_timestamp_seconds{cluster="bad"}'
+        values: 0+60x5 300x55
+      - series: 'quorate_log_complete_timestamp_seconds{cluster="good"}'
+        values: 0+60x60
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuorateLogBehind",alertstate="firing"}'
+        eval_time: 8m
+        exp_samples: []
+      - expr: 'ALERTS{alertname="QuorateLogBehind",alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuorateLogBehind",alertstate="firing",cluster="bad",severity="warning"}'
+            value: 1
+  - name: QuorateLogGap
+    interval: 1m
+    input_series:
+      - series: 'quorate_log_gap_open{cluster="open"}'
+        values: 0x4 1x90
+      - series: 'quorate_log_gap_open{cluster="closed"}'
+        values: 0x95
+      - series: 'quorate_log_gap_open{cluster="good"}'
+        values: 0x95
+      - series: 'quorate_log_last_gap_timestamp_seconds{cluster="open"}'
+        values: 0x4 300x90
+      - series: 'quorate_log_last_gap_timestamp_seconds{cluster="closed"}'
+        values: 0x4 300x90
+      - series: 'quorate_log_last_gap_timestamp_seconds{cluster="good"}'
+        values: 0x95
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuorateLogGap",alertstate="firing"}'
+        eval_time: 3m
+        exp_samples: []
+      - expr: 'ALERTS{alertname="QuorateLogGap",alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuorateLogGap",alertstate="firing",cluster="open",severity="warning"}'
+            value: 1
+          - labels: 'ALERTS{alertname="QuorateLogGap",alertstate="firing",cluster="closed",severity="warning"}'
+            value: 1
+      - expr: 'ALERTS{alertname="QuorateLogGap",alertstate="firing"}'
+        eval_time: 80m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuorateLogGap",alertstate="firing",cluster="open",severity="warning"}'
+            value: 1
+  - name: QuorateLogNotOffsite
+    interval: 1m
+    input_series:
+      - series: 'quorate_log_spooled_bytes{cluster="bad"}'
+        values: 1000+1000x60
+      - series: 'quorate_log_spooled_bytes{cluster="good"}'
+        values: 1000 1000 0x60
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuorateLogNotOffsite",alertstate="firing"}'
+        eval_time: 3m
+        exp_samples: []
+      - expr: 'ALERTS{alertname="QuorateLogNotOffsite",alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuorateLogNotOffsite",alertstate="firing",cluster="bad",severity="warning"}'
+            value: 1
   - name: QuorateOperationHeld
     interval: 1m
     input_series:

@@ -1,6 +1,7 @@
 """Render the health of one cluster as a page."""
 
 from quorate.advice import advise
+from quorate.diagnosis.change_log import describe_change_log
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions, group_by_version
 from quorate.errors import NoAnswer
 from quorate.text.quantities import format_seconds, format_short_duration, format_size
@@ -60,7 +61,10 @@ def render_header(health: ClusterHealth, paint: TextColours) -> str:
         format_versions(health),
     ]
     lines[0] += f"  quorum {format_quorum(health)}"
-    rpo = [f"a restore now loses {format_loss(health)} of writes"] if health.loss else []
+    if context.settings.backup.continuous:
+        lines.append(f"change log: {describe_change_log(health.follower, context.now.timestamp())}")
+    restore = "a restore with --at latest" if health.uses_log else "a restore"
+    rpo = [f"{restore} now loses {format_loss(health)} of writes"] if health.loss else []
     if health.survey.proved:
         rpo.append(f"proved by a restore {format_restore_proof(health)}")
     elif not survey.store:

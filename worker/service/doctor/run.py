@@ -17,6 +17,7 @@ from worker.inventory_file import Settings
 from worker.key_checks import check_encryption, check_signing_key
 from worker.runtime.inventory_status import find_inventory_findings
 from worker.runtime.wiring import Wiring
+from worker.service.doctor.change_log import check_change_log
 from worker.service.doctor.check import DoctorCheck, InventoryLine, advise_editing_inventory, build_warning, run_check
 from worker.service.doctor.credentials import check_certificates
 from worker.service.doctor.keys import check_key_files, check_other_signers
@@ -114,6 +115,7 @@ def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[Docto
         yield warn_of_no_encryption(wiring.settings, name)
     yield from check_key_files(name, cluster)
     yield check_signing(wiring, name, cluster.trust)
+    yield from check_change_log(wiring.settings, name)
 
 
 def check_signing(wiring: Wiring, name: str, trust: tuple[str, ...]) -> DoctorCheck:

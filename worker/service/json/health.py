@@ -31,6 +31,7 @@ def cluster_json(health: ClusterHealth, server: ServerState, format_advice: Advi
         "quorum": quorum_json(health),
         "newest_backup": backup_json(health, health.context.newest) if health.context.newest else None,
         "rpo_now": to_json_value(health.loss) if health.loss else None,
+        "change_log": change_log_json(health),
         "restore_proof": restore_proof_json(health),
         "drills": [to_json_value(each) for each in health.drills],
         "running": server.get_running_operation(health.name),
@@ -57,6 +58,20 @@ def backup_json(health: ClusterHealth, manifest: Manifest) -> dict[str, Any]:
         "size_bytes": manifest.size_bytes,
         "outcome": manifest.outcome,
         "age_s": round(health.get_age_s(manifest.created_at)),
+    }
+
+
+def change_log_json(health: ClusterHealth) -> dict[str, Any] | None:
+    """Describe the change log; None if the cluster has none. A field that is unknown is None."""
+    if health.context.settings.backup.continuous is None:
+        return None
+    follower, now = health.follower, health.context.now.timestamp()
+    behind_s = follower.compute_behind_s(now) if follower else None
+    return {
+        "behind_s": None if behind_s is None else round(behind_s, 3),
+        "stored_revision": (follower.stored_revision or None) if follower else None,
+        "spooled_bytes": follower.spooled_bytes if follower else None,
+        "reported_s": round(now - follower.published_at, 3) if follower else None,
     }
 
 
@@ -115,6 +130,7 @@ def cluster_health_json(health: ClusterHealth, format_advice: AdviceFormat) -> d
         "older_backups": survey.older,
         "store_error": survey.store or None,
         "rpo_now": to_json_value(health.loss) if health.loss else None,
+        "change_log": change_log_json(health),
         "restore_proof": restore_proof_json(health),
         "findings": [finding_json(each, format_advice) for each in health.findings],
         "advice": [finding_json(each, format_advice) for each in health.notes],

@@ -1,0 +1,74 @@
+"""Findings about the change log of a cluster, and the loss of a restore that uses the log."""
+
+from collections.abc import Iterator
+
+from quorate.advice import advise
+from quorate.continuous.follower_state import FollowerState
+from quorate.diagnosis.finding import Finding
+from quorate.etcd.revision_clock import LossEstimate
+from quorate.inventory.backup_policy import Continuous
+from quorate.text.quantities import format_seconds, format_size
+
+LATE_S = 60.0  # beyond `continuous.every`; a change of leader or a restart of the daemon takes less
+CLOSED_GAP_SHOWN_S = 3600.0
+
+
+def estimate_loss_with_log(backup_loss: LossEstimate, follower: FollowerState | None, now: float) -> LossEstimate:
+    """Estimate the loss of the best restore: that of the newest backup, or that of the newest moment.
+
+    An old state is still true, because the store keeps what it had. The log has no lower bound: the revisions that
+    it lacks may all be heartbeats.
+    """
+    behind_s = follower.compute_behind_s(now) if follower else None
+    return backup_loss if behind_s is None or behind_s >= backup_loss.most_s else LossEstimate(0.0, behind_s)
+
+
+def diagnose_change_log(policy: Continuous, follower: FollowerState, now: float) -> Iterator[Finding]:
+    """Report a gap, a log that does not keep up, and segments that are not offsite."""
+    yield from diagnose_gap(follower, now)
+    name, behind_s = follower.cluster, follower.compute_behind_s(now)
+    is_late = now - follower.complete_at > policy.every + LATE_S
+    extent = (
+        "its newest moment is unknown"
+        if behind_s is None
+        else f"the writes of the last {format_seconds(behind_s)} may be missing in the store"
+    )
+    if follower.is_stale(now):
+        evidence = f"the daemon last reported {format_seconds(now - follower.published_at)} ago; {extent}"
+        yield Finding("log-stuck", "WARN", "no daemon writes the change log", evidence, advise("up", "--detach"))
+    elif is_late and follower.stuck_reason:
+        evidence = f"{follower.stuck_reason.rstrip('.')}; {extent}"
+        yield Finding("log-stuck", "WARN", "the change log does not advance", evidence, advise("doctor", name))
+    elif is_late and behind_s is not None:
+        evidence = f"{extent}; the store lacks {follower.behind_revisions} revisions"
+        yield Finding("log-behind", "WARN", "the change log is behind the cluster", evidence, advise("doctor", name))
+    if follower.spooled_bytes and (is_late or follower.stuck_reason or follower.is_stale(now)):
+        message = f"the store lacks {format_size(follower.spooled_bytes)} of the change log"
+        evidence = (
+            f"these segments are only on the daemon's state disk, where up to {policy.spool_mib} MiB can wait. "
+            "If that machine is lost, they are lost too"
+        )
+        yield Finding("log-not-offsite", "WARN", message, evidence, advise("doctor", name))
+
+
+def diagnose_gap(follower: FollowerState, now: float) -> Iterator[Finding]:
+    """Report the last gap until a full backup has closed it, and for an hour after that."""
+    for gap in follower.gaps[-1:]:
+        message, reason = f"the change log has a gap after revision {gap.revision}", gap.reason.rstrip(".")
+        if not gap.closed_at:
+            evidence = f"{reason}. No later moment can be restored until a full backup is taken"
+            yield Finding("log-gap", "WARN", message, evidence, advise("backup", follower.cluster))
+        elif now - gap.closed_at < CLOSED_GAP_SHOWN_S:
+            evidence = f"{reason}. A full backup closed the gap {format_seconds(now - gap.closed_at)} ago"
+            yield Finding("log-gap", "WARN", message, evidence, advise("changes", follower.cluster))
+
+
+def describe_change_log(follower: FollowerState | None, now: float) -> str:
+    """Say how far the log in the store reaches."""
+    if follower is None:
+        return "unknown: no daemon has reported it on this machine"
+    if (behind_s := follower.compute_behind_s(now)) is None:
+        return "no moment can be restored yet: " + (
+            "it has no full backup" if not follower.has_backup else "the follower has not caught up"
+        )
+    return f"stored up to revision {follower.stored_revision}, complete until {format_seconds(behind_s)} ago"
