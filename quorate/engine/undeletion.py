@@ -1,0 +1,94 @@
+"""The values of an undelete that travel in its request, plan and result. They hold names, and never an object."""
+
+from dataclasses import dataclass
+
+from quorate.continuous.changes import Moment
+
+
+@dataclass(frozen=True, slots=True)
+class UndeleteChoice:
+    """What a person wants back, and from which state of the cluster."""
+
+    namespace: str  # "" for objects that belong to no namespace
+    selectors: tuple[str, ...] = ()  # `KIND` or `KIND/NAME`; none selects the whole namespace
+    snapshot: str = ""  # the id of the backup; the command chooses it before it plans
+    moment: Moment | None = None  # the revision that the backup is folded up to
+    on_member: bool = False  # the node of a follower is the sandbox
+    origin: str = ""  # why the command has chosen this state, for people
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class ObjectName:
+    """The name of a Kubernetes object. It is printed as `kubectl get -o name` prints it."""
+
+    api_version: str
+    kind: str
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{'.'.join(filter(None, (self.kind.lower(), self.group)))}/{self.name}"
+
+    @property
+    def group(self) -> str:
+        return self.api_version.rpartition("/")[0]
+
+    def format_outside(self, namespace: str) -> str:
+        """Format the name, with its namespace if that is another one."""
+        return f"{self} in {self.namespace}" if self.namespace not in {"", namespace} else str(self)
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeBinding:
+    """A claim, and the retained volume that it gets again."""
+
+    claim: ObjectName
+    volume: str
+
+
+@dataclass(frozen=True, slots=True)
+class Omission:
+    """An object, a kind or a part of an object that an undelete does not bring back, and the reason."""
+
+    subject: str
+    reason: str
+
+    def __str__(self) -> str:
+        return f"{self.subject}: {self.reason}"
+
+
+@dataclass(frozen=True, slots=True)
+class Undeletion:
+    """The approved part of an undelete. Its steps write nothing that is not named here."""
+
+    namespace: str
+    selectors: tuple[str, ...]
+    moment: Moment | None
+    creates: tuple[ObjectName, ...]
+    binds: tuple[VolumeBinding, ...]
+    completes: tuple[ObjectName, ...]  # an interrupted undelete has created them, and not yet set their owners
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.creates or self.completes)
+
+
+@dataclass(frozen=True, slots=True)
+class Untouched:
+    """What the plan of an undelete leaves as it is."""
+
+    existing: tuple[ObjectName, ...] = ()
+    left_out: tuple[Omission, ...] = ()  # nobody needs them again, or a controller creates them
+    lost: tuple[Omission, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class UndeletedObjects:
+    """What an undelete has done, as in the JSON output."""
+
+    namespace: str = ""
+    created: tuple[ObjectName, ...] = ()
+    bound: tuple[VolumeBinding, ...] = ()
+    existing: tuple[ObjectName, ...] = ()
+    lost: tuple[Omission, ...] = ()
+    failed: tuple[Omission, ...] = ()  # the plan named them, and the cluster did not accept them
