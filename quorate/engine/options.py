@@ -7,6 +7,7 @@ from dataclasses import dataclass, fields
 from typing import Any, TypeVar
 
 from quorate.backup.catalogue import LATEST
+from quorate.engine.undeletion import UndeleteChoice
 from quorate.inventory.machines import Authority
 
 
@@ -92,6 +93,13 @@ class TidyOptions(Options):
     older_than_s: float = 0.0  # 0 uses `keep` of the inventory
 
 
+@dataclass(frozen=True, slots=True)
+class UndeleteOptions(Options):
+    """The objects that are created again, and their source."""
+
+    undelete: UndeleteChoice | None = None  # every request has one; the payload's field is empty for other runbooks
+
+
 OPTIONS_BY_RUNBOOK: dict[str, type[Options]] = {
     "restore": RestoreOptions,
     "lay": LayOptions,
@@ -104,6 +112,7 @@ OPTIONS_BY_RUNBOOK: dict[str, type[Options]] = {
     "rotate-certificates": CertificateOptions,
     "rotate-authority": CertificateOptions,
     "tidy": TidyOptions,
+    "undelete": UndeleteOptions,
 }
 
 
