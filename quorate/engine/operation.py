@@ -20,6 +20,7 @@ from quorate.engine.options import (
     build_options,
 )
 from quorate.engine.plan import HoldChoice, Plan
+from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.machines import Authority
 from quorate.inventory.models import Cluster, Inventory
@@ -114,6 +115,7 @@ class RequestPayload:
     upgrade: UpgradeTarget | None = None
     authority: Authority | None = None
     timeout_s: float = 0.0
+    undelete: UndeleteChoice | None = None
 
 
 COMMON_FIELDS = tuple(each.name for each in fields(OperationRequest) if each.name != "options")
@@ -265,6 +267,7 @@ class OperationResult:
     starting: tuple[Regression, ...] = ()  # what ran before, and had not started again at its end
     not_compared: tuple[str, ...] = ()  # what could not be seen before or afterwards, and why
     previous_id_from_snapshot: bool = False  # the cluster's own id was unknown, so `previous_cluster_id` is that one
+    undeleted: UndeletedObjects | None = None  # only in `undelete`
 
 
 def find_resolution_refusal(resolution: HoldResolution, hold: Hold | None) -> str:
