@@ -32,6 +32,7 @@ def result_json(result: "RunbookResult", format_advice: AdviceFormat) -> dict[st
     if not is_restore(result.operation):
         promised_fields = get_result_runbook(result).json_fields
         data = {key: value for key, value in data.items() if key not in DATA_FIELDS or key in promised_fields}
+    data |= data.pop("undeleted") or {}
     if not data["member"]:
         del data["member"]
     for each in (*data["worse"], *data["starting"]):
