@@ -7,6 +7,7 @@ from typing import Any, Literal
 from quorate.audit import canonical_json
 from quorate.cluster.data_source import MemberSource
 from quorate.engine.step_detail import StepDetail
+from quorate.engine.undeletion import Undeletion
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.stores import Store
 from quorate.node.block_removed import BlockedAddresses
@@ -29,7 +30,17 @@ ADDED_TO_TARGET = ("user", "password")
 ADDED_TO_SSH = ("certificate", "forward", "jump")
 ADDED_TO_STEP = ("admits", "keeps", "may_skip", "member", "detail")
 ADDED_TO_DETAIL = ("drains", "join", "accepted", "other_etcds")
-ADDED_TO_CHOSEN = ("signers", "source", "powered_off", "without", "absent", "rehearsal", "replaced", "bundle")
+ADDED_TO_CHOSEN = (
+    "signers",
+    "source",
+    "powered_off",
+    "without",
+    "absent",
+    "rehearsal",
+    "replaced",
+    "bundle",
+    "undeletion",
+)
 ADDED_TO_SNAPSHOT = ("recipients", "identities")
 ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member")
 ADDED_TO_SHARE = (
@@ -183,6 +194,7 @@ class ApprovedPlan:
     rehearsal: MemberSource | None = None  # on whose node etcd runs on a copy of staged data, to test the login
     replaced: MemberReplacement | None = None  # only in `replace-member`; such a plan is never rolled back
     bundle: BundleRef | None = None  # the bundle of `snapshot`, if its files are laid
+    undeletion: Undeletion | None = None  # only in `undelete`; such a plan is never rolled back
 
     def digest(self) -> str:
         return hashlib.sha256(canonical_json(self.dump_approved_fields()).encode()).hexdigest()
