@@ -10,6 +10,7 @@ from quorate.comparison.announcements import Announcement
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef, Step
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.undeletion import Untouched
 
 
 class HoldChoice(StrEnum):
@@ -87,6 +88,7 @@ class Plan:
     announced: tuple[Announcement, ...] = ()  # what will be worse afterwards, and is then not reported
     added_members: tuple[str, ...] = ()  # members of the inventory that the snapshot does not know
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
+    untouched: Untouched | None = None  # the objects that an undelete does not create
 
     def with_announcements(self, announcements: Iterable[Announcement]) -> "Plan":
         """Return the plan with these changes among its losses. The comparison at its end accepts them."""
@@ -152,6 +154,8 @@ class Plan:
         """Return why a hold at this step cannot be rolled back; "" if it can, since no client can have written."""
         if self.chosen.replaced:
             return "no rollback: a removed member cannot rejoin under its old id, only as a new member"
+        if self.chosen.undeletion:
+            return "no rollback: an undelete deletes nothing. After `abort`, the same command creates the rest"
         if any(each.verb == "nodes.settle" for each in self.list_steps_through(step)):
             return "no rollback: the list of the files that were restored is already removed"
         if not self.moves_data:
