@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Protocol
+from typing import Any, Protocol
 
 from quorate.audit import AuditedAct
 from quorate.converge import ActRun, ActsDone, ConvergeTarget, Heartbeat
@@ -502,6 +502,30 @@ class ApiServerClient(Protocol):
 class ApiServerClients(Protocol):
     def at(self, kubeconfig: str, url: str, dial: str = "") -> ApiServerClient:
         """Connect to `dial` (host:port) instead of the URL's host. The URL still names the certificate."""
+
+
+class KubeObjectClient(Protocol):
+    """Client of one kube-apiserver for objects of any kind. It can neither replace nor delete an object.
+
+    Refusal if the server rejects a write, and Unreachable if it does not answer. No error quotes a Secret.
+    """
+
+    def read_object(self, path: str) -> dict[str, Any] | None:
+        """Return the object; None if there is none. Forbidden if this user may not read it."""
+
+    def create_object(self, collection: str, manifest: Mapping[str, Any], manager: str) -> dict[str, Any]:
+        """Create the object in the name of a field manager, and return it. AlreadyThere if its name is taken."""
+
+    def patch_object(self, path: str, patch: Mapping[str, Any]) -> dict[str, Any]:
+        """Apply a merge patch. A uid or a resource version in it must be that of the object."""
+
+    def is_allowed(self, attributes: Mapping[str, str]) -> bool:
+        """Tell whether this user may do what the resource attributes of an access review say."""
+
+
+class KubeObjectClients(Protocol):
+    def open_objects(self, kubeconfig: str, url: str, dial: str = "") -> KubeObjectClient:
+        """Connect as `ApiServerClients.at` does."""
 
 
 class WebhookSender(Protocol):
