@@ -93,14 +93,20 @@ class ForwardedApis:
 
     @contextmanager
     def at(self, kubeconfig: str, url: str, nodes: Sequence[Node]) -> Iterator[ApiServerClient]:
-        """Open a client through the server's own node if nodes forward ports.
-
-        Any node can reach an address that is no node's.
-        """
-        host, port = urlsplit(url).hostname, urlsplit(url).port
-        node = next((each for each in nodes if each.host == host), nodes[0])
-        if not (node.ssh.forward and host and port):
-            yield self.apis.at(kubeconfig, url)
-            return
-        with self.tunnels.tunnel(node, host, port) as dial:
+        with tunnel_to_api_server(self.tunnels, url, nodes) as dial:
             yield self.apis.at(kubeconfig, url, dial)
+
+
+@contextmanager
+def tunnel_to_api_server(tunnels: Tunnels, url: str, nodes: Sequence[Node]) -> Iterator[str]:
+    """Yield the server's address through its own node if nodes forward ports; "" for a direct connection.
+
+    Any node can reach an address that is no node's.
+    """
+    host, port = urlsplit(url).hostname, urlsplit(url).port
+    node = next((each for each in nodes if each.host == host), nodes[0])
+    if not (node.ssh.forward and host and port):
+        yield ""
+        return
+    with tunnels.tunnel(node, host, port) as dial:
+        yield dial
