@@ -5,6 +5,8 @@ from datetime import datetime
 
 from quorate.backup.catalogue import Manifest
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
+from quorate.continuous.changes import Moment
+from quorate.continuous.moment_survey import MomentSurvey
 from quorate.database.wal import LogPosition
 from quorate.errors import NoAnswer
 from quorate.etcd.latencies import ClusterVitals
@@ -65,6 +67,8 @@ class ClusterState:
     late_reads: frozenset[str] = frozenset()  # members whose linearizable read timed out
     installed: dict[str, str] = field(default_factory=dict)  # etcd's version by node, if no member answers for it
     timeout_s: float = 0.0  # how long the survey waited for each answer; 0 for the usual short limits
+    latest_moment: Moment | None = None  # of the change log; read only if a restore may be needed
+    moment_survey: MomentSurvey | None = None  # of the moment that a restore asks for
 
     @property
     def answering(self) -> dict[str, EtcdStatus]:
@@ -157,6 +161,7 @@ class ClusterState:
                 *(each.revision for each in self.manifests),
                 *(link.served_revision for link in self.lineages),
                 self.clocked,
+                self.latest_moment.revision if self.latest_moment else 0,
             ],
             default=0,
         )

@@ -6,6 +6,7 @@ from typing import Any, Literal
 
 from quorate.audit import canonical_json
 from quorate.cluster.data_source import MemberSource
+from quorate.continuous.changes import Moment
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.undeletion import Undeletion
 from quorate.etcd.members import EtcdTarget
@@ -31,6 +32,7 @@ ADDED_TO_SSH = ("certificate", "forward", "jump")
 ADDED_TO_STEP = ("admits", "keeps", "may_skip", "member", "detail")
 ADDED_TO_DETAIL = ("drains", "join", "accepted", "other_etcds")
 ADDED_TO_CHOSEN = (
+    "moment",
     "signers",
     "source",
     "powered_off",
@@ -108,6 +110,15 @@ class SnapshotRef:
 
 # Payloads, stored plans and the digest write "no snapshot" as one with empty fields. It is false.
 NO_SNAPSHOT = SnapshotRef("", "", 0, "", "", 0, "", "", 0, "", "")
+
+
+@dataclass(frozen=True, slots=True)
+class MomentSource:
+    """The moment that is restored, and the manifest of the backup that it is folded from."""
+
+    moment: Moment
+    manifest_key: str
+    manifest_sha256: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,6 +206,7 @@ class ApprovedPlan:
     replaced: MemberReplacement | None = None  # only in `replace-member`; such a plan is never rolled back
     bundle: BundleRef | None = None  # the bundle of `snapshot`, if its files are laid
     undeletion: Undeletion | None = None  # only in `undelete`; such a plan is never rolled back
+    moment: MomentSource | None = None  # the step `fold` makes its snapshot; `snapshot` then only describes it
 
     def digest(self) -> str:
         return hashlib.sha256(canonical_json(self.dump_approved_fields()).encode()).hexdigest()
@@ -207,6 +219,8 @@ class ApprovedPlan:
         if self.source:
             data["source"] = drop_empty_fields(data["source"], ADDED_TO_SOURCE)
             data["source"]["scratch"] = drop_empty_fields(data["source"]["scratch"] or {}, ADDED_TO_SCRATCH) or None
+        if self.moment:  # times are measured: two daemons that store one revision note different ones
+            del data["moment"]["moment"]["not_before"], data["moment"]["moment"]["not_after"]
         data["shares"] = [self._select_approved_fields(share) for share in data["shares"]]
         for step in data["steps"]:
             step["detail"] = drop_empty_fields(step["detail"] or {}, ADDED_TO_DETAIL)

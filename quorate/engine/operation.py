@@ -10,6 +10,8 @@ from typing_extensions import TypeVar  # that of Python 3.11 has no default
 
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.comparison.descriptions import Regression
+from quorate.continuous.changes import Moment
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.approved_plan import ApprovedPlan
 from quorate.engine.options import (
     OPTIONS_BY_RUNBOOK,
@@ -116,6 +118,7 @@ class RequestPayload:
     authority: Authority | None = None
     timeout_s: float = 0.0
     undelete: UndeleteChoice | None = None
+    moment: MomentChoice | None = None
 
 
 COMMON_FIELDS = tuple(each.name for each in fields(OperationRequest) if each.name != "options")
@@ -267,6 +270,7 @@ class OperationResult:
     starting: tuple[Regression, ...] = ()  # what ran before, and had not started again at its end
     not_compared: tuple[str, ...] = ()  # what could not be seen before or afterwards, and why
     previous_id_from_snapshot: bool = False  # the cluster's own id was unknown, so `previous_cluster_id` is that one
+    moment: Moment | None = None  # of the change log; `snapshot` is then the backup that it was folded from
     undeleted: UndeletedObjects | None = None  # only in `undelete`
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, fields
 from typing import Any, TypeVar
 
 from quorate.backup.catalogue import LATEST
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.inventory.machines import Authority
 
@@ -29,6 +30,7 @@ class RestoreOptions(Options):
     from_kept: str = ""  # the operation whose kept data is restored; by default from the member with the longest log
     powered_off: tuple[str, ...] = ()  # NODE=EVIDENCE for each node that does not answer, and is off as a person says
     without: tuple[str, ...] = ()  # members that are gone for good; the restored cluster blocks their addresses
+    moment: MomentChoice | None = None  # of the change log; if `snapshot` is an id, it is folded from that backup
 
 
 @dataclass(frozen=True, slots=True)

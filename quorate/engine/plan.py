@@ -76,7 +76,7 @@ class Plan:
     high_water: int = 0  # the highest revision that the cluster is known to have reached; 0 if unknown
     had_quorum: bool = True  # at the survey; without one the result reports no outage of its own
     mark: int = 0  # the revision that canary writes have to pass if `chosen.bump` is 0; 0 if there are none
-    taken: SnapshotRef | None = None  # the snapshot of `chosen.source`, once the step `take` has stored it
+    taken: SnapshotRef | None = None  # the snapshot that the step `take` or `fold` has stored
     afterwards: tuple[str, ...] = ()  # what remains for a person to do after a success
     ways: tuple[RecoveryOption, ...] = ()  # recovery options, the least loss first
     incident: str = ""  # with --break-glass: no second person is waited for
@@ -260,4 +260,5 @@ class Plan:
             detail=step.detail or StepDetail(),
             added_members=self.added_members,
             former_hosts=self.former_hosts,
+            moment=self.chosen.moment,
         )

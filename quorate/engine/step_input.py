@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 
 from quorate.cluster.data_source import BARE, STAGED, MemberSource
-from quorate.engine.approved_plan import BundleRef, MemberReplacement, NodePlan, SnapshotRef
+from quorate.engine.approved_plan import BundleRef, MemberReplacement, MomentSource, NodePlan, SnapshotRef
 from quorate.engine.step_detail import StepDetail
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
@@ -170,6 +170,7 @@ class ClusterStepInput:
     settings: Cluster | None = None  # only for a step in the sandbox
     added_members: tuple[str, ...] = ()  # that the snapshot does not know
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
+    moment: MomentSource | None = None
 
     def get_share(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""

@@ -1,0 +1,100 @@
+"""What a moment of the change log adds to the plan of a restore."""
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import replace
+
+from quorate.advice import advise
+from quorate.backup.catalogue import Manifest
+from quorate.cluster.state import ClusterState
+from quorate.continuous.changes import Moment
+from quorate.continuous.moment_survey import MomentSurvey
+from quorate.continuous.moment_text import describe_moment_in_utc
+from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource, SnapshotRef, Step
+from quorate.engine.plan import RecoveryOption
+from quorate.inventory.models import Cluster
+
+MOMENT_OPTION, BEFORE_SHRINK_OPTION = "moment", "before-shrink"
+FOLD_STEP = Step(
+    "fold",
+    "Fold the change log into a snapshot",
+    "moment.fold",
+    "cluster",
+    undo="moment.discard",
+    patience_s=3600,
+    expected_s=5,
+)
+DISCARD_FOLD_STEP = Step(
+    "discard-fold", "Remove the folded snapshot from the store", "moment.discard", "cluster", patience_s=120
+)
+
+
+def get_fold_prefix(cluster: str) -> str:
+    """Return where folded snapshots lie in a store. They have no manifest, so nothing takes them for a backup."""
+    return f"{cluster}/folded/"
+
+
+def build_moment_source(survey: MomentSurvey) -> MomentSource:
+    return MomentSource(survey.moment, survey.backup.manifest_key, hash_manifest(survey.backup))
+
+
+def hash_manifest(manifest: Manifest) -> str:
+    return hashlib.sha256(manifest.encode()).hexdigest()
+
+
+def build_moment_snapshot_ref(survey: MomentSurvey, settings: Cluster) -> SnapshotRef:
+    """Build a placeholder for the snapshot that the step `fold` makes. It has no key, so it cannot be staged."""
+    backup = survey.backup
+    recipients = settings.backup.recipients or backup.recipients
+    return replace(
+        NO_SNAPSHOT,
+        id=backup.id,
+        revision=survey.moment.revision,
+        cluster_id=backup.cluster_id,
+        created_at=backup.created_at.isoformat(),
+        etcd_version=backup.version,
+        recipients=recipients,
+        identities=settings.backup.identities,
+    )
+
+
+def describe_lost_writes(survey: MomentSurvey) -> Iterator[str]:
+    if survey.imprecision:
+        yield survey.imprecision
+    if survey.lost_writes:
+        yield "the first writes that are lost, without heartbeats and events:"
+        yield from (f"  {each}" for each in survey.lost_writes)
+
+
+def find_newer_moment(seen: ClusterState, revision: int) -> Moment | None:
+    """Return the newest moment of the change log if it is after this revision."""
+    return seen.latest_moment if seen.latest_moment and seen.latest_moment.revision > revision else None
+
+
+def describe_saved_writes(backup: Manifest, seen: ClusterState) -> Iterator[str]:
+    """Say what `--at latest` would save, compared with the backup that its moment is folded from."""
+    moment = find_newer_moment(seen, backup.revision)
+    if moment and moment.backup == backup.id:
+        count = moment.revision - backup.revision
+        yield (
+            f"`--at latest` would save {count} revision{'s' * (count > 1)} of these: the change log reaches "
+            f"{describe_moment_in_utc(moment)}"
+        )
+
+
+def offer_moment_before_shrink(
+    cluster: str, survey: MomentSurvey | None, ways: tuple[RecoveryOption, ...]
+) -> tuple[RecoveryOption, ...]:
+    """If the moment is suspect, offer the revision before the deletions in place of the newest moment."""
+    if survey is None or not survey.suspicion:
+        return ways
+    revision = survey.revision_before_shrink
+    before = RecoveryOption(
+        BEFORE_SHRINK_OPTION,
+        f"restore revision {revision}, the last one before the keys were deleted",
+        f"every write after revision {revision}",
+        str(advise("restore", cluster, "--snapshot", survey.backup.id, "--revision", str(revision))),
+    )
+    others = [way for way in ways if way.id != MOMENT_OPTION]
+    place = next((number for number, way in enumerate(others) if way.id == "backup"), len(others))
+    return (*others[:place], before, *others[place:])
