@@ -16,7 +16,7 @@ BUCKET_FLAG = 1
 OUTSIDE_ERROR, ORDER_ERROR = "an element points outside of it", "its keys are out of order"
 
 PAGE_HEADER = struct.Struct("<QHHI")  # id, flags, count, overflow
-_META_HEADER = struct.Struct(
+META_HEADER = struct.Struct(
     "<IIIIQQQQQQ"
 )  # magic, version, page size, flags, root, seq, freelist, high water, txid, sum
 BRANCH_ELEMENT = struct.Struct("<IIQ")  # position, key size, page
@@ -49,9 +49,9 @@ def read_meta_page(start: bytes) -> MetaPage:
 
 def _read_meta_at(start: bytes, offset: int) -> MetaPage | None:
     at = offset + HEADER_BYTES
-    if len(start) < at + _META_HEADER.size:
+    if len(start) < at + META_HEADER.size:
         return None
-    magic, version, page_bytes, _, root, _, freelist, pages, txid, checksum = _META_HEADER.unpack_from(start, at)
+    magic, version, page_bytes, _, root, _, freelist, pages, txid, checksum = META_HEADER.unpack_from(start, at)
     if (
         (magic, version) != (BBOLT_MAGIC, 2)
         or checksum != hash_fnv64a(start[at : at + 56])

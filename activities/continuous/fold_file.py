@@ -1,0 +1,143 @@
+"""A backup in a temporary file that can seek. The file has no name, and its key exists only in memory."""
+
+import errno
+import os
+import shutil
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from hashlib import sha256
+from pathlib import Path
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from activities.private_directory import make_private_directory
+from quorate.advice import Advice
+from quorate.converge import Heartbeat
+from quorate.database.bbolt import read_meta_page
+from quorate.database.snapshot_check import TRAILER_BYTES, join_blobs
+from quorate.errors import Corrupt, Failed, NoSpace
+from quorate.text.quantities import format_size
+
+BLOCK_BYTES = 16 << 10  # each block is encrypted by itself; the pieces of `join_blobs` are whole blocks
+TAG_BYTES, NONCE_BYTES = 16, 12
+STORED_BLOCK_BYTES = BLOCK_BYTES + TAG_BYTES
+RESERVE_BYTES = 256 << 20  # the audit trail and the embedded Temporal server may write to the same disk
+
+
+def check_fold_room(directory: Path, backup_size_bytes: int) -> None:
+    """Raise NoSpace unless the directory has room for a backup of this size, uncompressed. It need not exist yet."""
+    existing = next(each for each in (directory, *directory.parents) if os.path.exists(each))  # noqa: PTH110
+    free_bytes = shutil.disk_usage(existing).free
+    needed_bytes = backup_size_bytes + (backup_size_bytes // BLOCK_BYTES + 1) * TAG_BYTES
+    if free_bytes < needed_bytes + RESERVE_BYTES:
+        raise NoSpace(
+            f"only {format_size(free_bytes)} are free in {directory}: folding needs {format_size(needed_bytes)} for "
+            f"a temporary copy of the backup, and must leave {format_size(RESERVE_BYTES)} free",
+            next=_advise_freeing_space(existing),
+        )
+
+
+class EncryptedFile:
+    """Is written once from start to end, and then read at any offset, also by several threads."""
+
+    def __init__(self, descriptor: int, directory: Path) -> None:
+        self._descriptor = descriptor
+        self._directory = directory
+        self._cipher = AESGCM(AESGCM.generate_key(256))
+        self._size_bytes = 0
+        self._last_block = (-1, b"")
+
+    def append(self, piece: bytes) -> None:
+        """Append a piece. Each piece but the last has whole blocks."""
+        view, first = memoryview(piece), self._size_bytes // BLOCK_BYTES
+        stored = memoryview(
+            b"".join(
+                self._cipher.encrypt(number.to_bytes(NONCE_BYTES), view[at : at + BLOCK_BYTES], None)
+                for number, at in enumerate(range(0, len(piece), BLOCK_BYTES), first)
+            )
+        )
+        with _map_disk_errors(self._directory):
+            while stored:
+                stored = stored[os.write(self._descriptor, stored) :]
+        self._size_bytes += len(piece)
+
+    def read(self, offset: int, size_bytes: int) -> bytes:
+        """Read at an offset; fewer bytes are returned at the end of the file."""
+        if offset >= self._size_bytes:
+            return b""
+        first, start = divmod(offset, BLOCK_BYTES)
+        if start + size_bytes <= BLOCK_BYTES:
+            return self._read_block(first)[start : start + size_bytes]
+        last = (min(offset + size_bytes, self._size_bytes) - 1) // BLOCK_BYTES
+        return b"".join(map(self._read_block, range(first, last + 1)))[start : start + size_bytes]
+
+    def close(self) -> None:
+        """Refuse further reads: the number of the descriptor may soon belong to another file."""
+        self._descriptor = -1
+
+    def _read_block(self, number: int) -> bytes:
+        last_number, block = self._last_block
+        if number != last_number:
+            try:
+                stored = os.pread(self._descriptor, STORED_BLOCK_BYTES, number * STORED_BLOCK_BYTES)
+                block = self._cipher.decrypt(number.to_bytes(NONCE_BYTES), stored, None)
+            except (OSError, InvalidTag) as error:
+                # This is not Corrupt, because the backup in the store may well be intact.
+                reason = error.strerror if isinstance(error, OSError) else "the disk returned other bytes"
+                raise Failed(
+                    f"cannot read the temporary copy of the backup in {self._directory}: {reason}"
+                ) from error
+            self._last_block = (number, block)
+        return block
+
+
+@contextmanager
+def open_backup_copy(backup: Iterable[bytes], directory: Path, tick: Heartbeat) -> Iterator[EncryptedFile]:
+    """Copy a snapshot into an encrypted file. The room is tested first, and the snapshot's sha256 at the end."""
+    with _map_disk_errors(directory):
+        make_private_directory(directory)
+        file = tempfile.TemporaryFile(dir=directory, buffering=0)  # noqa: SIM115 - errors of the caller stay unmapped
+    with file:
+        copy = EncryptedFile(file.fileno(), directory)
+        try:
+            _copy_snapshot(backup, copy, directory, tick)
+            yield copy
+        finally:
+            copy.close()
+
+
+def _copy_snapshot(backup: Iterable[bytes], copy: EncryptedFile, directory: Path, tick: Heartbeat) -> None:
+    digest, db_bytes, copied_bytes = sha256(), 0, 0
+    for piece in join_blobs(backup):
+        if not copied_bytes:
+            db_bytes = read_meta_page(piece).db_bytes
+            check_fold_room(directory, db_bytes + TRAILER_BYTES)
+        digest.update(memoryview(piece)[: max(0, db_bytes - copied_bytes)])
+        copied_bytes += len(piece)
+        if copied_bytes > db_bytes + TRAILER_BYTES:
+            break
+        copy.append(piece)
+        tick(f"{copied_bytes >> 20} of {db_bytes >> 20} MiB of the backup read")
+    if not copied_bytes:
+        raise Corrupt("the snapshot is empty")
+    if copied_bytes != db_bytes + TRAILER_BYTES:
+        raise Corrupt(f"the snapshot is not a database of {db_bytes} bytes and a sha256, as its meta page says")
+    if copy.read(db_bytes, TRAILER_BYTES) != digest.digest():
+        raise Corrupt(f"the sha256 of the snapshot's {db_bytes} bytes differs from its trailer")
+
+
+@contextmanager
+def _map_disk_errors(directory: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        message = f"cannot write a temporary copy of the backup in {directory}: {error.strerror}"
+        if error.errno in {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}:
+            raise NoSpace(message, next=_advise_freeing_space(directory)) from error
+        raise Failed(message) from error
+
+
+def _advise_freeing_space(directory: Path) -> Advice:
+    return Advice("df -h", (str(directory),), "free space there, and try again")

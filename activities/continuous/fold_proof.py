@@ -1,0 +1,43 @@
+"""Prove the change log between two full backups. No folded snapshot is written, and the log is read once."""
+
+from collections.abc import Iterable
+from pathlib import Path
+
+from activities.continuous.fold_file import open_backup_copy
+from quorate.continuous.changes import TransactionReader
+from quorate.continuous.fold_index import KeyIndex
+from quorate.continuous.fold_proof import LiveRecords, collect_live_records, describe_differences
+from quorate.converge import Heartbeat
+
+
+def read_live_records(
+    backup: Iterable[bytes],
+    read_transactions: TransactionReader = lambda: iter(()),
+    revision: int = 0,
+    *,
+    directory: Path,
+    tick: Heartbeat,
+) -> LiveRecords:
+    """Read the live records of a backup, or those that the log makes of them up to the revision."""
+    with open_backup_copy(backup, directory, tick) as copy:
+        index = KeyIndex(copy.read, tick, hash_values=True)
+    index.apply_log(read_transactions, revision or index.backup_revision)
+    return collect_live_records(index)
+
+
+def prove_log(
+    earlier_backup: Iterable[bytes],
+    read_transactions: TransactionReader,
+    later_backup: Iterable[bytes],
+    *,
+    directory: Path,
+    tick: Heartbeat,
+) -> tuple[str, ...]:
+    """Describe how the earlier backup with the log differs from the later backup; empty if the log is right.
+
+    Raise Corrupt if a backup is damaged, or if the log does not fit the earlier one. The directory holds one backup
+    at a time.
+    """
+    actual = read_live_records(later_backup, directory=directory, tick=tick)
+    folded = read_live_records(earlier_backup, read_transactions, actual.revision, directory=directory, tick=tick)
+    return describe_differences(folded, actual)

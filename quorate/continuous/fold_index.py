@@ -1,0 +1,169 @@
+"""The last record of every live key, from a backup and the changes after it.
+
+The index keeps no value, so its memory follows the number of keys and not their size.
+"""
+
+import struct
+from collections.abc import Iterator
+from hashlib import sha256
+
+from quorate.continuous.changes import Change, Transaction, TransactionReader
+from quorate.converge import Heartbeat
+from quorate.database.last_revision import ReadAt
+from quorate.database.page_reader import COMPACTION_KEYS
+from quorate.database.records import UINT64_MASK, decode_key_value, decode_record_name
+from quorate.database.tree_reader import Element, TreeReader
+from quorate.errors import BadInput, Corrupt
+from quorate.text.control_characters import show_on_one_line
+
+KEY_BUCKET, META_BUCKET, LEASE_BUCKET = b"key", b"meta", b"lease"
+TICK_STEPS = 256  # leaves or transactions between two heartbeats
+SHOWN_KEY_BYTES = 200
+REVISION_LIMIT = 1 << 63
+
+# An entry is packed, because a tuple of these numbers takes three times the memory. Entries sort as records do.
+# Revision, position in the transaction, create revision, version, lease, size, and offset. A record of the backup has
+# its whole size and its offset in the file. A change of the log has the size of its value, and the offset 0.
+ENTRY = struct.Struct(">QQQQQIQ")
+
+
+class KeyIndex:
+    """The keys of a backup. `apply_log` moves them to a later revision.
+
+    With `hash_values`, the sha256 of the value follows each entry.
+    """
+
+    def __init__(self, read: ReadAt, tick: Heartbeat, *, hash_values: bool = False) -> None:
+        self.live: dict[bytes, bytes] = {}
+        self.deleted: dict[bytes, bytes] = {}  # the tombstones of `revision`, or the record of its bump
+        self.granted_s: dict[int, int] = {}  # of the leases that the log names
+        self.revision = 1
+        self._tick = tick
+        self._hash_values = hash_values
+        reader = TreeReader(read)
+        buckets = reader.read_buckets()
+        if KEY_BUCKET not in buckets or META_BUCKET not in buckets:
+            raise Corrupt("the database lacks the bucket `key` or `meta`: it is not an etcd database")
+        self.page_bytes = reader.meta.page_bytes
+        self.sequences = {name: bucket.sequence for name, bucket in buckets.items()}
+        self.other_buckets = {
+            name: reader.read_elements(each) for name, each in buckets.items() if name != KEY_BUCKET
+        }
+        for count, leaf in enumerate(reader.read_leaves(buckets[KEY_BUCKET])):
+            if not count % TICK_STEPS:
+                tick(f"reading the keys of the backup: {len(self.live):,} so far")
+            self._add_records(leaf)
+        self._apply_compaction_marks()
+        self.backup_revision = self.revision
+
+    def apply_log(self, read_transactions: TransactionReader, revision: int) -> None:
+        """Apply the log up to the revision. Raise Corrupt if a revision is missing, or a change does not fit."""
+        if revision < self.backup_revision:
+            raise BadInput(
+                f"revision {revision} is earlier than the backup, which has revision {self.backup_revision}"
+            )
+        for transaction in read_revisions(read_transactions, self.backup_revision, revision, self._tick):
+            self.revision = transaction.revision
+            self.deleted.clear()
+            for lease, granted_s in transaction.leases:
+                self.granted_s[lease & UINT64_MASK] = granted_s
+            for position, change in enumerate(transaction.changes):
+                self._apply_change(change, position)
+
+    def _add_records(self, leaf: list[Element]) -> None:
+        live, deleted = self.live, self.deleted
+        for name, record, offset in leaf:
+            revision, position, is_tombstone = decode_record_name(name)
+            if revision != self.revision:
+                self.revision = revision
+                deleted.clear()
+            if not record and not is_tombstone:  # etcdutl writes this record when it bumps the revision
+                deleted[b""] = ENTRY.pack(revision, position, 0, 0, 0, 0, offset)
+                continue
+            key, create_revision, mod_revision, version, lease, start, stop = decode_key_value(record)
+            entry = ENTRY.pack(revision, position, create_revision, version, lease, len(record), offset)
+            if is_tombstone and key and not version:
+                live.pop(key, None)
+                deleted[key] = entry
+            elif not is_tombstone and key and version and create_revision <= mod_revision == revision:
+                live[key] = entry + sha256(record[start:stop]).digest() if self._hash_values else entry
+            else:
+                raise Corrupt(f"the record of revision {revision} in the database does not fit its name")
+
+    def _apply_compaction_marks(self) -> None:
+        """Raise the revision to that of the last compaction, which may have removed the newest records."""
+        meta = self.other_buckets[META_BUCKET]
+        compacted = max((decode_record_name(meta[name])[0] for name in COMPACTION_KEYS if name in meta), default=0)
+        if compacted > self.revision:
+            self.revision = compacted
+            self.deleted.clear()
+        if not 0 < self.revision < REVISION_LIMIT:
+            raise Corrupt(f"the database has the revision {self.revision}, which etcd cannot reach")
+
+    def _apply_change(self, change: Change, position: int) -> None:
+        key, before = change.key, self.live.get(change.key)
+        if not change.version:
+            if before is None:
+                raise self._build_mismatch(key, "is deleted, but it does not exist")
+            del self.live[key]
+            self.deleted[key] = pack_change(change, self.revision, position)
+            return
+        create_revision, version = ENTRY.unpack_from(before)[2:4] if before else (self.revision, 0)
+        if change.version != version + 1:
+            raise self._build_mismatch(key, f"has version {change.version}, but it must have {version + 1}")
+        if change.create_revision != create_revision:
+            raise self._build_mismatch(
+                key, f"has the create revision {change.create_revision}, but it must have {create_revision}"
+            )
+        if not key:
+            raise self._build_mismatch(key, "is empty")
+        entry = pack_change(change, self.revision, position)
+        self.live[key] = entry + sha256(change.value).digest() if self._hash_values else entry
+
+    def _build_mismatch(self, key: bytes, problem: str) -> Corrupt:
+        return Corrupt(
+            f"the change log does not fit the backup of revision {self.backup_revision}: at revision "
+            f"{self.revision}, the key {format_key(key)} {problem}"
+        )
+
+
+def pack_change(change: Change, revision: int, position: int) -> bytes:
+    """Pack the entry of a change of the log."""
+    if not change.version:
+        return ENTRY.pack(revision, position, 0, 0, 0, 0, 0)
+    lease = change.lease & UINT64_MASK
+    return ENTRY.pack(revision, position, change.create_revision, change.version, lease, len(change.value), 0)
+
+
+def read_revisions(
+    read_transactions: TransactionReader, after: int, last: int, tick: Heartbeat
+) -> Iterator[Transaction]:
+    """Yield every revision after `after` up to `last` exactly once, or raise Corrupt.
+
+    A reader that ends at `last` is read to its end, so that it can run its own last checks.
+    """
+    if last == after:
+        return
+    expected = after + 1
+    for count, transaction in enumerate(read_transactions()):
+        revision = transaction.revision
+        if not count % TICK_STEPS:
+            tick(f"reading the change log: revision {revision} of {last}")
+        if revision <= after and expected == after + 1:
+            continue
+        if revision > last:
+            break
+        if revision < expected:
+            raise Corrupt(f"the change log has revision {revision} again after revision {expected - 1}")
+        if revision > expected or not transaction.changes:
+            break
+        yield transaction
+        expected += 1
+    if expected <= last:
+        raise Corrupt(f"revision {expected} is missing in the change log, so revision {last} cannot be reached")
+
+
+def format_key(key: bytes) -> str:
+    """Format the name of a key for a message, on one line."""
+    text = show_on_one_line(key[:SHOWN_KEY_BYTES].decode(errors="backslashreplace"))
+    return f"{text}…" if len(key) > SHOWN_KEY_BYTES else text

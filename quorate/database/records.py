@@ -1,0 +1,121 @@
+"""The records of etcd's buckets `key` and `lease`.
+
+In the bucket `key`, the name of a record is 8 bytes of revision, `_`, 8 bytes of position in the transaction, and `t`
+on a tombstone. Its value is a `mvccpb.KeyValue`. Sources in etcd: server/storage/mvcc/revision.go,
+api/mvccpb/kv.proto and server/lease/leasepb/lease.proto.
+"""
+
+import struct
+
+from quorate.errors import Corrupt
+
+RECORD_NAME = struct.Struct(">QcQ")
+NAME_SEPARATOR, TOMBSTONE_MARK = b"_", b"t"
+UINT64_MASK = (1 << 64) - 1  # a lease id may be negative; protobuf and the bucket `lease` store it without a sign
+KEY_TAG, CREATE_TAG, MOD_TAG, VERSION_TAG, VALUE_TAG, LEASE_TAG = 0x0A, 0x10, 0x18, 0x20, 0x2A, 0x30
+
+# key, create revision, mod revision, version, lease, and where the value starts and stops in the record
+KeyValueFields = tuple[bytes, int, int, int, int, int, int]
+
+
+def encode_record_name(revision: int, position: int = 0) -> bytes:
+    return RECORD_NAME.pack(revision, NAME_SEPARATOR, position)
+
+
+def decode_record_name(name: bytes) -> tuple[int, int, bool]:
+    """Return the revision, the position in the transaction, and whether the record is a tombstone."""
+    mark = name[RECORD_NAME.size :]
+    if len(name) < RECORD_NAME.size or name[8:9] != NAME_SEPARATOR or (mark and mark != TOMBSTONE_MARK):
+        raise Corrupt("the name of a record of the database is not a revision")
+    revision, _, position = RECORD_NAME.unpack_from(name)
+    return revision, position, bool(mark)
+
+
+def encode_key_value(
+    key: bytes, create_revision: int, revision: int, version: int, lease: int, value: bytes
+) -> bytes:
+    """Encode a record as etcd does. A tombstone, whose version is 0, has only its key."""
+    if not version:
+        return b"\x0a%b%b" % (_encode_varint(len(key)), key)
+    return b"\x0a%b%b\x10%b\x18%b\x20%b%b%b%b" % (
+        _encode_varint(len(key)),
+        key,
+        _encode_varint(create_revision),
+        _encode_varint(revision),
+        _encode_varint(version),
+        b"\x2a" + _encode_varint(len(value)) if value else b"",
+        value,
+        b"\x30" + _encode_varint(lease & UINT64_MASK) if lease else b"",
+    )
+
+
+def measure_key_value(
+    key_bytes: int, create_revision: int, revision: int, version: int, lease: int, value_bytes: int
+) -> int:
+    """Return the length of what `encode_key_value` returns. A field has a tag, and is left out if it is 0."""
+    numbers = (key_bytes, create_revision, revision, version, value_bytes, lease) if version else (key_bytes,)
+    size = key_bytes + value_bytes
+    for number in numbers:
+        if number:
+            size += (number.bit_length() + 13) // 7
+    return size
+
+
+def decode_key_value(record: bytes) -> KeyValueFields:
+    """Decode a record without copying its value. Raise Corrupt unless it has exactly the fields that etcd writes."""
+    try:
+        if record[0] == KEY_TAG:
+            key_bytes, at = _decode_varint(record, 1)
+            key = record[at : at + key_bytes]
+            at += key_bytes
+            if at == len(record):
+                return key, 0, 0, 0, 0, at, at
+            create_revision, mod_at = _decode_varint(record, at + 1)
+            revision, version_at = _decode_varint(record, mod_at + 1)
+            version, start = _decode_varint(record, version_at + 1)
+            has_tags = record[at] == CREATE_TAG and record[mod_at] == MOD_TAG and record[version_at] == VERSION_TAG
+            value_bytes = lease = 0
+            if start < len(record) and record[start] == VALUE_TAG:
+                value_bytes, start = _decode_varint(record, start + 1)
+            end = stop = start + value_bytes
+            if stop < len(record) and record[stop] == LEASE_TAG:
+                lease, end = _decode_varint(record, stop + 1)
+            if has_tags and end == len(record):
+                return key, create_revision, revision, version, lease, start, stop
+    except IndexError:
+        pass
+    raise Corrupt("a record of the database is not a key with a value")
+
+
+def encode_lease_name(lease: int) -> bytes:
+    return (lease & UINT64_MASK).to_bytes(8, "big")
+
+
+def encode_lease(lease: int, granted_s: int) -> bytes:
+    return b"\x08%b\x10%b" % (_encode_varint(lease & UINT64_MASK), _encode_varint(granted_s))
+
+
+def _encode_varint(number: int) -> bytes:
+    digits = []
+    while number > 0x7F:
+        digits.append(number & 0x7F | 0x80)
+        number >>= 7
+    digits.append(number)
+    return bytes(digits)
+
+
+def _decode_varint(data: bytes, at: int) -> tuple[int, int]:
+    """Return the number and the offset behind it. Raise IndexError if it does not end, or has more than 64 bits."""
+    number = data[at]
+    if number < 0x80:
+        return number, at + 1
+    number &= 0x7F
+    for shift in (7, 14, 21, 28, 35, 42, 49, 56):
+        at += 1
+        byte = data[at]
+        if byte < 0x80:
+            return number | byte << shift, at + 1
+        number |= (byte & 0x7F) << shift
+    if data[at + 1] != 1:
+        raise IndexError(at)
+    return number | 1 << 63, at + 2
