@@ -1,8 +1,8 @@
 """The steps of a drill: survey, wait until the cluster is steady, inject a fault, observe, lift it, judge."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
 
@@ -13,7 +13,9 @@ from activities.cluster.tunnels import ForwardedApis
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
+from quorate.continuous.follower_state import FollowerState
 from quorate.converge import Decide, Heartbeat, Receipt, converge
+from quorate.diagnosis.change_log import estimate_loss_with_log
 from quorate.drill import fault_effects, steady_state
 from quorate.drill.fault_effects import FaultObservation
 from quorate.drill.steady_state import ClusterReadings
@@ -60,6 +62,7 @@ class DrillActivities:
     prompt_etcds: EtcdClients
     prompt_apis: ForwardedApis
     ticks: RevisionSamples
+    follower_states: Mapping[str, FollowerState] = field(default_factory=dict)  # by cluster
 
     @activity.defn(name="drill.look", no_thread_cancel_exception=True)
     def look(self, task: DrillStepInput) -> DrillSituation:
@@ -100,7 +103,10 @@ class DrillActivities:
 
     @activity.defn(name="drill.lost", no_thread_cancel_exception=True)
     def lost(self, task: DrillStepInput) -> DataLoss:
-        """Estimate how much time's writes a restore of the backup would have lost when the first fault began."""
+        """Estimate how much time's writes a restore of the backup would have lost when the first fault began.
+
+        A drill that restores nothing on the cluster counts the change log too, as far as the store has it now.
+        """
         ticket = build_ticket(task)
         return run_with_heartbeat(lambda _: self._lost(task, ticket), self.services.tick)
 
@@ -259,6 +265,8 @@ class DrillActivities:
             return DataLoss()
         ticks = self.ticks.since(request.cluster, found.created_at.timestamp())
         loss = estimate_snapshot_loss(found, ticks, task.declared)
+        if request.restore is None and request.settings.backup.continuous:  # a restore has lost what it has lost
+            loss = estimate_loss_with_log(loss, self.follower_states.get(request.cluster), self.services.clock.time())
         return DataLoss(loss.least_s, loss.most_s)
 
 

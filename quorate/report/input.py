@@ -68,6 +68,7 @@ class ReportInput:
     lost_how: str = ""
     before: tuple[ComparedOperation, ...] = ()
     carried: "tuple[ReportInput, ...]" = ()  # operations that a drill has run
+    has_change_log: bool = False
 
     @property
     def kind(self) -> str:

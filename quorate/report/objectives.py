@@ -98,6 +98,9 @@ def describe_drill_loss(lost: DataLoss) -> str:
 def build_backup_gap_figure(told: ReportInput) -> ObjectiveFigure:
     """Compute the most that could have been lost before this backup counted: since the one before it began."""
     name, objective = "RPO", told.rpo_s
+    if told.has_change_log:
+        how = "not measured: the change log stores the writes between two backups, so their distance is not the loss"
+        return ObjectiveFigure(name, None, None, objective, None, how)
     before = next((row for row in told.before if row.judgement in {Judgement.PASSED, Judgement.FINDINGS}), None)
     if before is None or judge_outcome(told.kind, told.word, ()) not in {Judgement.PASSED, Judgement.FINDINGS}:
         why = "no earlier backup that counts is on record here" if before is None else "this one does not count"

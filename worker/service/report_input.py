@@ -48,6 +48,7 @@ def collect_report_input(wiring: Wiring, record: OperationRecord) -> ReportInput
         lost_how=method,
         before=list_earlier_rows(wiring, record.operation, cluster),
         carried=tuple(collect_drill_operations(wiring, record, cluster)),
+        has_change_log=bool(settings and settings.backup.continuous),
     )
 
 
@@ -129,17 +130,23 @@ def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
     if plan.chosen.source:
         return DataLoss(), "unknown: a member's own data was restored, and the data of the others is unknown"
     snapshot, requested_at = plan.snapshot, parse_start_time(record.operation)
-    snapshot_at = parse_timestamp(snapshot.created_at)
+    revision, snapshot_at = snapshot.revision, parse_timestamp(snapshot.created_at)
+    if moment := (record.outcome or {}).get("moment"):  # no lost write is older than the last restored one
+        revision, snapshot_at = moment["revision"], max(moment["not_before"], snapshot_at or 0.0)
     if snapshot_at is None:
         return DataLoss(), "unknown: the plan has no start time of the snapshot"
     try:
         ticks = [tick for tick in wiring.revision_samples.since(cluster, snapshot_at) if tick.heard <= requested_at]
     except QuorateError as error:
         return DataLoss(), f"unknown: {error}"
-    loss = estimate_loss(ticks, snapshot.cluster_id, snapshot.revision, snapshot_at, requested_at)
+    loss = estimate_loss(ticks, snapshot.cluster_id, revision, snapshot_at, requested_at)
     count = sum(tick.cluster_id == snapshot.cluster_id for tick in ticks)
     measurements = f"{count} measurement{'s' if count > 1 else ''} of the revision clock"
     method = measurements if count else "no measurement of the revision clock since then"
+    if moment:  # the later revisions may all be heartbeats, so there is no lower bound
+        return DataLoss(
+            0.0, round(loss.most_s, 3)
+        ), f"the time span of the writes after revision {revision}: {method}"
     return DataLoss(round(loss.least_s, 3), round(loss.most_s, 3)), f"the time span of the lost writes: {method}"
 
 
