@@ -96,7 +96,9 @@ def list_step_activities(wiring: Wiring) -> Activities:
         UpgradeActivities(rolling, wiring.releases),
         AuthorityActivities(rolling, certificates, restarts),
         # Drills.
-        DrillActivities(services, wiring.short_timeout_etcds, short_timeout_apis, wiring.revision_samples),
+        DrillActivities(
+            services, wiring.short_timeout_etcds, short_timeout_apis, wiring.revision_samples, wiring.follower_states
+        ),
         ProbeActivities(services, wiring.short_timeout_etcds, short_timeout_apis),
         RemovableFilesActivities(services),
         MistakenDeletionActivities(services),
