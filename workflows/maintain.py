@@ -34,6 +34,8 @@ class Maintain(RollingOperation):
             self.full_quota_finding, self.tight_quota_finding = facts.get("full", ""), facts.get("tight", "")
         if reason := facts.get("undrained"):
             self.remarks = (*self.remarks, f"API servers waited while {step.member} was defragmented ({reason})")
+        if warning := facts.get("change_log"):
+            self.remarks = (*self.remarks, warning)
         return plan
 
     def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:

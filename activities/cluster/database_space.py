@@ -33,6 +33,7 @@ class DatabaseSpace:
     pen: Callable[[str], AuditWriter]
     monotonic: Callable[[], float]
     sleep: Callable[[float], None]
+    wait_for_log: Callable[[int], str]  # until the change log has this revision; returns a warning or ""
 
     def look(self) -> dict[str, EtcdStatus]:
         """Return the status of every member that answers. Refusal if a change would be dangerous."""
@@ -50,6 +51,8 @@ class DatabaseSpace:
         first = next(iter(seen))
         with self.etcds.at(self.targets[first]) as etcd:
             revision = etcd.linearizable_revision()
+            if warning := self.wait_for_log(revision):
+                say(warning)
             say(f"compact to revision {revision}")
             self.pen(first).record_call(("etcd", "compact", str(revision)), lambda: etcd.compact(revision))
         freed = tuple(self._defragment(name, say) for name in order_leader_last(seen))

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from temporalio import activity
 
+from activities.continuous.compaction_wait import ReadFollowerState, read_no_follower, wait_for_log
 from activities.rolling.member_drain import drain_member, end_drain
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
 from quorate.converge import Receipt
@@ -41,6 +42,7 @@ DRAIN_MARGIN_S = 30.0
 class MaintenanceActivities:
     rolling: RollingServices
     samples: RevisionSamples
+    read_follower_state: ReadFollowerState = read_no_follower
 
     @activity.defn(name="members.compact", no_thread_cancel_exception=True)
     def compact(self, task: ClusterStepInput) -> Receipt:
@@ -75,13 +77,17 @@ class MaintenanceActivities:
         revision = self._choose_revision(cluster, seen, nospace=nospace, near_quota=near_quota)
         if nospace:
             preload_databases(cluster)
+        services, warning = self.rolling.services, ""
         if revision:
+            warning = wait_for_log(
+                self.read_follower_state, cluster.task.cluster, revision, clock=services.clock, tick=services.tick
+            )
             with cluster.member(find_leader(seen)) as etcd:
                 # etcd counts the freed pages only with the next write, and perhaps no client writes.
                 for each in (revision - 1, revision) if nospace or near_quota else (revision,):
                     etcd.compact(each)
         cluster.settle(AGAIN_S, cluster.task.patience_s)
-        return {"compacted": str(revision)}
+        return {"compacted": str(revision)} | ({"change_log": warning} if warning else {})
 
     def _choose_revision(
         self, cluster: RollingCluster, seen: dict[str, EtcdStatus], *, nospace: bool, near_quota: bool

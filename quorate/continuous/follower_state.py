@@ -47,5 +47,10 @@ class FollowerState:
         """Return how many seconds of writes a restore from the log could lose now; None if that is unknown."""
         return max(0.0, now - self.complete_at) if self.complete_at and self.has_backup else None
 
+    def has_revision(self, revision: int, known_at: float) -> bool:
+        """Tell whether the writes up to a revision, which the cluster had at `known_at`, are stored or spooled."""
+        is_kept = self.complete_at >= known_at or self.spooled_bytes > 0
+        return self.stored_revision >= revision or (self.received_revision >= revision and is_kept)
+
     def is_stale(self, now: float) -> bool:
         return abs(now - self.published_at) > STALE_S

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from activities.cluster.database_space import DatabaseSpace
+from activities.continuous.compaction_wait import wait_for_log
 from activities.engine.audited import AuditWriter
 from quorate.etcd.defragmentation import SpaceResult
 from quorate.etcd.members import EtcdStatus, build_etcd_target
@@ -17,6 +18,7 @@ from worker.service.inputs import make_operation_id
 from worker.service.json.values import to_json_value
 from worker.service.operations import has_free_daemon
 from worker.service.record_lookup import record_outcome
+from worker.state.follower_states import read_follower_states
 
 DEFRAGMENTED = "defragmented"
 
@@ -58,4 +60,11 @@ def build_database_space(wiring: Wiring, cluster: str, ticket: Ticket) -> Databa
         pen=lambda place: AuditWriter(wiring.journals.at(ticket.operation), ticket, place, time),
         monotonic=time.monotonic,
         sleep=time.sleep,
+        wait_for_log=lambda revision: wait_for_log(
+            lambda name: read_follower_states(wiring.settings.state).get(name),
+            cluster,
+            revision,
+            clock=time,
+            tick=lambda _: None,
+        ),
     )

@@ -1,0 +1,31 @@
+"""Wait for the change log before a compaction, which removes the revisions that the follower has not read yet."""
+
+from collections.abc import Callable
+
+from quorate.continuous.follower_state import FollowerState
+from quorate.converge import Clock, Heartbeat
+
+WAIT_S = 30.0  # a full cluster accepts no writes meanwhile, and a gap is less harm than that
+POLL_S = 0.2
+
+ReadFollowerState = Callable[[str], FollowerState | None]  # by cluster; None if it has no follower
+
+
+def read_no_follower(_cluster: str) -> None:
+    return None
+
+
+def wait_for_log(read_state: ReadFollowerState, cluster: str, revision: int, *, clock: Clock, tick: Heartbeat) -> str:
+    """Wait until the log has this revision. Return a warning if it does not get there in time, or ""."""
+    asked_at, deadline = clock.time(), clock.monotonic() + WAIT_S
+    while (state := read_state(cluster)) and not state.is_stale(clock.time()):
+        if state.has_revision(revision, asked_at):
+            break
+        if clock.monotonic() >= deadline:
+            return (
+                f"the change log is still at revision {state.received_revision} after {WAIT_S:.0f} s, "
+                f"so the compaction to revision {revision} may leave a gap in it"
+            )
+        tick(f"wait until the change log has revision {revision}")
+        clock.sleep(POLL_S)
+    return ""

@@ -1,0 +1,45 @@
+"""The granted times of leases, which a watch does not show. The follower asks for each lease when it first sees it."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+
+from quorate.continuous.changes import Change, Transaction
+
+SHORTEST_S = 1  # etcd raises it to its own minimum. A key whose lease had no time would never expire
+LEASES_MAX = 20_000
+
+
+@dataclass(slots=True)
+class LeaseTimes:
+    """No write waits for the time of its lease: it gets the shortest, and a later transaction has the true one."""
+
+    granted_s: dict[int, int] = field(default_factory=dict)
+    unasked: set[int] = field(default_factory=set)
+    logged_s: dict[int, int] = field(default_factory=dict)  # the time that the log has
+    corrections: dict[int, int] = field(default_factory=dict)
+
+    def note_changes(self, changes: Iterable[Change]) -> None:
+        self.unasked.update(each.lease for each in changes if each.lease and each.lease not in self.granted_s)
+
+    def note_answer(self, lease: int, granted_s: int) -> None:
+        """Remember etcd's answer, which is 0 for a lease that has ended."""
+        self.unasked.discard(lease)
+        self.granted_s[lease] = granted_s = max(granted_s, SHORTEST_S)
+        if self.logged_s.get(lease, granted_s) != granted_s:
+            self.corrections[lease] = granted_s
+
+    def attach_leases(self, transactions: Iterable[Transaction]) -> list[Transaction]:
+        """Give each transaction the leases that the log does not have yet."""
+        attached = []
+        for transaction in transactions:
+            leases, self.corrections = self.corrections, {}
+            for change in transaction.changes:
+                if change.lease and change.lease not in self.logged_s:
+                    leases[change.lease] = self.granted_s.get(change.lease, SHORTEST_S)
+            self.logged_s.update(leases)
+            attached.append(replace(transaction, leases=tuple(leases.items())) if leases else transaction)
+        if len(self.logged_s) > LEASES_MAX:
+            for lease in list(self.logged_s)[: LEASES_MAX // 2]:
+                del self.logged_s[lease]
+                self.granted_s.pop(lease, None)
+        return attached
