@@ -87,7 +87,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         ControlPlaneActivities(services, apis),
         CorrectionActivities(services, apis),
         # Work on one member after another.
-        MaintenanceActivities(rolling, wiring.revision_samples),
+        MaintenanceActivities(rolling, wiring.revision_samples, wiring.follower_states.get),
         certificates,
         restarts,
         MembershipActivities(rolling),
