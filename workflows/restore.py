@@ -1,4 +1,4 @@
-"""Restore a cluster, from a snapshot or from the present data of one member."""
+"""Restore a cluster, from a snapshot, from a moment of the change log, or from the present data of one member."""
 
 from dataclasses import replace
 
@@ -10,6 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.restore.data_locations import describe_data_locations
+    from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.runbooks.restore import RUNBOOK
     from quorate.runbooks.restore_from_member import decode_snapshot_ref
     from workflows.planned_operation import PlannedOperation
@@ -24,18 +25,23 @@ class Restore(PlannedOperation):
         return await super().run(request)
 
     def update_plan(self, plan: Plan, step: Step) -> Plan:
-        """Once a member's data was taken, continue with that snapshot."""
-        if step.key == "take":
-            (receipt,) = self.list_receipts("take")
+        """Once a member's data was taken, or a moment was folded, continue with that snapshot."""
+        if step.key in {"take", FOLD_STEP.key}:
+            (receipt,) = self.list_receipts(step.key)
             plan = self.plan = replace(plan, taken=decode_snapshot_ref(receipt.facts))
         return plan
 
     def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
         """Add what is left to do. After a restore from a member's data, that includes a new backup."""
         result = super().build_result(plan, outcome, started_at)
+        if plan.chosen.moment:
+            receipts = (*self.list_receipts(DISCARD_FOLD_STEP.key), *self.list_receipts(f"undo-{FOLD_STEP.key}"))
+            leftovers = (each.facts["left"] for each in receipts if "left" in each.facts)
+            findings = tuple(dict.fromkeys((*result.findings, *leftovers)))
+            result = replace(result, moment=plan.chosen.moment.moment, findings=findings)
         if outcome != self.runbook.success:
             return result
-        advice = str(advise("backup", plan.chosen.cluster)) if plan.taken else ""
+        advice = str(advise("backup", plan.chosen.cluster)) if plan.taken and plan.chosen.source else ""
         return replace(result, findings=(*result.findings, *plan.afterwards), next=advice)
 
     def describe_data_locations(self) -> tuple[str, ...]:

@@ -15,8 +15,11 @@ from quorate.cluster.history import (
     find_furthest_data,
     find_impostor_evidence,
 )
+from quorate.cluster.revision_loss import describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.cluster.unreadable_members import find_unreadable_members, is_member_hanging
+from quorate.continuous.moment_text import describe_moment_in_utc
+from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem
@@ -24,6 +27,7 @@ from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_st
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.plan import NO_LOSS, RecoveryOption
 from quorate.errors import BadInput, NoAnswer
+from quorate.restore.moments import MOMENT_OPTION, find_newer_moment
 from quorate.restore.outage import format_age_limit
 from quorate.runbooks.restore import describe_backup_losses
 
@@ -187,13 +191,40 @@ def offer_replacement(case: DiagnosisContext, name: str, why: str) -> RecoveryOp
 
 
 def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
-    """Offer a member's own data before the newest backup. Without either, offer databases without logs."""
+    """Offer a member's own data and the change log, the higher revision first, and then the newest backup.
+
+    Without any of them, offer databases without logs.
+    """
     taken, backup = choose_restore_member(case), offer_backup_restore(case)
     member = offer_hanging_member(case, taken) or (
         offer_member_restore(case, *taken) if taken else offer_slow_member(case)
     )
-    found = tuple(way for way in (member, backup, *offer_uncompared_members(case)) if way)
+    moment = offer_latest_moment(case)
+    newest = (moment, member) if member and is_change_log_ahead(case.seen, member.member) else (member, moment)
+    found = tuple(way for way in (*newest, backup, *offer_uncompared_members(case)) if way)
     return found or offer_database_only(case)
+
+
+def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
+    """Offer the newest moment of the change log, if it is newer than the newest backup."""
+    moment = find_newer_moment(case.seen, case.newest.revision) if case.newest else None
+    if moment is None or case.newest is None:
+        return None
+    age = format_age_limit(max(0.0, case.now.timestamp() - moment.not_before))
+    losses = (
+        f"every write after {describe_moment_in_utc(moment)}: at most {age} of writes",
+        describe_lost_revisions(case.seen, case.newest.cluster_id, moment.revision),
+    )
+    what = f"restore the newest moment of the change log, revision {moment.revision}"
+    advice = advise("restore", case.name, "--at", "latest")
+    return build_option(MOMENT_OPTION, what, "; ".join(filter(None, losses)), advice)
+
+
+def is_change_log_ahead(seen: ClusterState, member: str) -> bool:
+    """Tell whether the change log surely has a higher revision than a member's data. False if that is unknown."""
+    status, position = seen.answering.get(member), seen.disks.get(member)
+    revision = max(status.revision if status else 0, position.revision if isinstance(position, LogPosition) else 0)
+    return bool(revision and find_newer_moment(seen, revision))
 
 
 def offer_slow_member(case: DiagnosisContext) -> RecoveryOption | None:

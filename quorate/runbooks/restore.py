@@ -49,7 +49,7 @@ from quorate.node.supervised_processes import (
 )
 from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.disk_sync import get_parent
-from quorate.restore import environment_gates
+from quorate.restore import environment_gates, moments
 from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
@@ -298,6 +298,8 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
     trial = choose_rehearsal_source(settings, seen, aim.origin)
     shares = tuple(build_node_plan(request, member, seen, aim.source or trial, aim.gone) for member in aim.staying)
     steps = select_restore_steps(settings, aim.source, aim.gone, shares, trial, lifts=has_earlier_block(aim))
+    if seen.moment_survey:
+        steps = insert_after("claim", moments.FOLD_STEP, insert_after("compare", moments.DISCARD_FOLD_STEP, steps))
     for step in list_correction_steps(aim):
         steps = insert_before("differ", step, steps)
     return ApprovedPlan(
@@ -320,6 +322,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         without=tuple(sorted(member.name for member in aim.gone)),
         rehearsal=trial,
         absent=build_blocked_addresses(settings, aim.gone, shares, lifts=has_earlier_block(aim)),
+        moment=moments.build_moment_source(seen.moment_survey) if seen.moment_survey else None,
     )
 
 
@@ -429,6 +432,8 @@ def find_restore_source(
     if request.options.from_member:
         source, holdings = find_member_source(request.options.from_member, request.cluster, request.settings, seen)
         return source, holdings, build_member_snapshot_ref(request, holdings)
+    if survey := seen.moment_survey:
+        return None, survey.origin, moments.build_moment_snapshot_ref(survey, request.settings)
     copies = " or ".join(f"--store {each}" for each in request.settings.backup.copies)
     unread = f"{seen.store}; to restore from a copy, add {copies}" if seen.store and copies else seen.store
     manifest = find_backup(
@@ -462,7 +467,10 @@ def describe_losses(origin: RestoreOrigin, source: MemberSource | None, seen: Cl
     if isinstance(origin, MemberHoldings) and source:
         return tuple(describe_member_losses(source, origin, seen))
     assert isinstance(origin, Manifest), "what is no member's is a backup"
-    return describe_backup_losses(origin, seen)
+    since_backup, *others = describe_backup_losses(origin, seen)
+    survey = seen.moment_survey
+    details = moments.describe_lost_writes(survey) if survey else moments.describe_saved_writes(origin, seen)
+    return (since_backup, *details, *others)
 
 
 def needs_canary_writes(aim: RestoreContext) -> bool:

@@ -5,7 +5,6 @@ from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from quorate.errors import BadInput
-from quorate.inventory.fields import parse_duration_s
 
 CLOCK_TIME = re.compile(
     r"(?:(?P<day>\d{4}-\d\d-\d\d|today|yesterday)[ Tt])?"
@@ -15,7 +14,9 @@ CLOCK_TIME = re.compile(
 )
 DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 OFFSET = re.compile(r"(?P<sign>[+-])(?P<hours>[01]\d|2[0-3])(?::?(?P<minutes>[0-5]\d))?", re.ASCII)
-UNIT_WORD = re.compile(r"(?<=\d)(?:(s)ec(?:ond)?|(m)in(?:ute)?|(h)our|(d)ay)s?")
+AGE_PART = re.compile(r"(\d+(?:\.\d+)?) ?(s(?:ec(?:ond)?s?)?|m(?:in(?:ute)?s?)?|h(?:ours?)?|d(?:ays?)?) ?", re.ASCII)
+AGE = re.compile(f"(?:{AGE_PART.pattern})+(?:ago)?", re.ASCII)
+UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 EXAMPLES = "14:03:11, '2026-03-01 14:03:11', 2026-03-01T13:03:11Z or '10m ago'"
 
 
@@ -44,13 +45,9 @@ def parse_past_time(text: str, *, option: str, now: float, zone: tzinfo | None =
 def _parse_age_s(words: str) -> float:
     if DATE.fullmatch(words):
         raise ValueError(f"a date needs a time of day, such as '{words} 00:00'")
-    duration = UNIT_WORD.sub(lambda unit: unit[unit.lastindex or 0], words.removesuffix("ago").replace(" ", ""))
-    if duration[-1:].isalpha():
-        try:
-            return parse_duration_s(duration)
-        except ValueError:
-            pass
-    raise ValueError(f"expected a time such as {EXAMPLES}")
+    if not AGE.fullmatch(words):
+        raise ValueError(f"expected a time such as {EXAMPLES}")
+    return sum(float(count) * UNITS_S[unit[0]] for count, unit in AGE_PART.findall(words))
 
 
 def _parse_clock_time(parts: re.Match[str], now: float, default_zone: tzinfo | None) -> float:

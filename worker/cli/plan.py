@@ -6,6 +6,7 @@ import typer
 
 from quorate.advice import advise
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import (
     SOURCE_PARAMETERS,
     FromKeptOption,
@@ -50,6 +51,8 @@ def restore(
     cluster: ClusterName,
     *,
     snapshot: SnapshotOption = "latest",
+    at: AtOption = None,
+    revision: RevisionOption = None,
     from_member: FromMemberOption = "",
     from_kept: FromKeptOption = "",
     override_gate: OverrideGateOption = None,
@@ -73,9 +76,12 @@ def restore(
 
     cli = get_cli_context(ctx)
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
-    options = RestoreOptions(snapshot, from_member, from_kept, tuple(powered_off or ()), tuple(without or ()))
     with json_errors(cli, output, dict.fromkeys(RESTORE_FIELDS), after_refusal=advise("page", "restore")):
         wiring = cli.build_wiring()
+        moment = read_moment_choice(at, revision)
+        options = RestoreOptions(
+            snapshot, from_member, from_kept, tuple(powered_off or ()), tuple(without or ()), moment
+        )
         request = build_request(wiring.settings, "restore", cluster, requester, options, store=store)
         plan = use_other_store(make_plan(wiring, "restore", request), store)
     if output is OutputForm.JSON:

@@ -2,6 +2,7 @@
 
 import typer
 
+from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import (
     FromKeptOption,
     FromMemberOption,
@@ -20,6 +21,8 @@ def restore(
     cluster: ClusterName,
     *,
     snapshot: SnapshotOption = "latest",
+    at: AtOption = None,
+    revision: RevisionOption = None,
     from_member: FromMemberOption = "",
     from_kept: FromKeptOption = "",
     powered_off: PoweredOffOption = None,
@@ -27,7 +30,7 @@ def restore(
     store: StoreName = "",
     shared: SharedOptions,
 ) -> int:
-    """Restore a cluster from a backup or from a member.
+    """Restore a cluster from a backup, a moment or a member.
 
     Quorate shows the plan and asks before it changes anything. The present data is kept on the nodes. If a step fails
     before etcd starts, everything is undone.
@@ -35,5 +38,10 @@ def restore(
     from quorate.engine.options import RestoreOptions
     from worker.cli.common.planned_command import run_planned_command
 
-    options = RestoreOptions(snapshot, from_member, from_kept, tuple(powered_off or ()), tuple(without or ()))
-    return run_planned_command(ctx, "restore", cluster, shared, lambda: options, store=store)
+    def read_options() -> RestoreOptions:
+        moment = read_moment_choice(at, revision)
+        return RestoreOptions(
+            snapshot, from_member, from_kept, tuple(powered_off or ()), tuple(without or ()), moment
+        )
+
+    return run_planned_command(ctx, "restore", cluster, shared, read_options, store=store)

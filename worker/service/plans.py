@@ -8,6 +8,7 @@ from quorate.advice import PROGRAM, Advice, AdviceFormat, advise
 from quorate.cluster.late_answers import advise_longer_look
 from quorate.engine.plan import Gate, Plan, RecoveryOption
 from quorate.engine.step_input import NodeStepInput
+from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 
 if TYPE_CHECKING:
@@ -49,6 +50,9 @@ def advise_after_refused_restore(plan: Plan) -> NextCommand:
     if any(gate.id == "impostor" for gate in plan.refusals):
         comment = "the serving members are not the original cluster"
         return NextCommand(advise("inspect", plan.chosen.cluster, comment=comment))
+    earlier = next((way for way in plan.ways if way.id == BEFORE_SHRINK_OPTION), None)
+    if earlier and any(gate.id == "suspect" for gate in plan.refusals):
+        return NextCommand(earlier.advice.with_comment("the moment before the keys were deleted"))
     return advise_gate_page(plan)
 
 
@@ -105,10 +109,12 @@ def has_only_overridable_gates(plan: Plan) -> bool:
 
 
 def use_other_store(plan: Plan, store: str) -> Plan:
-    """Add the selected store to the command of the option that restores a backup."""
+    """Add the selected store to the commands of the options that restore a backup or a moment."""
 
     def add_store(way: RecoveryOption) -> RecoveryOption:
-        return replace(way, command=str(way.advice.with_arguments("--store", store))) if way.id == "backup" else way
+        if way.id not in {"backup", MOMENT_OPTION, BEFORE_SHRINK_OPTION}:
+            return way
+        return replace(way, command=str(way.advice.with_arguments("--store", store)))
 
     return replace(plan, ways=tuple(map(add_store, plan.ways))) if store else plan
 
@@ -118,7 +124,8 @@ def list_source_options(plan: Plan) -> tuple[str, ...]:
     if source := plan.chosen.source:
         from_kept = ("--from-kept", source.operation) if source.operation else ()
         return (*from_kept, "--from-member", source.member)
-    return ("--snapshot", plan.chosen.snapshot.id)
+    revision = ("--revision", str(plan.chosen.snapshot.revision)) if plan.chosen.moment else ()
+    return ("--snapshot", plan.chosen.snapshot.id, *revision)
 
 
 def list_step_hosts(plan: Plan, key: str) -> list[str]:

@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST
 from quorate.backup.request import build_backup_request
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.finding import Remedy
 from quorate.engine.operation import AdoptedOperation, OperationRequest, build_operation_request
 from quorate.engine.options import (
@@ -104,10 +105,14 @@ def build_adoption_request(
     return replace(request, store=plan.chosen.store, adopted=adopted)
 
 
-def approve_shown_plan(request: OperationRequest, plan: Plan, timeout_s: float = 0.0) -> OperationRequest:
+def approve_shown_plan(request: OperationRequest[Any], plan: Plan, timeout_s: float = 0.0) -> OperationRequest:
     """Add the requester's approval, which covers exactly this plan, and the `--timeout` with which it was made."""
     if plan.chosen.replaced:  # the plan may have chosen the member
         request = replace(request, options=ReplacementOptions(plan.chosen.replaced.member))
+    if plan.chosen.moment:  # `latest` would be another moment when the daemon plans again
+        moment = plan.chosen.moment.moment
+        options = replace(request.options, snapshot=moment.backup, moment=MomentChoice(revision=moment.revision))
+        request = replace(request, options=options)
     return replace(request, approved=plan.chosen.digest(), shown=plan.chosen, timeout_s=timeout_s)
 
 
@@ -130,9 +135,10 @@ def check_options(options: Options, cluster: str, entry: Cluster) -> Options:
 def check_restore_options(options: RestoreOptions, cluster: str, entry: Cluster) -> RestoreOptions:
     """BadInput for two sources, an unknown node, or a node that is declared off without evidence."""
     is_latest = options.snapshot in {LATEST, f"{cluster}/{LATEST}"}  # `quorate snapshots` takes the second
-    if (options.from_member or options.from_kept) and not is_latest:
+    if (options.from_member or options.from_kept) and (options.moment or not is_latest):
         flag = "--from-kept" if options.from_kept else "--from-member"
-        raise BadInput(f"use either --snapshot or {flag}: a restore has one source")
+        other = ("--revision" if options.moment.revision else "--at") if options.moment else "--snapshot"
+        raise BadInput(f"use either {other} or {flag}: a restore has one source")
     if options.from_member:
         entry.member(options.from_member, cluster)
     members = [member.name for member in entry.members]

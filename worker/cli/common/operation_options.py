@@ -19,7 +19,7 @@ from worker.service.requester import Requester
 Command = Callable[..., int]
 BREAK_GLASS_PARAMETERS = ("break_glass", "incident")
 OVERRIDE_PARAMETERS = ("override_gate", "reason", *BREAK_GLASS_PARAMETERS)
-SOURCE_PARAMETERS = ("snapshot", "from_member", "from_kept")  # they select the data of a restore
+SOURCE_PARAMETERS = ("snapshot", "from_member", "from_kept", "at", "revision")  # they select the data of a restore
 
 ConfirmOption = Annotated[
     str,

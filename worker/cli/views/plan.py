@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from quorate.continuous.moment_text import describe_moment
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Gate, Plan
@@ -113,6 +114,13 @@ def render_restore_plan(plan: Plan, style: ViewStyle) -> str:
 def format_source(plan: Plan) -> str:
     """Describe the source of the restored data."""
     source = plan.chosen.source
+    if plan.chosen.moment:
+        moment = plan.chosen.moment.moment
+        return (
+            f"moment   {describe_moment(moment)}\n"
+            f"         from the backup {moment.backup} and the change log, etcd {plan.chosen.snapshot.etcd_version}\n"
+            f"         chain hash {moment.chain_hash}"
+        )
     if source is None:
         return format_snapshot(plan)
     if source.scratch is None:

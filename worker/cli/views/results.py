@@ -45,6 +45,10 @@ def render_operation_result(result: "OperationResult", style: ViewStyle) -> str:
     if not is_restore(result.operation):
         lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
     lines += format_regressions(result, style)
+    if result.moment:
+        from quorate.continuous.moment_text import describe_moment
+
+        lines.append(f"  moment       {describe_moment(result.moment)}")
     if result.served_revision is not None:
         lines.append(
             f"  revision     {result.revision} restored; the cluster continues from {result.served_revision}"

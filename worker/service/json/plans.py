@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.advice import AdviceFormat
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Gate, Plan
+from worker.service.json.moments import moment_json
 from worker.service.plans import NextCommand, describe_gates, get_replaced_member, list_step_hosts, sum_freed_bytes
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ def plan_json(plan: Plan, format_advice: AdviceFormat) -> dict[str, Any]:
         "from_member": chosen.source.member if chosen.source else None,
         "from_kept": (chosen.source.operation or None) if chosen.source else None,
         "revision": chosen.snapshot.revision,
+        "moment": moment_json(chosen.moment.moment if chosen.moment else None),
         "digest": chosen.digest(),
         "refusals": [gate_json(gate) for gate in plan.refusals],
         "overrides": list(chosen.overrides),

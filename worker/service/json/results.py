@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat, decode_advice
 from quorate.runbooks import get_result_runbook
+from worker.service.json.moments import moment_json
 from worker.service.json.values import to_json_value
 from worker.service.results import advise_after_failure, is_operation_result, is_restore
 
@@ -33,6 +34,10 @@ def result_json(result: "RunbookResult", format_advice: AdviceFormat) -> dict[st
         promised_fields = get_result_runbook(result).json_fields
         data = {key: value for key, value in data.items() if key not in DATA_FIELDS or key in promised_fields}
     data |= data.pop("undeleted") or {}
+    if result.moment:
+        data["moment"] = moment_json(result.moment)
+    else:
+        data.pop("moment", None)
     if not data["member"]:
         del data["member"]
     for each in (*data["worse"], *data["starting"]):
