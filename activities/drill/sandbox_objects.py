@@ -17,8 +17,8 @@ from quorate.kubernetes.kinds import (
     parse_custom_kind,
     parse_object_selectors,
 )
+from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
 from quorate.kubernetes.skipped_objects import UNREAD_KINDS
-from quorate.runbooks.extract import NamespaceContents, ObjectRemark
 from quorate.sandbox.api_server import PAGE_OBJECTS, ApiAnswer, describe_api_answer
 
 AT_ONCE = 4  # parallel requests; sshd permits ten on a connection

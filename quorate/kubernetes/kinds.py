@@ -92,3 +92,12 @@ def parse_object_selectors(words: Iterable[str], kinds: Iterable[ObjectKind]) ->
             raise BadInput(f"this backup has no {asked!r} in a namespace; similar kinds: {similar}")
         found += (ObjectSelector(kind, name) for kind in meant)
     return tuple(found)
+
+
+def get_group_kind(each: KubeObject) -> tuple[str, str]:
+    """Return the API group and the kind of an object or an owner reference. Several groups have a kind `Job`."""
+    return each.get("apiVersion", "").rpartition("/")[0], each["kind"]
+
+
+def get_annotations(each: KubeObject) -> dict[str, str]:
+    return each["metadata"].get("annotations") or {}

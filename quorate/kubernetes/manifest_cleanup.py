@@ -1,12 +1,13 @@
-"""Remove what the API server and controllers have added to an object, so that `kubectl apply` can create it again."""
+"""Remove what the API server and controllers have added to an object, so that it can be created again."""
 
-import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
-from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.kinds import KubeObject, get_group_kind
+from quorate.kubernetes.written_fields import is_node_port_written, is_spec_field_written
 
-KEPT_METADATA = ("name", "namespace", "labels", "annotations")  # the server sets all other fields
+KEPT_METADATA = ("name", "namespace", "labels", "annotations")
+# Kubernetes keeps its own state in these. With the old values, its controllers would skip work on the new object.
 DROPPED_ANNOTATIONS = frozenset(
     {
         "autoscaling.alpha.kubernetes.io/conditions",
@@ -15,135 +16,154 @@ DROPPED_ANNOTATIONS = frozenset(
         "deployment.kubernetes.io/revision",
         "deprecated.daemonset.template.generation",
         "endpoints.kubernetes.io/last-change-trigger-time",
-        "kubectl.kubernetes.io/last-applied-configuration",
         "kubernetes.io/service-account.uid",
         "pv.kubernetes.io/bind-completed",
-        "pv.kubernetes.io/bound-by-controller",
         "volume.beta.kubernetes.io/storage-provisioner",
         "volume.kubernetes.io/selected-node",
         "volume.kubernetes.io/storage-provisioner",
         "volume.kubernetes.io/storage-resizer",
     }
 )
-JOB_LABELS = frozenset(
-    {"controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name"}
-)
-TOKEN_VOLUME = re.compile(r"(kube-api-access|.+-token)-[a-z0-9]{5}")  # mounted into every pod by the API server
-TOKEN_SECRET = re.compile(r".+-(token|dockercfg)-[a-z0-9]{5}")  # created for every service account before 1.24
+JOB_UID_LABELS = frozenset({"controller-uid", "batch.kubernetes.io/controller-uid"})
 TOKEN_SECRET_TYPE = "kubernetes.io/service-account-token"  # noqa: S105 - the type of a Secret
+TOKEN_KEYS = frozenset({"token", "ca.crt", "namespace"})  # the token controller fills these in
+SERVICE_ADDRESSES = ("clusterIP", "clusterIPs", "healthCheckNodePort")
 
 
 def clean_object(each: KubeObject) -> KubeObject:
     """Return a cleaned copy; `each` is not changed."""
-    metadata = {key: value for key, value in each["metadata"].items() if key in KEPT_METADATA and value}
+    clean_kind = CLEANER_BY_KIND.get(get_group_kind(each))
+    cleaned = clean_kind(each) if clean_kind else each
+    metadata = {key: value for key, value in cleaned["metadata"].items() if key in KEPT_METADATA and value}
     if kept := drop_fields(metadata.pop("annotations", {}), DROPPED_ANNOTATIONS):
         metadata["annotations"] = kept
-    rest = {
-        key: drop_creation_times(value)
-        for key, value in each.items()
-        if key not in {"apiVersion", "kind", "metadata", "status"}
-    }
-    whole = {"apiVersion": each["apiVersion"], "kind": each["kind"], "metadata": metadata, **rest}
-    clean = CLEANER_BY_KIND.get((each["apiVersion"], each["kind"]))
-    return clean(whole) if clean else whole
+    rest = drop_creation_times(drop_fields(cleaned, {"apiVersion", "kind", "metadata", "status"}))
+    return {"apiVersion": each["apiVersion"], "kind": each["kind"], "metadata": metadata, **rest}
 
 
-def drop_fields(fields: Mapping[str, Any], names: frozenset[str]) -> dict[str, Any]:
+def describe_cleanup(each: KubeObject, cleaned: KubeObject) -> Iterator[str]:
+    """Describe what a user of the object notices of `clean_object`."""
+    match get_group_kind(each):
+        case ("", "Service"):
+            yield from describe_service_cleanup(each, cleaned["spec"])
+        case ("", "Secret") if each.get("type") == TOKEN_SECRET_TYPE:
+            yield "it gets a new token: clients that used the old one need it"
+        case ("", "Pod") if each["spec"].get("ephemeralContainers"):
+            yield "it comes back without its ephemeral containers, which a new Pod cannot have"
+
+
+def describe_service_cleanup(service: KubeObject, new_spec: dict[str, Any]) -> Iterator[str]:
+    old_spec = service["spec"]
+    if old_spec.get("clusterIP") and "clusterIP" not in new_spec:
+        addresses = old_spec.get("clusterIPs") or [old_spec["clusterIP"]]
+        yield f"it gets another cluster IP than {', '.join(addresses)}, which Kubernetes had chosen"
+    if ports := sorted(list_node_ports(old_spec) - list_node_ports(new_spec)):
+        yield f"it gets other node ports than {', '.join(map(str, ports))}, which Kubernetes had chosen"
+    balancer = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
+    if addresses := [address for entry in balancer if (address := entry.get("ip") or entry.get("hostname"))]:
+        yield f"its load balancer may get another address than {', '.join(addresses)}"
+
+
+def list_node_ports(spec: dict[str, Any]) -> set[int]:
+    ports = (spec.get("healthCheckNodePort"), *(port.get("nodePort") for port in spec.get("ports") or ()))
+    return {port for port in ports if port}
+
+
+def drop_fields(fields: Mapping[str, Any], names: Collection[str]) -> dict[str, Any]:
     return {key: value for key, value in fields.items() if key not in names}
 
 
 def drop_creation_times(value: Any) -> Any:
-    """Drop the empty `creationTimestamp` that every template in an object has."""
-    if isinstance(value, dict):
-        return {
-            key: drop_creation_times(each)
-            for key, each in value.items()
-            if (key, each) != ("creationTimestamp", None)
-        }
-    return [drop_creation_times(each) for each in value] if isinstance(value, list) else value
-
-
-def build_spec_cleaner(names: frozenset[str]) -> Callable[[KubeObject], KubeObject]:
-    """Build a function that drops these fields from an object's `spec`, and the `spec` if it is then empty."""
-
-    def cleaned(each: KubeObject) -> KubeObject:
-        spec = drop_fields(each.get("spec") or {}, names)
-        return {**drop_fields(each, frozenset({"spec"})), **({"spec": spec} if spec else {})}
-
+    """Drop the empty `creationTimestamp` that the metadata of every template in an object has."""
+    if isinstance(value, list):
+        return [drop_creation_times(each) for each in value]
+    if not isinstance(value, dict):
+        return value
+    cleaned = {key: drop_creation_times(each) for key, each in value.items()}
+    if isinstance(metadata := cleaned.get("metadata"), dict) and metadata.get("creationTimestamp") is None:
+        metadata.pop("creationTimestamp", None)
     return cleaned
 
 
+def clean_namespace(each: KubeObject) -> KubeObject:
+    """Drop the `spec`, which has only the finalizer that every namespace gets."""
+    return drop_fields(each, {"spec"})
+
+
 def clean_service(each: KubeObject) -> KubeObject:
-    """Clean a Service. `clusterIP: None` stays: it is no address but marks a headless Service."""
-    spec = drop_fields(each["spec"], frozenset({"clusterIPs", "healthCheckNodePort"}))
-    if spec.get("clusterIP") != "None":
-        spec.pop("clusterIP", None)
-    if ports := spec.get("ports"):
-        spec["ports"] = [drop_fields(port, frozenset({"nodePort"})) for port in ports]
+    """Keep the addresses and ports that a client chose. Another Service may have got those that Kubernetes chose."""
+    spec = drop_service_addresses(each)["spec"]
+    written = {field for field in SERVICE_ADDRESSES if is_spec_field_written(each, field)}
+    if "clusterIPs" in written:
+        written.add("clusterIP")  # the API server refuses the list without it
+    spec |= {field: value for field, value in each["spec"].items() if field in written}
+    for old_port, new_port in zip(each["spec"].get("ports") or (), spec.get("ports") or (), strict=True):
+        if old_port.get("nodePort") and is_node_port_written(each, old_port):
+            new_port["nodePort"] = old_port["nodePort"]
     return {**each, "spec": spec}
 
 
-def clean_service_account(each: KubeObject) -> KubeObject:
-    """Drop generated Secrets from a service account; they are created again under other names."""
-    found = dict(each)
-    for field in ("secrets", "imagePullSecrets"):
-        if kept := [secret for secret in found.pop(field, None) or () if not TOKEN_SECRET.fullmatch(secret["name"])]:
-            found[field] = kept
-    return found
+def drop_service_addresses(each: KubeObject) -> KubeObject:
+    """Drop all cluster IPs and node ports. `clusterIP: None` stays: it is no address but marks a headless Service."""
+    spec = drop_fields(each["spec"], SERVICE_ADDRESSES)
+    if each["spec"].get("clusterIP") == "None":
+        spec["clusterIP"] = "None"
+    if ports := spec.get("ports"):
+        spec["ports"] = [drop_fields(port, {"nodePort"}) for port in ports]
+    return {**each, "spec": spec}
 
 
 def clean_secret(each: KubeObject) -> KubeObject:
-    """Drop the token from a Secret: a new one is created for the new account."""
-    return drop_fields(each, frozenset({"data"})) if each.get("type") == TOKEN_SECRET_TYPE else each
+    """Drop the token of a service account. It has the uid of the old account, so the API server would refuse it."""
+    if each.get("type") != TOKEN_SECRET_TYPE:
+        return each
+    kept = drop_fields(each.get("data") or {}, TOKEN_KEYS)
+    return drop_fields(each, {"data"}) | ({"data": kept} if kept else {})
 
 
 def clean_pod(each: KubeObject) -> KubeObject:
-    """Drop the node, and what admission adds to every pod."""
-    added = frozenset({"nodeName", "serviceAccount", "priority", "preemptionPolicy", "ephemeralContainers"})
-    spec = drop_fields(each["spec"], added)
-    tokens = {volume["name"] for volume in spec.get("volumes", ()) if TOKEN_VOLUME.fullmatch(volume["name"])}
-    if volumes := [volume for volume in spec.pop("volumes", ()) if volume["name"] not in tokens]:
-        spec["volumes"] = volumes
-    for field in spec.keys() & {"containers", "initContainers"}:
-        spec[field] = [drop_volume_mounts(container, tokens) for container in spec[field]]
-    return {**each, "spec": spec}
+    """Drop what the scheduler and admission have computed. All volumes stay: admission adds no second token."""
+    computed = {
+        field for field in ("nodeName", "priority", "preemptionPolicy") if not is_spec_field_written(each, field)
+    }
+    return {**each, "spec": drop_fields(each["spec"], {*computed, "ephemeralContainers"})}
+
+
+def clean_volume(each: KubeObject) -> KubeObject:
+    """Keep a PersistentVolume reserved for the name of its claim, and drop the uid of the old claim."""
+    if not (reference := each["spec"].get("claimRef")):
+        return each
+    return {**each, "spec": {**each["spec"], "claimRef": drop_fields(reference, {"uid", "resourceVersion"})}}
 
 
 def clean_stateful_set(each: KubeObject) -> KubeObject:
     """Drop the state of volume claim templates."""
     spec = dict(each["spec"])
     if templates := spec.get("volumeClaimTemplates"):
-        spec["volumeClaimTemplates"] = [drop_fields(template, frozenset({"status"})) for template in templates]
+        spec["volumeClaimTemplates"] = [drop_fields(template, {"status"}) for template in templates]
     return {**each, "spec": spec}
-
-
-def drop_volume_mounts(container: dict[str, Any], volumes: set[str]) -> dict[str, Any]:
-    mounts = [mount for mount in container.get("volumeMounts", ()) if mount["name"] not in volumes]
-    return drop_fields(container, frozenset({"volumeMounts"})) | ({"volumeMounts": mounts} if mounts else {})
 
 
 def clean_job(each: KubeObject) -> KubeObject:
     """Drop the generated selector, which contains the old uid; one that a person has written stays."""
-    spec = dict(each["spec"])
-    if spec.get("manualSelector"):
+    if each["spec"].get("manualSelector"):
         return each
-    spec.pop("selector", None)
-    spec["template"] = {**spec["template"], "metadata": drop_job_labels(spec["template"].get("metadata") or {})}
-    return {**each, "metadata": drop_job_labels(each["metadata"]), "spec": spec}
+    spec = drop_fields(each["spec"], {"selector"})
+    spec["template"] = {**spec["template"], "metadata": drop_uid_labels(spec["template"].get("metadata") or {})}
+    return {**each, "metadata": drop_uid_labels(each["metadata"]), "spec": spec}
 
 
-def drop_job_labels(metadata: dict[str, Any]) -> dict[str, Any]:
-    labels = drop_fields(metadata.get("labels") or {}, JOB_LABELS)
-    return drop_fields(metadata, frozenset({"labels"})) | ({"labels": labels} if labels else {})
+def drop_uid_labels(metadata: dict[str, Any]) -> dict[str, Any]:
+    labels = drop_fields(metadata.get("labels") or {}, JOB_UID_LABELS)
+    return drop_fields(metadata, {"labels"}) | ({"labels": labels} if labels else {})
 
 
 CLEANER_BY_KIND: dict[tuple[str, str], Callable[[KubeObject], KubeObject]] = {
-    ("v1", "Namespace"): build_spec_cleaner(frozenset({"finalizers"})),
-    ("v1", "PersistentVolumeClaim"): build_spec_cleaner(frozenset({"volumeName"})),
-    ("v1", "Pod"): clean_pod,
-    ("v1", "Secret"): clean_secret,
-    ("v1", "Service"): clean_service,
-    ("v1", "ServiceAccount"): clean_service_account,
-    ("apps/v1", "StatefulSet"): clean_stateful_set,
-    ("batch/v1", "Job"): clean_job,
+    ("", "Namespace"): clean_namespace,
+    ("", "PersistentVolume"): clean_volume,
+    ("", "Pod"): clean_pod,
+    ("", "Secret"): clean_secret,
+    ("", "Service"): clean_service,
+    ("apps", "StatefulSet"): clean_stateful_set,
+    ("batch", "Job"): clean_job,
 }

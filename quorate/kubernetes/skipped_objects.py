@@ -1,95 +1,79 @@
-"""Decide which objects of a namespace need not be created again, and describe changes in those that are."""
+"""Decide which objects of a backup need not be created again, and give the reason."""
 
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any
-
-from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET, TOKEN_SECRET_TYPE
+from quorate.kubernetes.finished_objects import is_finished
+from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind
+from quorate.kubernetes.namespace_contents import NamespaceContents
 
 UNREAD_KINDS = {"events": "they only report past events", "leases": "their holders create them again"}  # by plural
 RECREATED_REASON = "Kubernetes creates it again"
 CONTROLLER_REASON = "the controller of its owner creates it again"
 FINISHED_REASON = "it had finished and would run again"
+FINISHED_OWNER_REASON = "its owner had finished"
 DELETED_REASON = "it was being deleted when the backup was taken"
-CA_CONFIG_MAPS = frozenset({"kube-root-ca.crt", "openshift-service-ca.crt"})  # these exist in every namespace
 MANAGED_BY_LABEL = "endpointslice.kubernetes.io/managed-by"
 SLICE_CONTROLLERS = frozenset({"endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"})
+ACCOUNT_ANNOTATION = "kubernetes.io/service-account.name"
 # Kept even if they have an owner: a new password in a Secret would not open the data on a kept volume.
-DATA_KINDS = frozenset({"ConfigMap", "PersistentVolumeClaim", "Secret"})
+DATA_KINDS = frozenset({("", "ConfigMap"), ("", "PersistentVolumeClaim"), ("", "Secret")})
 
 
-def find_skip_reason(each: KubeObject, selectors: Mapping[str, bool], unread: frozenset[str]) -> str:
-    """Return why an object need not be created again; "" if it must be.
+class SkipRules:
+    """What the other objects of a backup say about whether one of them comes back by itself."""
 
-    `selectors`: for every Service by name, whether it selects pods. An object whose owner is of an `unread` kind must
-    be created, because its owner does not come back.
-    """
-    metadata, kind = each["metadata"], each["kind"]
-    owner = next((owner["kind"] for owner in metadata.get("ownerReferences") or () if owner.get("controller")), None)
-    if metadata.get("deletionTimestamp"):
-        return DELETED_REASON
-    if owner and owner not in unread and (kind not in DATA_KINDS or owner == "Pod"):
-        return CONTROLLER_REASON
-    if kind in {"Pod", "Job"} and is_finished(each):
-        return FINISHED_REASON
-    # Endpoints written by a person belong to a Service without a selector.
-    again = (
-        selectors.get(metadata["name"], True)
-        if kind == "Endpoints"
-        else RECREATED_IF.get(kind, is_never_recreated)(each)
-    )
-    return RECREATED_REASON if again else ""
+    def __init__(self, contents: NamespaceContents) -> None:
+        self._unread_kinds = {remark.kind for remark in contents.unread}
+        self._custom_kinds = {(each["spec"]["group"], each["spec"]["names"]["kind"]) for each in contents.definitions}
+        self._finished_uids = {each["metadata"]["uid"] for each in contents.objects if self.has_finished(each)}
+        self._selecting_services = {
+            each["metadata"]["name"]
+            for each in contents.objects
+            if get_group_kind(each) == ("", "Service")
+            and each["spec"].get("selector")
+            and each["spec"].get("type") != "ExternalName"
+        }
+        self._accounts_with_token = {
+            get_annotations(each).get(ACCOUNT_ANNOTATION)
+            for each in contents.objects
+            if get_group_kind(each) == ("", "Secret")
+        }
+        # In a namespace that was being deleted, every object may have the mark. They are still worth having.
+        self._is_terminating = bool(contents.namespace and contents.namespace["metadata"].get("deletionTimestamp"))
 
+    def has_finished(self, each: KubeObject) -> bool:
+        return is_finished(each, is_custom=get_group_kind(each) in self._custom_kinds)
 
-def is_never_recreated(_: KubeObject) -> bool:
-    return False
+    def find_skip_reason(self, each: KubeObject, *, is_named: bool) -> str:
+        """Return why an object is not created again; "" if it is. `is_named`: the user asked for this very object."""
+        metadata = each["metadata"]
+        if metadata.get("deletionTimestamp") and not (self._is_terminating or is_named):
+            return DELETED_REASON
+        owner = next((owner for owner in metadata.get("ownerReferences") or () if owner.get("controller")), None)
+        if owner and (get_group_kind(each) not in DATA_KINDS or get_group_kind(owner) == ("", "Pod")):
+            if owner["uid"] in self._finished_uids:
+                return FINISHED_OWNER_REASON
+            if owner["kind"] not in self._unread_kinds:  # an owner that was not read does not come back
+                return CONTROLLER_REASON
+        if self.has_finished(each) and not is_named:
+            return FINISHED_REASON
+        return RECREATED_REASON if self._is_made_by_kubernetes(each) else ""
 
-
-def is_token(secret: KubeObject) -> bool:
-    """Whether a Secret is a token that every service account got before 1.24."""
-    return secret.get("type") == TOKEN_SECRET_TYPE and bool(TOKEN_SECRET.fullmatch(secret["metadata"]["name"]))
-
-
-def is_default_account(account: KubeObject) -> bool:
-    """Whether the service account `default`, which every namespace has, is unchanged."""
-    said = (account["metadata"].get(field) for field in ("labels", "annotations"))
-    return account["metadata"]["name"] == "default" and not any((*said, account.get("imagePullSecrets")))
-
-
-RECREATED_IF: dict[str, Callable[[KubeObject], bool]] = {
-    "ConfigMap": lambda each: each["metadata"]["name"] in CA_CONFIG_MAPS,
-    "ControllerRevision": lambda _: True,
-    "CSIStorageCapacity": lambda _: True,
-    "EndpointSlice": lambda each: (each["metadata"].get("labels") or {}).get(MANAGED_BY_LABEL) in SLICE_CONTROLLERS,
-    "Secret": is_token,
-    "Service": lambda each: (each["metadata"]["namespace"], each["metadata"]["name"]) == ("default", "kubernetes"),
-    "ServiceAccount": is_default_account,
-}
-
-
-def is_finished(each: KubeObject) -> bool:
-    status = each.get("status") or {}
-    if each["kind"] == "Pod":
-        return status.get("phase") in {"Succeeded", "Failed"}
-    conditions = status.get("conditions") or ()
-    return any(said["type"] in {"Complete", "Failed"} and said["status"] == "True" for said in conditions)
+    def _is_made_by_kubernetes(self, each: KubeObject) -> bool:
+        metadata = each["metadata"]
+        is_api_service = (metadata.get("namespace"), metadata["name"]) == ("default", "kubernetes")
+        slice_manager = (metadata.get("labels") or {}).get(MANAGED_BY_LABEL)
+        return {
+            ("", "ConfigMap"): metadata["name"] == "kube-root-ca.crt",  # Kubernetes overwrites any of this name
+            ("", "Endpoints"): is_api_service or metadata["name"] in self._selecting_services,
+            ("", "Service"): is_api_service,
+            # Kubernetes deletes a token whose account does not exist yet, so that account has to come first.
+            ("", "ServiceAccount"): is_plain_default_account(each) and "default" not in self._accounts_with_token,
+            ("discovery.k8s.io", "EndpointSlice"): is_api_service or slice_manager in SLICE_CONTROLLERS,
+            ("storage.k8s.io", "CSIStorageCapacity"): True,
+        }.get(get_group_kind(each), False)
 
 
-def describe_object_changes(each: KubeObject, volumes: Mapping[str, KubeObject]) -> Iterator[str]:
-    """Describe how an object that is created again differs from before; `volumes` are PersistentVolumes by name."""
-    spec: dict[str, Any] = each.get("spec") or {}
-    match each["kind"]:
-        case "PersistentVolumeClaim" if name := spec.get("volumeName"):
-            policy = volumes.get(name, {}).get("spec", {}).get("persistentVolumeReclaimPolicy")
-            if policy == "Retain":
-                yield f"it is restored empty; its data is on the volume {name}, which still exists"
-            else:
-                yield f"it is restored empty; the volume {name} was deleted with it"
-        case "Service":
-            if ports := [str(port["nodePort"]) for port in spec.get("ports") or () if port.get("nodePort")]:
-                yield f"it gets other node ports than {', '.join(ports)}"
-            balancer = ((each.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-            if addresses := [said for one in balancer if (said := one.get("ip") or one.get("hostname"))]:
-                yield f"it may get another address than {', '.join(addresses)}"
-        case "Secret" if each.get("type") == TOKEN_SECRET_TYPE:
-            yield "it gets a new token: clients that used the old one need it"
+def is_plain_default_account(account: KubeObject) -> bool:
+    """Whether this is the service account `default` as every namespace gets it: with nothing but its name."""
+    metadata = account["metadata"]
+    has_settings = any(account[field] != [] for field in account.keys() - {"apiVersion", "kind", "metadata"})
+    return metadata["name"] == "default" and not (has_settings or metadata.get("labels") or get_annotations(account))

@@ -1,118 +1,42 @@
-"""The runbook `extract`: turn one namespace of a backup into manifests, and list what they cannot bring back."""
+"""The runbook `extract`: the files that bring the objects of a backup back, and the commands that apply them."""
 
 import json
-from collections import Counter
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
 
-from quorate.advice import advise
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.image_programs import API_SERVER
 from quorate.errors import BadInput
 from quorate.inventory.machines import DEFAULT_API_SERVER
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
-from quorate.kubernetes.kinds import KubeObject, ObjectSelector
-from quorate.kubernetes.manifest_cleanup import clean_object
-from quorate.kubernetes.skipped_objects import DELETED_REASON, UNREAD_KINDS, describe_object_changes, find_skip_reason
+from quorate.kubernetes.kinds import KubeObject, get_annotations
+from quorate.kubernetes.manifest_cleanup import drop_fields
+from quorate.kubernetes.metadata_script import SERVER_SIDE_APPLY, build_metadata_script
+from quorate.kubernetes.recreation import KIND_RANKS, SECRET, Recreation, get_creation_rank
+from quorate.kubernetes.written_fields import LAST_APPLIED
 from quorate.kubernetes.yaml_documents import dump_manifests
 from quorate.runbooks.prove import ProveRequest, build_prove_request
 from quorate.sandbox.wording import name_sandbox
 
 EXTRACT_VERB = "extract"
-SECRET_KIND = "Secret"  # noqa: S105 - an object kind
-DEFINITIONS_FOLDER = "definitions"  # a folder
-APPLY_BYTES_MAX = 262_144  # `kubectl apply` stores a copy in an annotation; annotations together are limited to this
-APPLY_SPARE_BYTES = 4096  # for other annotations
-# The order in which Helm installs them; all other kinds come last.
-KIND_ORDER = (
-    "Namespace",
-    "NetworkPolicy",
-    "ResourceQuota",
-    "LimitRange",
-    "PodDisruptionBudget",
-    "ServiceAccount",
-    SECRET_KIND,
-    "ConfigMap",
-    "PersistentVolumeClaim",
-    "Role",
-    "RoleBinding",
-    "Service",
-    "Endpoints",
-    "EndpointSlice",
-    "DaemonSet",
-    "Pod",
-    "ReplicationController",
-    "ReplicaSet",
-    "Deployment",
-    "HorizontalPodAutoscaler",
-    "StatefulSet",
-    "Job",
-    "CronJob",
-    "Ingress",
-)
-KIND_RANKS = {kind: rank for rank, kind in enumerate(KIND_ORDER)}
+SECRETS_FILE = "2-secrets.yaml"
+METADATA_SCRIPT = "4-metadata.sh"
+DEFINITIONS_FOLDER = "definitions"
+VOLUMES_FOLDER = "volumes"
+ANNOTATIONS_MAX_BYTES = 262_144  # of one object; a client-side apply stores a copy of the object in one of them
+SPARE_BYTES = 4096  # for annotations that admission adds
+GO_ESCAPES = str.maketrans({character: f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"})
 
 
 @dataclass(frozen=True, slots=True)
-class ObjectRemark:
-    """A remark on one object, or on a whole kind."""
+class ApplyCommands:
+    """The commands that bring the objects back. Each of `first` has a comment that says when it is needed."""
 
-    kind: str
-    name: str
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class NamespaceContents:
-    """A namespace as stored in a backup, with all PersistentVolumes by name and all CustomResourceDefinitions."""
-
-    namespace: KubeObject
-    objects: tuple[KubeObject, ...]
-    volumes: Mapping[str, KubeObject] = field(default_factory=dict)
-    definitions: tuple[KubeObject, ...] = ()
-    unread: tuple[ObjectRemark, ...] = ()  # kinds that could not be read
-    elsewhere: tuple[ObjectRemark, ...] = ()  # API groups whose objects are in another store than this etcd
-
-
-@dataclass(frozen=True, slots=True)
-class NamespaceExtract:
-    """Manifests in the order in which they have to be created. Definitions of custom resources are separate."""
-
-    objects: tuple[KubeObject, ...] = ()
-    definitions: tuple[KubeObject, ...] = ()
-    left_out: tuple[ObjectRemark, ...] = ()
-    changed: tuple[ObjectRemark, ...] = ()
-    unread: tuple[ObjectRemark, ...] = ()
-
-    @property
-    def kinds(self) -> dict[str, int]:
-        return dict(Counter(each["kind"] for each in self.objects))
-
-    @property
-    def secrets(self) -> tuple[str, ...]:
-        return tuple(each["metadata"]["name"] for each in self.objects if each["kind"] == SECRET_KIND)
-
-    def files(self) -> dict[str, str]:
-        """Return the text of each file by its path.
-
-        `kubectl apply -f DIRECTORY` reads the files by name and skips folders. Definitions belong to the whole
-        cluster, which may have newer ones, so they are in a folder.
-        """
-        secrets = KIND_RANKS[SECRET_KIND]
-        before = [each for each in self.objects if get_creation_rank(each)[0] < secrets]
-        behind = [each for each in self.objects if get_creation_rank(each)[0] > secrets]
-        found = {
-            **{f"{DEFINITIONS_FOLDER}/{each['metadata']['name']}.yaml": [each] for each in self.definitions},
-            "1-namespace.yaml": before,
-            "2-secrets.yaml": [each for each in self.objects if each["kind"] == SECRET_KIND],
-            "3-objects.yaml": behind,
-        }
-        return {path: dump_manifests(objects) for path, objects in found.items() if objects}
-
-    @property
-    def large(self) -> bool:
-        """Whether an object is too large for `kubectl apply` without `--server-side`."""
-        return any(len(json.dumps(each)) > APPLY_BYTES_MAX - APPLY_SPARE_BYTES for each in self.objects)
+    first: tuple[Advice, ...] = ()
+    apply: Advice = NO_ADVICE
 
 
 def build_extract_request(
@@ -134,61 +58,60 @@ def build_extract_request(
     return build_prove_request(inventory, cluster, operation, actor, store=store)
 
 
-def extract_namespace(found: NamespaceContents, wanted: tuple[ObjectSelector, ...] = ()) -> NamespaceExtract:
-    """Select and clean objects: the namespace with everything in it, or only the wanted objects."""
-    selectors = {
-        each["metadata"]["name"]: bool(each["spec"].get("selector"))
-        for each in found.objects
-        if each["kind"] == "Service"
+def build_files(recreation: Recreation) -> dict[str, str]:
+    """Return the text of each file by its path.
+
+    `kubectl apply -f DIRECTORY` reads the YAML files by name and skips folders. Definitions and volumes belong to
+    the whole cluster, which usually still has them, so they are in folders.
+    """
+    manifests, secret_rank = [each.manifest for each in recreation.objects], KIND_RANKS[SECRET]
+    manifests_by_path = {
+        "1-namespace.yaml": [each for each in manifests if get_creation_rank(each)[0] < secret_rank],
+        SECRETS_FILE: [each for each in manifests if get_creation_rank(each)[0] == secret_rank],
+        "3-objects.yaml": [each for each in manifests if get_creation_rank(each)[0] > secret_rank],
     }
-    unread = frozenset(each.kind for each in found.unread)
-    # The whole namespace was being deleted when the backup was taken. Its objects are still worth extracting.
-    going = bool(found.namespace["metadata"].get("deletionTimestamp"))
-    kept, left_out = list[KubeObject](), list(found.elsewhere)
-    if not wanted:
-        left_out += (ObjectRemark(kind, "", reason) for kind, reason in UNREAD_KINDS.items())
-    for each in drop_duplicates(found.objects):
-        if wanted and not any(one.has(each) for one in wanted):
-            continue
-        if why := find_skip_reason(drop_deletion_time(each) if going else each, selectors, unread):
-            left_out.append(ObjectRemark(each["kind"], each["metadata"]["name"], why))
-        else:
-            kept.append(each)
-    changed = [
-        ObjectRemark(each["kind"], each["metadata"]["name"], said)
-        for each in kept
-        for said in describe_object_changes(each, found.volumes)
-    ]
-    if going:
-        changed.append(
-            ObjectRemark("Namespace", found.namespace["metadata"]["name"], f"{DELETED_REASON}; use an earlier backup")
-        )
-    kinds = {(each["apiVersion"].partition("/")[0], each["kind"]) for each in kept}
-    defined = (each for each in found.definitions if (each["spec"]["group"], each["spec"]["names"]["kind"]) in kinds)
-    return NamespaceExtract(
-        tuple(
-            clean_object(each)
-            for each in sorted((*([] if wanted else [found.namespace]), *kept), key=get_creation_rank)
-        ),
-        tuple(clean_object(each) for each in sorted(defined, key=get_creation_rank)),
-        tuple(left_out),
-        tuple(changed),
-        found.unread,
-    )
+    for folder, members in ((DEFINITIONS_FOLDER, recreation.definitions), (VOLUMES_FOLDER, recreation.volumes)):
+        # `kubectl create` would fill the annotation with the whole object.
+        manifests_by_path |= {f"{folder}/{each.name}.yaml": [drop_last_applied(each.manifest)] for each in members}
+    files = {path: dump_manifests(objects) for path, objects in manifests_by_path.items() if objects}
+    if manifests:
+        files[METADATA_SCRIPT] = build_metadata_script(recreation.objects, secrets_file=SECRETS_FILE)
+    return files
 
 
-def drop_duplicates(objects: Iterable[KubeObject]) -> Iterable[KubeObject]:
-    """Keep the first of several objects with one uid: an API server serves some objects in two groups."""
-    found = dict[str, KubeObject]()
-    for each in objects:
-        found.setdefault(each["metadata"]["uid"], each)
-    return found.values()
+def advise_apply(recreation: Recreation, directory: Path) -> ApplyCommands:
+    """Return the commands for the files of `build_files` in `directory`, in the order in which they have to run."""
+    if not recreation.objects:
+        return ApplyCommands()
+    first = list[Advice]()
+    if recreation.definitions:
+        folder = shlex.quote(str(directory / DEFINITIONS_FOLDER))
+        command = f"kubectl create -f {folder} && kubectl wait --for=condition=established -f {folder}"
+        first.append(Advice(command, comment="only if the cluster has also lost the definitions of custom resources"))
+    for volume in recreation.volumes:
+        arguments = (volume.name, "--type=json", "-p", json.dumps(volume.release_patch, separators=(",", ":")))
+        comment = f"reserves the volume for the claim {volume.claim}; skip it if that claim still exists"
+        first.append(Advice("kubectl patch pv", arguments, comment))
+    verb = SERVER_SIDE_APPLY if needs_server_side_apply(each.manifest for each in recreation.objects) else "apply"
+    apply = f"kubectl {verb} -f {shlex.quote(str(directory))} && sh {shlex.quote(str(directory / METADATA_SCRIPT))}"
+    return ApplyCommands(tuple(first), Advice(apply))
 
 
-def drop_deletion_time(each: KubeObject) -> KubeObject:
-    metadata = {key: value for key, value in each["metadata"].items() if key != "deletionTimestamp"}
-    return {**each, "metadata": metadata}
+def needs_server_side_apply(manifests: Iterable[KubeObject]) -> bool:
+    """Whether an object is too large for a client-side apply.
+
+    That is the better default: a server-side apply refuses a list that repeats a key, such as a variable in `env`.
+    """
+    for manifest in map(drop_last_applied, manifests):
+        copy = json.dumps(manifest, ensure_ascii=False, separators=(",", ":")).translate(GO_ESCAPES)
+        annotations = "".join(key + value for key, value in get_annotations(manifest).items())
+        if len((copy + annotations).encode()) > ANNOTATIONS_MAX_BYTES - SPARE_BYTES:
+            return True
+    return False
 
 
-def get_creation_rank(each: KubeObject) -> tuple[int, str, str]:
-    return KIND_RANKS.get(each["kind"], len(KIND_RANKS)), each["kind"], each["metadata"]["name"]
+def drop_last_applied(manifest: KubeObject) -> KubeObject:
+    metadata = drop_fields(manifest["metadata"], {"annotations"})
+    if annotations := drop_fields(get_annotations(manifest), {LAST_APPLIED}):
+        metadata["annotations"] = annotations
+    return {**manifest, "metadata": metadata}

@@ -4,8 +4,11 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 
-from quorate.runbooks.extract import DEFINITIONS_FOLDER, ObjectRemark
+from quorate.kubernetes.namespace_contents import ObjectRemark
+from quorate.runbooks.extract import SECRETS_FILE, VOLUMES_FOLDER
 from worker.service.backups.extract import ExtractResult, format_remarks
+
+NAMED_FINISHED_MAX = 10
 
 
 def render_extract_result(result: ExtractResult) -> str:
@@ -15,17 +18,24 @@ def render_extract_result(result: ExtractResult) -> str:
     lines = [f"wrote {counts or 'nothing'} to {result.directory}"]
     if objects.secrets:
         lines.append(
-            "  2-secrets.yaml has the values of the Secrets in plain text: delete it after you have applied it"
+            f"  {SECRETS_FILE} has the values of the Secrets in plain text: delete it after the last command"
         )
+    if objects.volumes:
+        lines.append(f"  {VOLUMES_FOLDER}/ has the PersistentVolumes: create one only if the cluster has lost it too")
     if objects.changed:
         lines += ["changed:", *(f"  {each}" for each in format_remarks(objects.changed))]
     if objects.left_out:
         lines += ["left out:", *(f"  {each}" for each in group_remarks(objects.left_out))]
+    if objects.finished:
+        names = ", ".join(f"{each.kind}/{each.name}" for each in objects.finished[:NAMED_FINISHED_MAX])
+        more = " and others" if len(objects.finished) > NAMED_FINISHED_MAX else ""
+        lines.append(f"  to get an object that had finished, extract it by its name: {names}{more}")
     lines += [f"finding: {each}" for each in result.findings]
-    if objects.definitions:
-        command = f"kubectl create -f {result.directory / DEFINITIONS_FOLDER}"
-        lines.append(f"first, if the cluster has also lost the definitions of custom resources: {command}")
-    return "\n".join([*lines, f"next: {result.advice}"])
+    commands = result.commands
+    lines += [f"first: {each}" for each in commands.first]
+    if commands.apply:
+        lines.append(f"next: {commands.apply}")
+    return "\n".join(lines)
 
 
 def format_kind_count(kind: str, count: int) -> str:

@@ -12,13 +12,9 @@ from activities.drill.sandbox_session import SESSION_TITLES
 from quorate.advice import NO_ADVICE, Advice
 from quorate.backup.catalogue import BackupIndex
 from quorate.errors import BadInput
-from quorate.runbooks.extract import (
-    EXTRACT_VERB,
-    NamespaceExtract,
-    ObjectRemark,
-    build_extract_request,
-    extract_namespace,
-)
+from quorate.kubernetes.namespace_contents import ObjectRemark
+from quorate.kubernetes.recreation import Recreation, plan_recreation
+from quorate.runbooks.extract import EXTRACT_VERB, ApplyCommands, advise_apply, build_extract_request, build_files
 from quorate.runbooks.prove import ProveRequest
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import find_snapshot, read_backup_index
@@ -48,15 +44,15 @@ class Extraction:
 
 @dataclass(frozen=True, slots=True)
 class ExtractResult:
-    """The objects that were written. `advice` applies them."""
+    """The objects that were written. `commands` apply them."""
 
-    objects: NamespaceExtract
+    objects: Recreation
     directory: Path
     findings: tuple[str, ...]
 
     @property
-    def advice(self) -> Advice:
-        return Advice(f"kubectl apply {'--server-side ' * self.objects.large}-f", (str(self.directory),))
+    def commands(self) -> ApplyCommands:
+        return advise_apply(self.objects, self.directory)
 
 
 def prepare_sandbox_session(
@@ -109,8 +105,8 @@ def extract_objects(
         with session.served(request) as backup, progress.track_step("read"):
             index = read_backup_index(wiring, request.cluster, extraction.store)
             reader = NamespaceObjects(backup, advise_older_backup(index, request.snapshot, advise_other_backup))
-            objects = extract_namespace(*reader.read(namespace, extraction.selectors))
-            files = objects.files()
+            objects = plan_recreation(*reader.read(namespace, extraction.selectors))
+            files = build_files(objects)
             secrets = (f"secret/{namespace}/{name}" for name in objects.secrets)
             backup.record(str(directory), ("write", *files, *secrets), lambda: write_files(directory, files))
         findings = (*format_remarks(objects.unread), *filter(None, (session.left,)))
@@ -124,7 +120,8 @@ def extract_objects(
             changed=[asdict(each) for each in objects.changed],
             left_out=[asdict(each) for each in objects.left_out],
             findings=list(findings),
-            next=str(result.advice),
+            first=[str(each) for each in result.commands.first],
+            next=str(result.commands.apply),
         )
     return result
 

@@ -23,6 +23,7 @@ EXTRACT_FIELDS = (
     "changed",
     "left_out",
     "findings",
+    "first",
     "next",
 )
 

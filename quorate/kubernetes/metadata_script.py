@@ -1,0 +1,88 @@
+"""The shell script that gives applied objects their old metadata. No manifest can do that.
+
+Both `kubectl apply` and `kubectl create` record all fields of a manifest as their own, defaults included. The next
+apply of the team's shorter manifest would then clear those fields, or report a conflict.
+"""
+
+import json
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from quorate.kubernetes.kinds import get_annotations, get_group_kind
+from quorate.kubernetes.recreation import RecreatedObject
+from quorate.kubernetes.written_fields import LAST_APPLIED
+
+SERVER_SIDE_APPLY = "apply --server-side --force-conflicts --field-manager=quorate"  # this keeps LAST_APPLIED
+UID_MARK = re.compile(r"\\u0000(\d+)\\u0000")  # where the JSON of a patch needs the uid of an owner
+HEADER = """\
+#!/bin/sh
+# Run this right after `kubectl apply`. It gives the objects their old owners, field managers and last-applied
+# annotation, so that the next deployment behaves as before. It has no value of a Secret.
+# It passes its arguments, such as --context, on to kubectl.
+failed=0
+"""
+FOOTER = """
+[ "$failed" = 0 ] || echo "Some objects did not get their old metadata. Mend the cause and run $0 again." >&2
+exit "$failed"
+"""
+
+
+def build_metadata_script(objects: Sequence[RecreatedObject], *, secrets_file: str) -> str:
+    """Build the script. `secrets_file` is the name of the manifests of the Secrets, in the script's directory."""
+    lines = list[str]()
+    if any(each.is_secret and LAST_APPLIED in get_annotations(each.manifest) for each in objects):
+        # The annotation of a Secret repeats its values, so it stays in that file.
+        lines.append(f'kubectl "$@" {SERVER_SIDE_APPLY} -f "$(dirname "$0")/{secrets_file}" >/dev/null || failed=1')
+    for each in objects:
+        lines += ("", *format_object_commands(each))
+    return HEADER + "\n".join(lines) + "\n" + FOOTER
+
+
+def format_object_commands(each: RecreatedObject) -> Iterator[str]:
+    """Format the commands for one object. The field managers come last, because each other patch changes them."""
+    last_applied = get_annotations(each.manifest).get(LAST_APPLIED)
+    last_patch = each.build_metadata_patch({})
+    if last_applied is None:
+        last_patch["metadata"]["annotations"] = {LAST_APPLIED: None}
+    elif not each.is_secret:
+        annotation_patch = quote_json({"metadata": {"annotations": {LAST_APPLIED: last_applied}}})
+        yield f"{format_patch(each, annotation_patch)} >/dev/null || failed=1"
+    if each.owners:
+        yield from format_owner_commands(each)
+    yield f"{format_patch(each, quote_json(last_patch))} || failed=1"
+
+
+def format_owner_commands(each: RecreatedObject) -> Iterator[str]:
+    """Look up the present uid of each owner. With a uid that does not exist, Kubernetes would delete the object."""
+    lookups = []
+    for index, owner in enumerate(each.owners):
+        group, kind = get_group_kind(owner)
+        target = format_target(each, f"{kind}.{group}".rstrip("."), owner["name"])
+        lookups.append(f"uid{index}=$(kubectl \"$@\" get {target} -o 'jsonpath={{.metadata.uid}}')")
+    owners = [{**owner, "uid": f"\0{index}\0"} for index, owner in enumerate(each.owners)]
+    patch = UID_MARK.sub(r"""'"$uid\1"'""", quote_json({"metadata": {"ownerReferences": owners}}))
+    warning = shlex.quote(f"{each.kind}/{each.name} stays without an owner.")
+    yield f"if {' && '.join(lookups)}; then"
+    yield f"  {format_patch(each, patch)} >/dev/null || failed=1"
+    yield "else"
+    yield f"  printf '%s\\n' {warning} >&2"
+    yield "fi"
+
+
+def format_patch(each: RecreatedObject, quoted_patch: str) -> str:
+    """Format a merge patch. It goes through a pipe, because it may be longer than an argument can be."""
+    group, _, version = each.manifest["apiVersion"].rpartition("/")
+    target = format_target(each, f"{each.kind}.{version}.{group}", each.name)
+    return f"printf '%s' {quoted_patch} | kubectl \"$@\" patch {target} --type=merge --patch-file=/dev/stdin"
+
+
+def format_target(each: RecreatedObject, kind: str, name: str) -> str:
+    """Name an object in the namespace of `each`. The kind in an owner reference is free text, and must be no flag."""
+    namespace = each.manifest["metadata"].get("namespace")
+    return shlex.join((*(("-n", namespace) if namespace else ()), f"{kind.lstrip('-')}/{name}"))
+
+
+def quote_json(value: Any) -> str:
+    return shlex.quote(json.dumps(value, separators=(",", ":")))
