@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from activities.cluster.host_key_trust import HostKeyTrust
     from activities.cluster.plan_activities import PlanActivities
     from activities.cluster.revision_sampler import RevisionSampler
+    from activities.continuous.change_log import ChangeLog
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
     from activities.engine.step_tracker import StepTracker
@@ -199,6 +200,23 @@ class Wiring:
     def read_backup_index(self, store: ObjectStore, settings: StoreSettings, cluster: str) -> BackupIndex:
         """List the backups in the store now. Only new manifests are read."""
         return self.open_backup_index(settings, cluster).compare_with_store(store)
+
+    def open_change_log(self, cluster: str, store: str = "") -> "ChangeLog":
+        """Open the change log of a cluster in its first store, or in the copy of this name."""
+        from activities.continuous.change_log import ChangeLog
+
+        policy, settings = self.settings.get_cluster(cluster).backup, self.settings.get_store(cluster, store)
+        return ChangeLog(
+            self.stores.at(settings),
+            cluster,
+            self.cipher,
+            self.find_signers(cluster),
+            lambda: self.signing_key,
+            recipients=policy.recipients,
+            identities=policy.identities,
+            lock=policy.lock if settings.s3 else None,
+            read_backup_index=lambda objects, name: self.read_backup_index(objects, settings, name),
+        )
 
     @cached_property
     def uploads(self) -> FileUploads:

@@ -1,0 +1,383 @@
+"""The change log of one cluster in one store: write it, list it, find a moment in it, and read it."""
+
+import math
+import time
+from collections import deque
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Literal
+
+from activities.continuous.segment_codec import (
+    CheckedSegment,
+    check_segment,
+    decode_body,
+    decrypt_body,
+    encode_segment,
+)
+from activities.engine.services import Services
+from quorate.advice import advise
+from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index, read_small_object
+from quorate.backup.manifest_signature import find_manifest_problem
+from quorate.backup.signers import TrustedSigners, sign_line
+from quorate.continuous.changes import Moment, Transaction, TransactionReader
+from quorate.continuous.log_index import Chain, LogIndex, build_log_index, select_cover
+from quorate.continuous.log_moments import MomentFinder, ResolvedMoment, WantedMoment
+from quorate.continuous.log_records import (
+    RECORD_KEY,
+    RECORD_NAMESPACE,
+    LogRecord,
+    build_unread_quarantine,
+    format_chain_id,
+    get_chain_cluster_id,
+    get_chain_number,
+    parse_log_record,
+)
+from quorate.continuous.segment import (
+    EncodedSegment,
+    LogPosition,
+    SegmentHeader,
+    SegmentName,
+    compute_first_hash,
+    format_log_prefix,
+    parse_segment_key,
+)
+from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing
+from quorate.inventory.backup_policy import Lock
+from quorate.inventory.stores import Store
+from quorate.ports import Cipher, KeySigner, ObjectStore
+from quorate.remote.command import Ticket
+
+READERS = 16  # the S3 adapter has a connection for each
+AHEAD_SEGMENTS, AHEAD_BYTES = 64, 32 << 20  # fetched before the reader needs them
+SEGMENT_BYTES_MAX = 256 << 20
+UNUSABLE = (Corrupt, Missing, Archived)  # errors of one object, after which another object may do
+
+
+@dataclass(frozen=True)
+class ChangeLog:
+    """Every method blocks, and may be called from several threads.
+
+    With `strict`, a signature of another machine counts only if `trust` lists it.
+    """
+
+    store: ObjectStore
+    cluster: str
+    cipher: Cipher
+    signers: TrustedSigners
+    load_key: Callable[[], KeySigner]
+    recipients: tuple[str, ...] = ()
+    identities: tuple[str, ...] = ()
+    lock: Lock | None = None
+    read_backup_index: Callable[[ObjectStore, str], BackupIndex] = load_backup_index
+    strict: bool = False
+    _records: dict[tuple[str, int, str], LogRecord] = field(default_factory=dict, init=False, repr=False)
+
+    def begin_chain(
+        self, *, cluster_id: str, revision: int, now: float, reason: str = "", backup: str = ""
+    ) -> LogPosition:
+        """Begin a chain with the changes after `revision`. `backup` is the id of a backup of that revision."""
+        number = 1 + max((get_chain_number(each.id) for each in self.read_index().chains), default=0)
+        chain = format_chain_id(number, now, cluster_id)
+        self._write_record("begin", chain, first=revision, last=revision, now=now, reason=reason, backup=backup)
+        return LogPosition(chain, cluster_id, revision, compute_first_hash(chain), not_after=now)
+
+    def end_chain(self, position: LogPosition, *, now: float, reason: str) -> None:
+        revision = position.revision
+        self._write_record("end", position.chain, first=revision, last=revision, now=now, reason=reason)
+
+    def quarantine(self, chain: str, *, first: int, last: int, now: float, reason: str) -> None:
+        """Mark revisions as wrong, so that no moment uses them."""
+        self._write_record("quarantine", chain, first=first, last=last, now=now, reason=reason)
+
+    def encode_segment(self, position: LogPosition, transactions: Iterable[Transaction]) -> EncodedSegment:
+        """Encode the transactions that follow a position. The store is not touched."""
+        return encode_segment(
+            self.cluster,
+            position,
+            transactions,
+            cipher=self.cipher,
+            recipients=self.recipients,
+            signing=self.load_key(),
+        )
+
+    def load_segment(self, data: bytes) -> EncodedSegment:
+        """Check the bytes of a segment that has waited on a disk; Corrupt if they are damaged."""
+        header = check_segment(data, "", self.signers).header
+        return EncodedSegment(header.name.key, data, header.position)
+
+    def store_segment(self, segment: EncodedSegment) -> None:
+        """Store and lock a segment. It may be repeated after any error."""
+        try:
+            self.store.put(segment.key, (segment.data,), lambda _: None)
+        except AlreadyThere:
+            name = parse_segment_key(segment.key)
+            assert name, "an encoded segment has a valid key"
+            if self.fetch_segment(name).header.hash != segment.position.chain_hash:
+                raise Corrupt(f"the store already has {segment.key}, with other changes") from None
+        self.lock_object(segment.key, segment.position.not_after)
+
+    def lock_object(self, key: str, written: float) -> None:
+        """Lock an object if the policy says so. A refusal must not stop the log, so the upkeep reports it."""
+        if self.lock and written + self.lock.keep > time.time():
+            with suppress(Denied):
+                self.store.lock(key, datetime.fromtimestamp(written + self.lock.keep, UTC), self.lock.mode)
+
+    def find_position(self) -> LogPosition | None:
+        """Return the end of the newest chain; None if there is none, or if it was ended. It needs no age key."""
+        chains = self.read_index().chains
+        if not chains or chains[-1].end:
+            return None
+        chain = chains[-1]
+        for name in sorted(chain.segments, key=lambda each: each.last, reverse=True):
+            with suppress(*UNUSABLE):
+                return self.fetch_segment(name).header.position
+        first_hash = compute_first_hash(chain.id)
+        return LogPosition(chain.id, chain.cluster_id, chain.base_revision, first_hash, not_after=chain.beginning.at)
+
+    def read_index(self) -> LogIndex:
+        """List the log, and read its small records. No segment is fetched."""
+        segments, records, problems = [], [], {}
+        for each in self.store.ls(format_log_prefix(self.cluster)):
+            if name := parse_segment_key(each.key, each.size_bytes):
+                segments.append(name)
+            elif RECORD_KEY.fullmatch(each.key):
+                try:
+                    records.append(self._read_record((each.key, each.size_bytes, each.etag)))
+                except Missing:
+                    continue  # removed since it was listed
+                except (Corrupt, Archived) as error:
+                    problems[each.key] = str(error)
+                    records += filter(None, [build_unread_quarantine(each.key, str(error))])
+        return build_log_index(self.cluster, segments, records, problems)
+
+    def read_backups(self) -> tuple[Manifest, ...]:
+        """Read the backups that count: they are trusted, and neither quarantined nor suspect."""
+        counting = (each for each in self.read_backup_index(self.store, self.cluster).sound() if each.counts)
+        must_be_signed = bool(self.signers.trust)
+        return tuple(each for each in counting if not (must_be_signed and find_manifest_problem(each, self.signers)))
+
+    def resolve_moment(
+        self,
+        wanted: WantedMoment,
+        backups: Collection[Manifest] | None = None,
+        lineage: Collection[str] = (),
+        index: LogIndex | None = None,
+    ) -> ResolvedMoment:
+        """Find the moment and its backup. BadInput names the gap, and the nearest moments that can be restored."""
+        backups = self.read_backups() if backups is None else backups
+        index = index or self.read_index()
+        unusable: dict[str, str] = {}
+        opened: dict[SegmentName, tuple[SegmentHeader, bytes]] = {}
+
+        def read_segment(name: SegmentName) -> Iterator[tuple[Transaction, bytes]]:
+            try:
+                if name not in opened:
+                    opened[name] = self._open_segment(name)
+                yield from decode_body(*opened[name])
+            except UNUSABLE as error:
+                unusable[name.key] = str(error)
+                raise
+
+        while True:
+            try:
+                finder = MomentFinder(index.drop_segments(unusable), backups, lineage, read_segment)
+                found = finder.choose_moment(wanted)
+            except Missing:  # it may have been merged since it was listed
+                index = self.read_index()
+            except (Corrupt, Archived):
+                continue
+            else:
+                notes = (f"A segment does not count: {each}." for each in list(unusable.values())[:3])
+                return ResolvedMoment(found.moment, found.manifest, (*found.notes, *notes))
+
+    def build_reader(self, moment: Moment, backup_revision: int) -> TransactionReader:
+        """Build the reader of the changes between a backup and a moment. It checks the hash of the moment."""
+
+        def read_transactions() -> Iterator[Transaction]:
+            if moment.revision <= backup_revision:
+                return
+            for transaction, chain_hash in self.read_records(moment.chain, backup_revision, moment.revision):
+                if transaction.revision == moment.revision and chain_hash.hex() != moment.chain_hash:
+                    raise Corrupt(f"the change log of {self.cluster} up to revision {moment.revision} has changed")
+                yield transaction
+
+        return read_transactions
+
+    def read_transactions(self, chain: str, *, after: int, until: int = 0) -> Iterator[Transaction]:
+        """Read the transactions after a revision, up to `until` or to the end. Corrupt names a gap."""
+        return (transaction for transaction, _ in self.read_records(chain, after, until))
+
+    def read_since(self, since: float, until: float = math.inf) -> Iterator[tuple[Chain, Transaction]]:
+        """Read what may have been written between two times, in all chains. Listed gaps are passed over."""
+        index = self.read_index()
+        for chain in index.chains:
+            wanted = [each for each in chain.cover if each.not_after >= since and each.not_before <= until]
+            for run_after, run_last in chain.runs if wanted else ():
+                after, last = max(run_after, wanted[0].first - 1), min(run_last, wanted[-1].last)
+                for each, _ in self.read_records(chain.id, after, last, index) if after < last else ():
+                    if each.not_after >= since and each.not_before <= until:
+                        yield chain, each
+
+    def read_records(
+        self, chain_id: str, after: int, until: int = 0, index: LogIndex | None = None
+    ) -> Iterator[tuple[Transaction, bytes]]:
+        """Read transactions, each with the hash of the chain after it.
+
+        If a segment is unusable, others with the same revisions take its place.
+        """
+        chain = self._require_chain(index or self.read_index(), chain_id)
+        until = until or chain.last_revision
+        self._refuse_quarantine(chain, after, until)
+        known_hash = bytes.fromhex(compute_first_hash(chain_id)) if after == chain.base_revision else b""
+        unusable: dict[SegmentName, str] = {}
+        while after < until:
+            names = select_path([each for each in chain.segments if each not in unusable], after, until)
+            if not names:
+                raise self._explain_gap(chain, after, until, unusable)
+            with closing(self._open_side_by_side(names)) as segments:
+                for name, opening in segments:
+                    try:
+                        for record in continue_chain(*opening.result(), after, known_hash):
+                            after, known_hash = record[0].revision, record[1]
+                            yield record
+                            if after == until:
+                                return
+                    except UNUSABLE as error:
+                        unusable[name] = str(error)
+                        if isinstance(error, Missing):  # it may have been merged since it was listed
+                            chain = self._require_chain(self.read_index(), chain_id)
+                        break
+
+    def fetch_segment(self, name: SegmentName) -> CheckedSegment:
+        """Fetch a segment, and check its signature and its sha256."""
+        return check_segment(self.fetch_object(name.key), name.key, self.signers, strict=self.strict)
+
+    def fetch_object(self, key: str) -> bytes:
+        chunks, size_bytes = [], 0
+        for chunk in self.store.get(key):
+            chunks.append(chunk)
+            if (size_bytes := size_bytes + len(chunk)) > SEGMENT_BYTES_MAX:
+                raise Corrupt(f"{key} is too large for a segment")
+        return b"".join(chunks)
+
+    def _open_segment(self, name: SegmentName) -> tuple[SegmentHeader, bytes]:
+        segment = self.fetch_segment(name)
+        return segment.header, decrypt_body(segment, self.cipher, self.identities)
+
+    def _open_side_by_side(
+        self, names: Sequence[SegmentName]
+    ) -> Generator[tuple[SegmentName, Future[tuple[SegmentHeader, bytes]]], None, None]:
+        """Fetch, check and decrypt segments ahead of the reader, within a limit of memory."""
+        pool = ThreadPoolExecutor(READERS, "segments")
+        waiting: deque[tuple[SegmentName, Future[tuple[SegmentHeader, bytes]]]] = deque()
+        try:
+            for name in names:
+                while len(waiting) >= AHEAD_SEGMENTS or (
+                    waiting and name.size_bytes + sum(each.size_bytes for each, _ in waiting) > AHEAD_BYTES
+                ):
+                    yield waiting.popleft()
+                waiting.append((name, pool.submit(self._open_segment, name)))
+            while waiting:
+                yield waiting.popleft()
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+
+    def _read_record(self, version: tuple[str, int, str]) -> LogRecord:
+        """Read a record once; `version` is its key, size and etag."""
+        if version not in self._records:
+            document = read_small_object(self.store, version[0])
+            self._records[version] = parse_log_record(document, version[0], self.signers, strict=self.strict)
+        return self._records[version]
+
+    def _write_record(
+        self,
+        kind: Literal["begin", "end", "quarantine"],
+        chain: str,
+        *,
+        first: int,
+        last: int,
+        now: float,
+        reason: str,
+        backup: str = "",
+    ) -> None:
+        record = LogRecord(
+            kind=kind,
+            cluster=self.cluster,
+            cluster_id=get_chain_cluster_id(chain),
+            chain=chain,
+            first=first,
+            last=last,
+            at=now,
+            reason=reason,
+            backup=backup,
+        )
+        with suppress(AlreadyThere):
+            document = sign_line(record.encode(), RECORD_NAMESPACE, self.load_key())
+            self.store.put(record.key, (document,), lambda _: None)
+        self.lock_object(record.key, now)
+
+    def _require_chain(self, index: LogIndex, chain_id: str) -> Chain:
+        if chain := index.find_chain(chain_id):
+            return chain
+        reasons = "".join(f": {why}" for key, why in index.problems.items() if chain_id in key and "/begin-" in key)
+        raise Corrupt(f"the change log of {self.cluster} has no chain {chain_id}{reasons}")
+
+    def _refuse_quarantine(self, chain: Chain, after: int, until: int) -> None:
+        for mark in chain.quarantines:
+            if after < min(until, mark.last) and mark.first <= until:
+                raise Corrupt(
+                    f"the revisions {mark.first} to {mark.last} of {self.cluster} are quarantined: {mark.reason}",
+                    next=advise("snapshots ls", self.cluster),
+                )
+
+    def _explain_gap(self, chain: Chain, after: int, until: int, unusable: dict[SegmentName, str]) -> Corrupt:
+        following = (each.first - 1 for each in chain.segments if each.first > after + 1 and each not in unusable)
+        reasons = [why for name, why in unusable.items() if name.first <= after + 1 <= name.last]
+        return Corrupt(
+            f"the change log of {self.cluster} has a gap from revision {after + 1} to {min((until, *following))}: "
+            f"{'; '.join(reasons) or 'no segment has these revisions'}. The last revision before the gap is {after}",
+            next=advise("snapshots ls", self.cluster),
+        )
+
+
+def select_path(segments: Sequence[SegmentName], after: int, until: int) -> list[SegmentName]:
+    """Select the segments that lead from a revision to `until`, or to the first hole."""
+    path = []
+    for name in select_cover(segments, after):
+        if after >= until or name.first > after + 1:
+            break
+        path.append(name)
+        after = name.last
+    return path
+
+
+def continue_chain(
+    header: SegmentHeader, compressed: bytes, after: int, known_hash: bytes
+) -> Iterator[tuple[Transaction, bytes]]:
+    """Yield the records after a revision. Corrupt unless the segment has the known hash at that revision."""
+    previous_hash = bytes.fromhex(header.hash_before)
+    for record in decode_body(header, compressed):
+        revision = record[0].revision
+        if revision == after + 1 and known_hash and previous_hash != known_hash:
+            raise Corrupt(f"{header.name.key} does not continue the changes up to revision {after}")
+        if revision > after:
+            yield record
+        previous_hash = record[1]
+
+
+def open_change_log(
+    services: Services, settings: Store, cluster: str, identities: tuple[str, ...], ticket: Ticket
+) -> ChangeLog:
+    """Open the log for a step of an operation, which reads it or quarantines a part of it."""
+    return ChangeLog(
+        services.stores.at(settings, ticket),
+        cluster,
+        services.cipher,
+        services.find_signers(cluster),
+        services.load_key,
+        identities=identities,
+        read_backup_index=lambda store, name: services.read_backup_index(store, settings, name),
+    )

@@ -1,0 +1,105 @@
+"""The small signed records beside the segments of a chain: its beginning, its end, and a quarantine."""
+
+import re
+from datetime import UTC, datetime
+from typing import Annotated, Literal
+
+from pydantic import Field, ValidationError
+
+from quorate.audit import canonical_json
+from quorate.backup.catalogue import HexId, NonNegativeCount, StoredModel
+from quorate.backup.signers import TrustedSigners
+from quorate.continuous.segment import CHAIN_PATTERN, LOG_FOLDER, ChainId, format_log_prefix
+from quorate.errors import Corrupt, NotApproved
+from quorate.ssh_signatures import parse_signature
+
+RECORD_NAMESPACE = "quorate-log-record"
+RECORD_KEY = re.compile(
+    rf"{LOG_FOLDER}(?P<cluster>[^/]+)/(?P<chain>{CHAIN_PATTERN})/"
+    r"(?P<kind>begin|end|quarantine)-(?P<first>[0-9]{1,19})-(?P<last>[0-9]{1,19})\.json"
+)
+
+
+class LogRecord(StoredModel):
+    """One fact about a chain, written at the time `at`.
+
+    `begin`: the chain has the changes after the revision `first`, which is that of `backup` if it names one.
+    `end`: it was not continued after the revision `last`. `quarantine`: no moment may use `first` to `last`.
+    """
+
+    format: Literal["quorate/log-record/v1"] = "quorate/log-record/v1"
+    kind: Literal["begin", "end", "quarantine"]
+    cluster: str
+    cluster_id: HexId
+    chain: ChainId
+    first: NonNegativeCount
+    last: NonNegativeCount
+    at: Annotated[float, Field(ge=0, le=1e11)]
+    reason: str = ""
+    backup: str = ""
+
+    @property
+    def key(self) -> str:
+        return f"{format_log_prefix(self.cluster)}{self.chain}/{self.kind}-{self.first}-{self.last}.json"
+
+    def encode(self) -> bytes:
+        return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
+
+
+def format_chain_id(number: int, now: float, cluster_id: str) -> str:
+    """Format the id of a chain. The number orders the chains of a cluster, because a clock may be wrong."""
+    return f"{number:06d}-{datetime.fromtimestamp(now, UTC):%Y%m%dT%H%M%SZ}-{cluster_id}"
+
+
+def get_chain_number(chain: str) -> int:
+    return int(chain.partition("-")[0])
+
+
+def get_chain_cluster_id(chain: str) -> str:
+    return chain.rpartition("-")[2]
+
+
+def check_log_signature(
+    document: bytes, namespace: str, signers: TrustedSigners, what: str, *, strict: bool = False
+) -> None:
+    """Raise Corrupt unless a trusted key has signed the first line.
+
+    Without `trust` every key counts, as for a manifest. With `strict` only this machine's key counts then.
+    """
+    if not signers.trust and not strict:
+        try:
+            key = parse_signature(document.partition(b"\n")[2].decode(errors="replace")).key
+        except NotApproved as error:
+            raise Corrupt(f"{what}: {error}") from error
+        signers = TrustedSigners(signers.verifier, own=key)
+    if problem := signers.find_document_problem(what, document, namespace):
+        raise Corrupt(problem)
+
+
+def parse_log_record(document: bytes, key: str, signers: TrustedSigners, *, strict: bool = False) -> LogRecord:
+    """Parse a record; Corrupt unless it is trusted and lies at its own key."""
+    check_log_signature(document, RECORD_NAMESPACE, signers, key, strict=strict)
+    try:
+        record = LogRecord.model_validate_json(document.partition(b"\n")[0])
+    except ValidationError as error:
+        raise Corrupt(f"{key} is damaged, or a newer version of Quorate wrote it") from error
+    if record.key != key:
+        raise Corrupt(f"{key} is a misplaced copy of {record.key}")
+    return record
+
+
+def build_unread_quarantine(key: str, problem: str) -> LogRecord | None:
+    """Build a quarantine from its name alone. Like that of a backup, it counts even if its content is damaged."""
+    found = RECORD_KEY.fullmatch(key)
+    if not found or found["kind"] != "quarantine":
+        return None
+    return LogRecord(
+        kind="quarantine",
+        cluster=found["cluster"],
+        cluster_id=get_chain_cluster_id(found["chain"]),
+        chain=found["chain"],
+        first=int(found["first"]),
+        last=int(found["last"]),
+        at=0.0,
+        reason=f"the reason is unknown, because {problem}",
+    )
