@@ -60,7 +60,10 @@ def read_buckets(read: ReadAt) -> tuple[dict[bytes, bytes], Callable[[int], byte
             first = read(begin, found.page_bytes)
         if len(first) < HEADER_BYTES:
             raise Corrupt(f"page {number} of the database is missing")
-        behind = PAGE_HEADER.unpack_from(first)[3] * found.page_bytes
+        overflow = PAGE_HEADER.unpack_from(first)[3]
+        if number + overflow >= found.pages:
+            raise Corrupt(f"page {number} of the database reaches beyond its end")
+        behind = overflow * found.page_bytes
         return first + (read(begin + found.page_bytes, behind) if behind else b"")
 
     return {
@@ -80,8 +83,10 @@ def list_bucket_elements(root: int, page: Callable[[int], bytes]) -> Iterator[tu
 
 def read_bucket_page(bucket: bytes, page: Callable[[int], bytes]) -> bytes:
     """Return the root page of a bucket, which may be stored inside the bucket."""
-    root, within = read_bucket_root(bucket)
-    return page(root) if root else within
+    root, inline = read_bucket_root(bucket)
+    if not root and len(inline) < HEADER_BYTES:
+        raise Corrupt("a bucket of the database has neither a root page nor a page inside it")
+    return page(root) if root else inline
 
 
 def find_last_key(bucket: bytes, page: Callable[[int], bytes]) -> bytes:

@@ -1,0 +1,105 @@
+"""The temporary copy of a backup, and the functions that fold and prove with it."""
+
+import os
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from activities.continuous.fold import check_fold_room, fold_snapshot, open_fold
+from activities.continuous.fold_file import open_backup_copy
+from activities.continuous.fold_proof import prove_log
+from quorate.continuous.changes import Change
+from quorate.errors import Corrupt, Failed, NoSpace
+from tests.fakes import database
+from tests.support.folds import build_put, build_transaction, fold_in_memory, ignore_progress
+
+SECRET = b"a secret that must not reach the disk"
+BACKUP = database.snapshot(database.database([[build_put(2, b"a", SECRET * 70_000), build_put(3, b"b")]]))
+LOG = [build_transaction(4, Change(b"c", b"v", 4, 1))]
+
+
+def list_open_files(directory: Path) -> list[Path]:
+    found = []
+    for link in Path("/proc/self/fd").iterdir():
+        with suppress(OSError):
+            found += [link] if link.readlink().parent == directory else []
+    return found
+
+
+def fold_chunks(chunks: list[bytes], directory: Path) -> bytes:
+    return b"".join(fold_snapshot(chunks, lambda: iter(LOG), 4, directory=directory, tick=ignore_progress))
+
+
+def test_copy_is_encrypted_has_no_name_and_is_gone_afterwards(tmp_path) -> None:
+    with open_backup_copy([BACKUP], tmp_path, ignore_progress):
+        (link,) = list_open_files(tmp_path)
+        stored = link.read_bytes()
+        assert (len(stored) > len(BACKUP), SECRET in stored, list(tmp_path.iterdir())) == (True, False, [])
+    assert list_open_files(tmp_path) == []
+
+
+def test_copy_reads_at_any_offset(tmp_path) -> None:
+    random = Random(0)
+    with open_backup_copy(database.blobs(BACKUP, 1000), tmp_path / "new" / "folds", ignore_progress) as copy:
+        for offset in (0, len(BACKUP) - 1, len(BACKUP), *(random.randrange(len(BACKUP)) for _ in range(50))):
+            for size_bytes in (0, 1, 16_384, 50_000):
+                assert copy.read(offset, size_bytes) == BACKUP[offset : offset + size_bytes]
+
+
+def test_fold_can_be_read_twice_and_reports_progress(tmp_path) -> None:
+    progress = []
+    with open_fold([BACKUP], lambda: iter(LOG), 4, directory=tmp_path, tick=progress.append) as fold:
+        assert b"".join(fold.read_chunks()) == b"".join(fold.read_chunks()) == fold_in_memory(BACKUP, LOG, 4)
+    assert {"2 of 2 MiB of the backup read", "reading the change log: revision 4 of 4", "2 of 2 MiB folded"} <= {
+        *progress
+    }
+
+
+def test_copy_that_the_disk_has_changed_fails_and_does_not_blame_the_backup(tmp_path) -> None:
+    with open_fold([BACKUP], lambda: iter(LOG), 4, directory=tmp_path, tick=ignore_progress) as fold:
+        os.pwrite(int(list_open_files(tmp_path)[0].name), bytes(16), 1 << 20)
+        with pytest.raises(Failed, match="the disk returned other bytes"):
+            next(fold.read_chunks())
+
+
+@pytest.mark.parametrize(
+    "chunks",
+    [[], [BACKUP[:100]], [BACKUP[:-32]], [BACKUP, b"\0"], [BACKUP.replace(b"secret", b"secres", 1)], [SECRET]],
+    ids=["empty", "cut", "no trailer", "too long", "edited", "no database"],
+)
+def test_damaged_backup_is_corrupt_and_leaves_no_file(chunks, tmp_path) -> None:
+    with pytest.raises(Corrupt):
+        fold_chunks(chunks, tmp_path)
+    assert list_open_files(tmp_path) == []
+
+
+def test_room_is_tested_without_creating_the_directory(tmp_path) -> None:
+    check_fold_room(tmp_path / "folds", 1 << 20)
+    with pytest.raises(NoSpace, match="folding needs") as raised:
+        check_fold_room(tmp_path / "folds", shutil.disk_usage(tmp_path).total)
+    assert (raised.value.advice.format_command(), list(tmp_path.iterdir())) == (f"df -h {tmp_path}", [])
+
+
+def test_backup_that_is_larger_than_the_disk_is_refused_at_its_first_chunk(tmp_path) -> None:
+    if shutil.disk_usage(tmp_path).free > 1 << 40:
+        pytest.skip("the disk has room for the largest database")
+    with pytest.raises(NoSpace):
+        fold_chunks([database.meta(0, 3, 1 << 28, 1)], tmp_path)
+
+
+def test_directory_that_cannot_be_made_is_named(tmp_path) -> None:
+    (tmp_path / "file").touch()
+    with pytest.raises(Failed, match=f"cannot write a temporary copy of the backup in {tmp_path}/file/folds"):
+        fold_chunks([BACKUP], tmp_path / "file" / "folds")
+
+
+def test_later_backup_proves_the_right_log_and_names_the_key_of_a_wrong_one(tmp_path) -> None:
+    later = fold_in_memory(BACKUP, LOG, 4)
+    wrong = [build_transaction(4, Change(b"c", b"w", 4, 1))]
+    assert prove_log([BACKUP], lambda: iter(LOG), [later], directory=tmp_path, tick=ignore_progress) == ()
+    assert prove_log([BACKUP], lambda: iter(wrong), [later], directory=tmp_path, tick=ignore_progress) == (
+        "c has another value in the change log than in the backup",
+    )
