@@ -229,10 +229,17 @@ class Sandbox(StrictModel):
     backup's minor version, and of the tool the store may have one. `data_dir` needs room for three times a snapshot.
     Where `api_server` is `on` or names a kube-apiserver, one is started on that etcd after it, and read through.
     If the cluster runs static pods, a program that the machine lacks comes from their images.
+
+    With `on_member` in place of `host`, the node of a follower is the sandbox, with that node's programs and keys.
+    `memory_mib`, `cpu_percent` (100 is one core) and `write_mib_s` are its limits there.
     """
 
     name: MemberName = "sandbox"
-    host: Host
+    host: Host | None = Field(default=None, exclude_if=is_unset)
+    on_member: bool = Field(default=False, exclude_if=lambda value: not value)
+    memory_mib: int | None = Field(default=None, ge=128, exclude_if=is_unset)
+    cpu_percent: int | None = Field(default=None, ge=10, exclude_if=is_unset)
+    write_mib_s: int | None = Field(default=None, ge=1, exclude_if=is_unset)
     ssh: Ssh | None = None
     data_dir: AbsolutePath = "/var/lib/quorate/sandbox/data"
     etcd: AbsolutePath = "/usr/local/bin/etcd"
@@ -240,6 +247,26 @@ class Sandbox(StrictModel):
     api_server: Annotated[
         AbsolutePath | None, BeforeValidator(expand_api_server, json_schema_input_type=ApiServerSwitch)
     ] = None
+
+    @model_validator(mode="after")
+    def check_place(self) -> Self:
+        if self.on_member == (self.host is not None):
+            raise ValueError("expected either `host`, or `on_member: true`")
+        if self.on_member and self.ssh:
+            raise ValueError("`ssh` is for a sandbox with a `host`; a member is reached with its own settings")
+        if self.host and (self.memory_mib or self.cpu_percent or self.write_mib_s):
+            raise ValueError("memory_mib, cpu_percent and write_mib_s need `on_member: true`")
+        return self
+
+
+MEMBER_SANDBOX = Sandbox(on_member=True, api_server=DEFAULT_API_SERVER)
+
+
+def expand_sandbox(value: object) -> object:
+    """Expand `member` to a sandbox on a follower's node."""
+    if isinstance(value, str) and value != "member":
+        raise ValueError(f"expected `member`, or a machine such as {{host: ADDRESS}}, but found {value!r}")
+    return MEMBER_SANDBOX if value == "member" else value
 
 
 class Component(StrictModel):
