@@ -11,7 +11,17 @@ from quorate.inventory.daemon_settings import Metrics, Notify, Records, Temporal
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID, DistributionId, describe_distribution_support
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
 from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset, list_repeated
-from quorate.inventory.machines import ApiServer, Component, EtcdSettings, Kubernetes, Member, Sandbox, SharedSsh
+from quorate.inventory.machines import (
+    MEMBER_SANDBOX,
+    ApiServer,
+    Component,
+    EtcdSettings,
+    Kubernetes,
+    Member,
+    Sandbox,
+    SharedSsh,
+    expand_sandbox,
+)
 from quorate.inventory.maintenance_policy import Maintenance
 from quorate.inventory.people import Approval, Assigned, Objectives
 from quorate.inventory.remedy_policy import Remedies, RemedyMode, expand_mode
@@ -47,7 +57,9 @@ class Cluster(StrictModel):
     trust: tuple[Annotated[str, AfterValidator(parse_trusted_key)], ...] = ()  # public keys that may sign manifests
     lock_dir: AbsolutePath = "/var/lib/quorate"
     keep: Period = 30 * 86400.0  # minimum age of what `quorate tidy` removes
-    sandbox: Sandbox | None = None
+    sandbox: Annotated[
+        Sandbox | None, BeforeValidator(expand_sandbox, json_schema_input_type=Sandbox | Literal["member"] | None)
+    ] = None
     drills: Annotated[
         Drills | None,
         BeforeValidator(expand_drills_allowed, json_schema_input_type=Drills | Literal["allowed"] | None),
@@ -67,6 +79,12 @@ class Cluster(StrictModel):
     @property
     def remedy_policy(self) -> Remedies:
         return self.remedies or Remedies()
+
+    def with_member_sandbox(self) -> "Cluster":
+        """Return the settings for `--on-member`. Limits that the inventory has for it stay."""
+        return (
+            self if self.sandbox and self.sandbox.on_member else self.model_copy(update={"sandbox": MEMBER_SANDBOX})
+        )
 
     def check_managed(self, cluster: str) -> None:
         """Raise Refusal if a distribution starts and stops etcd itself: it would undo Quorate's changes."""
@@ -100,6 +118,10 @@ class Cluster(StrictModel):
             raise ValueError("a cluster with a control_plane needs kubernetes (kubeconfig, api_urls)")
         if self.backup.restore_within and self.sandbox is None:
             raise ValueError("backup.restore_within needs a sandbox, where the backup is restored")
+        if self.sandbox and self.sandbox.on_member:
+            for directory in self.etcd.directories:
+                if f"{self.sandbox.data_dir}/".startswith(f"{directory}/"):
+                    raise ValueError(f"sandbox.data_dir must not be in {directory}, which has the member's data")
         return self
 
 
@@ -143,7 +165,7 @@ class Inventory(StrictModel):
             host: name for name, cluster in self.clusters.items() for each in cluster.members for host in each.hosts
         }
         for name, cluster in self.clusters.items():
-            if cluster.sandbox and (owner := hosts.get(cluster.sandbox.host)):
+            if cluster.sandbox and (owner := hosts.get(cluster.sandbox.host or "")):
                 raise ValueError(
                     f"clusters.{name}.sandbox.host {cluster.sandbox.host} belongs to a member of {owner}"
                 )
