@@ -13,6 +13,7 @@ from quorate.inventory.stores import Store
 from quorate.ports import (
     Certificates,
     Cipher,
+    DiskStatsReader,
     EtcdClients,
     KeySigner,
     ObjectStore,
@@ -48,6 +49,7 @@ class Services:
     find_signers: Callable[[str], TrustedSigners]  # by cluster
     read_backup_index: ReadBackupIndex = read_uncached_index
     clock: Clock = time
+    disks: DiskStatsReader | None = None  # None if no disk metrics are read
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted temporary file of a fold
 
 
@@ -65,6 +67,7 @@ def build_services(
     find_signers: Callable[[str], TrustedSigners],
     read_backup_index: ReadBackupIndex = read_uncached_index,
     clock: Clock = time,
+    disks: DiskStatsReader | None = None,
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY,
 ) -> Services:
     """Put the recorders of the audit trail in front of the connections."""
@@ -81,5 +84,6 @@ def build_services(
         find_signers,
         read_backup_index,
         clock,
+        disks,
         fold_directory,
     )
