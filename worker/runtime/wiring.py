@@ -25,7 +25,7 @@ from activities.adapters.x509 import X509Reader
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
-from activities.cluster.tunnels import ForwardedEtcds, forwarding_refusal
+from activities.cluster.tunnels import ForwardedDisks, ForwardedEtcds, forwarding_refusal
 from activities.engine.audited import AuditedHosts, AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
@@ -380,6 +380,7 @@ class Wiring:
             load_key=lambda: self.signing_key,
             find_signers=self.find_signers,
             read_backup_index=self.read_backup_index,
+            disks=ForwardedDisks(self.etcd_metrics, self.hosts),
             fold_directory=self.fold_directory,
         )
 
