@@ -76,7 +76,7 @@ def list_ssh_machines(settings: Settings, cluster: str) -> tuple[Node, ...]:
     for name in [cluster] if cluster else sorted(settings.inventory.clusters):
         cluster_settings = settings.get_cluster(name)
         machines += list_machines(name, cluster_settings)
-        if cluster_settings.sandbox:
+        if cluster_settings.sandbox and cluster_settings.sandbox.host:
             sandbox = build_sandbox_node(cluster_settings, cluster_settings.sandbox)
             logins = {(node.host, node.ssh) for node in machines}
             machines += [*(hop for hop in list_jump_hosts(sandbox) if (hop.host, hop.ssh) not in logins), sandbox]
