@@ -108,7 +108,7 @@ def list_machines(cluster: str, settings: Cluster) -> tuple[Node, ...]:
 def list_ssh_settings(settings: Cluster) -> tuple[Ssh, ...]:
     """List the SSH settings of a cluster and of each of its machines, with the jump hosts and the sandbox."""
     found = [settings.ssh, *(node.ssh for node in list_machines("", settings))]
-    if settings.sandbox and settings.sandbox.ssh:
+    if settings.sandbox and settings.sandbox.host and settings.sandbox.ssh:
         sandbox = Node(settings.sandbox.name, settings.sandbox.host, settings.sandbox.ssh, "", "")
         found += [node.ssh for node in (*list_jump_hosts(sandbox), sandbox)]
     return tuple(dict.fromkeys(found))
