@@ -92,6 +92,10 @@ class ChangeLog:
         """Mark revisions as wrong, so that no moment uses them."""
         self._write_record("quarantine", chain, first=first, last=last, now=now, reason=reason)
 
+    def record_proof(self, chain: str, *, first: int, last: int, now: float) -> None:
+        """Record that a full backup has proved these revisions."""
+        self._write_record("proof", chain, first=first, last=last, now=now, reason="")
+
     def encode_segment(self, position: LogPosition, transactions: Iterable[Transaction]) -> EncodedSegment:
         """Encode the transactions that follow a position. The store is not touched."""
         return encode_segment(
@@ -294,7 +298,7 @@ class ChangeLog:
 
     def _write_record(
         self,
-        kind: Literal["begin", "end", "quarantine"],
+        kind: Literal["begin", "end", "quarantine", "proof"],
         chain: str,
         *,
         first: int,

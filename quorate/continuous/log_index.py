@@ -55,6 +55,7 @@ class Chain:
     segments: tuple[SegmentName, ...] = ()
     end: LogRecord | None = None
     quarantines: tuple[LogRecord, ...] = ()
+    proofs: tuple[LogRecord, ...] = ()
 
     @property
     def id(self) -> str:
@@ -229,7 +230,10 @@ def build_log_index(
         names = tuple(by_chain.get(chain_id, ()))
         if beginning := next((each for each in own if each.kind == "begin"), None):
             end = max((each for each in own if each.kind == "end"), key=lambda each: each.last, default=None)
-            chains.append(Chain(beginning, names, end, tuple(each for each in own if each.kind == "quarantine")))
+            quarantines, proofs = (
+                tuple(each for each in own if each.kind == kind) for kind in ("quarantine", "proof")
+            )
+            chains.append(Chain(beginning, names, end, quarantines, proofs))
         elif names:
             folder = names[0].key.rpartition("/")[0]
             problems[folder] = f"{folder} does not count: it has no trusted record of the beginning of its chain"

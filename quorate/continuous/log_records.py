@@ -1,4 +1,4 @@
-"""The small signed records beside the segments of a chain: its beginning, its end, and a quarantine."""
+"""The small signed records beside the segments of a chain: its beginning, its end, a quarantine, and a proof."""
 
 import re
 from datetime import UTC, datetime
@@ -16,7 +16,7 @@ from quorate.ssh_signatures import parse_signature
 RECORD_NAMESPACE = "quorate-log-record"
 RECORD_KEY = re.compile(
     rf"{LOG_FOLDER}(?P<cluster>[^/]+)/(?P<chain>{CHAIN_PATTERN})/"
-    r"(?P<kind>begin|end|quarantine)-(?P<first>[0-9]{1,19})-(?P<last>[0-9]{1,19})\.json"
+    r"(?P<kind>begin|end|quarantine|proof)-(?P<first>[0-9]{1,19})-(?P<last>[0-9]{1,19})\.json"
 )
 
 
@@ -25,10 +25,11 @@ class LogRecord(StoredModel):
 
     `begin`: the chain has the changes after the revision `first`, which is that of `backup` if it names one.
     `end`: it was not continued after the revision `last`. `quarantine`: no moment may use `first` to `last`.
+    `proof`: the changes `first` to `last` lead from one full backup to the records of the next.
     """
 
     format: Literal["quorate/log-record/v1"] = "quorate/log-record/v1"
-    kind: Literal["begin", "end", "quarantine"]
+    kind: Literal["begin", "end", "quarantine", "proof"]
     cluster: str
     cluster_id: HexId
     chain: ChainId
