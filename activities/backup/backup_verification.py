@@ -7,6 +7,8 @@ from datetime import UTC, datetime
 from temporalio import activity
 
 from activities.backup.bundle_reader import bundle_defect
+from activities.backup.log_proof import LogProver
+from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
@@ -23,6 +25,7 @@ from quorate.runbooks.verify import (
     VerifyRequest,
     VerifyResult,
     VerifyStepInput,
+    add_log_proofs,
     build_verify_result,
     find_due_verifications,
     get_newest_counting_id,
@@ -40,7 +43,7 @@ class VerifyActivities:
 
     @activity.defn(name="snapshots.verify", no_thread_cancel_exception=True)
     def verify(self, task: VerifyStepInput) -> VerifyResult:
-        """Verify all chosen backups. A retry fetches only those without a mark."""
+        """Verify all chosen backups, then prove the change log. A retry fetches only what has no mark."""
         ticket = build_ticket(task)
         return run_with_heartbeat(lambda tick: self._verify(task, ticket, tick), self.services.tick)
 
@@ -98,7 +101,14 @@ class VerifyActivities:
                 unread[id_] = str(error)
         index = self.services.read_backup_index(store, request.store, request.cluster)
         good = get_newest_counting_id(index, self._doubted(index.manifests, request))
-        return build_verify_result(task, sound, broken, unread, good, bundles)
+        result = build_verify_result(task, sound, broken, unread, good, bundles)
+        if not request.proves_log:
+            return result
+        log = open_change_log(self.services, request.store, request.cluster, request.identities, ticket)
+        include_proved = not request.verify_within_s and ticket.attempt == 1
+        return add_log_proofs(
+            result, LogProver(self.services, log, tick).prove_due_parts(include_proved=include_proved)
+        )
 
     def _doubted(self, manifests: tuple[Manifest, ...], request: VerifyRequest) -> Mapping[str, str]:
         return find_untrusted_backups(manifests, request.trust, self.services.signatures)

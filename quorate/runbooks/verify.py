@@ -1,10 +1,14 @@
-"""The runbook `verify`: fetch backups again that have not been verified for a while, and compare them."""
+"""The runbook `verify`: fetch backups again that have not been verified for a while, and compare them.
+
+With a change log, each backup also proves the log since the backup before it.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
+from quorate.continuous.log_index import LogIndex
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
 from quorate.inventory.models import Inventory
@@ -32,6 +36,7 @@ class VerifyRequest:
     identities: tuple[str, ...] = ()
     trust: tuple[str, ...] = ()
     verify_within_s: float = 0.0  # 0 verifies everything
+    proves_log: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +58,14 @@ class VerifyStepInput:
 
 
 @dataclass(frozen=True, slots=True)
+class LogProofs:
+    """The ids of the backups that have proved the log before them, and what is wrong with the log."""
+
+    proved: tuple[str, ...] = ()
+    findings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class VerifyResult:
     """The JSON result. `outcome` is `sound`, or `unsound` if there are findings."""
 
@@ -64,6 +77,7 @@ class VerifyResult:
     verified_bytes: int = 0
     findings: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    log_proved: tuple[str, ...] = ()  # the backups that have proved the change log before them
 
 
 def build_verify_request(
@@ -79,6 +93,7 @@ def build_verify_request(
         identities=settings.backup.identities,
         trust=settings.trust,
         verify_within_s=settings.backup.verify_within,
+        proves_log=settings.backup.continuous is not None,
     )
 
 
@@ -99,6 +114,25 @@ def find_due_verifications(
         tuple(shelf.damaged.values()),
         (*why[:UNTRUSTED_LISTED_MAX], *marks[:UNTRUSTED_LISTED_MAX]),
     )
+
+
+def select_due_pairs(
+    index: LogIndex, backups: Collection[Manifest], *, include_proved: bool
+) -> list[tuple[str, Manifest, Manifest]]:
+    """Select the neighbouring backups whose log is to be proved, each with its chain, the newest first.
+
+    A proof also counts for the longer part that is left when retention removes a backup between two others.
+    """
+    proofs = {chain.id: sorted((each.first, each.last) for each in chain.proofs) for chain in index.chains}
+
+    def is_proved(chain: str, earlier: Manifest, later: Manifest) -> bool:
+        reached = earlier.revision
+        for first, last in proofs[chain]:
+            reached = max(reached, last) if first <= reached + 1 else reached
+        return reached >= later.revision
+
+    due = [each for each in reversed(index.list_backup_pairs(backups)) if include_proved or not is_proved(*each)]
+    return due[:VERIFICATIONS_MAX]
 
 
 def get_verification_time(shelf: BackupIndex, manifest: Manifest) -> datetime:
@@ -153,16 +187,26 @@ def build_verify_result(
     )
 
 
+def add_log_proofs(result: VerifyResult, proofs: LogProofs) -> VerifyResult:
+    findings = (*result.findings, *proofs.findings)
+    return replace(result, outcome="unsound" if findings else "sound", findings=findings, log_proved=proofs.proved)
+
+
 RUNBOOK = Runbook(
     name="verify",
     title="Verification of backups",
     steps=VERIFY_STEPS,
     endings=(
         Ending("sound", 0, Judgement.PASSED, "Every verified backup matches its manifest."),
-        Ending("unsound", 3, Judgement.FAILED, "A backup does not match its manifest."),
+        Ending(
+            "unsound",
+            3,
+            Judgement.FAILED,
+            "A backup does not match its manifest, or the change log does not match the backups.",
+        ),
         FAILED_ENDING,
     ),
-    fields=("verified", "quarantined", "newest", "verified_bytes"),
+    fields=("verified", "quarantined", "newest", "verified_bytes", "log_proved"),
     result=VerifyResult,
     cancellable=False,
 )

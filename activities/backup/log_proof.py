@@ -1,0 +1,73 @@
+"""Prove the change log with the full backups: a backup and the log after it must give the next backup."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import TypeVar
+
+from activities.continuous.change_log import ChangeLog
+from activities.continuous.fold_proof import prove_log
+from activities.engine.services import Services
+from activities.streams.snapshot_reader import read_snapshot
+from quorate.backup.catalogue import Manifest
+from quorate.converge import Heartbeat
+from quorate.errors import Corrupt, Failed, QuorateError
+from quorate.runbooks.verify import LogProofs, select_due_pairs
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class LogProver:
+    services: Services
+    log: ChangeLog
+    tick: Heartbeat
+
+    def prove_due_parts(self, *, include_proved: bool) -> LogProofs:
+        """Prove each part of the log that lies between two backups. A part that differs is quarantined."""
+        try:
+            index = self.log.read_index()
+            pairs = select_due_pairs(index, self.log.read_backups(), include_proved=include_proved)
+        except QuorateError as error:
+            return LogProofs(findings=(f"the change log was not proved: {error}",))
+        proved, findings = [], list(index.problems.values())
+        for chain, earlier, later in pairs:
+            part = f"the change log between {earlier.id} and {later.id}"
+            self.tick(f"proving {part}")
+            try:
+                if difference := self._prove_part(chain, earlier, later):
+                    findings.append(f"{part} is quarantined, so its moments cannot be restored: {difference}")
+                else:
+                    proved.append(later.id)
+            except QuorateError as error:
+                findings.append(f"{part} was not proved: {error}")
+        return LogProofs(tuple(proved), tuple(findings))
+
+    def _prove_part(self, chain: str, earlier: Manifest, later: Manifest) -> str:
+        """Compare, and store the result in the log. Return how the two differ; "" if they do not."""
+        log, now = self.log, self.services.clock.time()
+        try:
+            differences = prove_log(
+                self._read_backup(earlier),
+                lambda: fail_on_damage(log.read_transactions(chain, after=earlier.revision, until=later.revision)),
+                self._read_backup(later),
+                directory=self.services.fold_directory,
+                tick=self.tick,
+            )
+        except Corrupt as error:
+            differences = (str(error),)
+        if reason := "; ".join(differences):
+            log.quarantine(chain, first=earlier.revision + 1, last=later.revision, now=now, reason=reason)
+        else:
+            log.record_proof(chain, first=earlier.revision + 1, last=later.revision, now=now)
+        return reason
+
+    def _read_backup(self, manifest: Manifest) -> Iterator[bytes]:
+        return fail_on_damage(read_snapshot(self.log.store, self.services.cipher, manifest, self.log.identities))
+
+
+def fail_on_damage(source: Iterable[T]) -> Iterator[T]:
+    """Turn Corrupt into Failed. An object that arrives damaged says nothing about the changes in the log."""
+    try:
+        yield from source
+    except Corrupt as error:
+        raise Failed(str(error)) from error
