@@ -129,6 +129,11 @@ def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
         return DataLoss(), "no data was restored, so no writes were lost"
     if plan.chosen.source:
         return DataLoss(), "unknown: a member's own data was restored, and the data of the others is unknown"
+    return estimate_restore_loss(wiring, record, plan, cluster)
+
+
+def estimate_restore_loss(wiring: Wiring, record: OperationRecord, plan: Plan, cluster: str) -> tuple[DataLoss, str]:
+    """Estimate what the restore of a backup, or of a moment of the change log, has lost."""
     snapshot, requested_at = plan.snapshot, parse_start_time(record.operation)
     revision, snapshot_at = snapshot.revision, parse_timestamp(snapshot.created_at)
     if moment := (record.outcome or {}).get("moment"):  # no lost write is older than the last restored one
@@ -144,9 +149,7 @@ def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
     measurements = f"{count} measurement{'s' if count > 1 else ''} of the revision clock"
     method = measurements if count else "no measurement of the revision clock since then"
     if moment:  # the later revisions may all be heartbeats, so there is no lower bound
-        return DataLoss(
-            0.0, round(loss.most_s, 3)
-        ), f"the time span of the writes after revision {revision}: {method}"
+        return DataLoss(0.0, round(loss.most_s, 3)), f"the writes after revision {revision}: {method}"
     return DataLoss(round(loss.least_s, 3), round(loss.most_s, 3)), f"the time span of the lost writes: {method}"
 
 

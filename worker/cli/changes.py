@@ -1,0 +1,62 @@
+"""`quorate changes`: show what was written and deleted, to find the moment of a mistake."""
+
+import math
+import time
+from typing import Annotated
+
+import typer
+
+from quorate.errors import Corrupt
+from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.options import ClusterName, OutputOption, StoreName
+from worker.cli.common.output import OutputForm, print_json, print_text
+
+DEFAULT_SPAN_S = 3600.0
+
+SinceOption = Annotated[
+    str | None,
+    typer.Option(
+        "--since",
+        metavar="TIME",
+        help="Begin at this time, such as 2h, 14:03 or '2026-03-01 14:03'. The default is one hour before the end.",
+    ),
+]
+UntilOption = Annotated[
+    str | None, typer.Option("--until", metavar="TIME", help="End at this time. The default is now.")
+]
+NamespaceOption = Annotated[
+    str, typer.Option("--namespace", "-n", metavar="NAME", help="Show only this namespace and the objects in it.")
+]
+
+
+def changes(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    *,
+    since: SinceOption = None,
+    until: UntilOption = None,
+    namespace: NamespaceOption = "",
+    store: StoreName = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Show what was written and deleted, to find the moment of a mistake.
+
+    Quorate reads the change log from the store, and groups the writes into bursts. It shows names and never a value,
+    and leaves out heartbeats. A burst of deletions has the command that undoes it. No daemon is needed. The exit code
+    is 7 if a segment of the log is damaged.
+    """
+    from quorate.text.times import parse_past_time
+    from worker.cli.views.changes import render_changes
+    from worker.service.changes import ChangesQuery, list_changes
+    from worker.service.json.changes import CHANGES_FIELDS, changes_json
+
+    cli, now = get_cli_context(ctx), time.time()
+    with json_errors(cli, output, dict.fromkeys(CHANGES_FIELDS)):
+        end = math.inf if until is None else parse_past_time(until, option="--until", now=now)
+        start = min(end, now) - DEFAULT_SPAN_S if since is None else parse_past_time(since, option="--since", now=now)
+        change_list = list_changes(cli.build_wiring(), ChangesQuery(cluster, start, end, namespace, store))
+    if output is OutputForm.JSON:
+        print_json(changes_json(change_list, cli.format_advice))
+    else:
+        print_text(render_changes(change_list, cli.style))
+    return Corrupt.exit_code if change_list.damaged else 0

@@ -1,0 +1,86 @@
+"""Render the bursts and the gaps of a change log, the newest last."""
+
+import heapq
+import math
+from datetime import UTC, datetime
+
+from quorate.continuous.bursts import Burst, BurstAction
+from quorate.continuous.log_index import Gap
+from quorate.continuous.moment_text import EXACT_INTERVAL_S
+from quorate.text.control_characters import show_on_one_line
+from quorate.text.quantities import format_seconds
+from worker.cli.views.format import ViewStyle, wrap_text
+from worker.service.changes import ChangeList
+
+GROUPS_SHOWN = 6
+NAMES_SHOWN = 3
+
+
+def render_changes(changes: ChangeList, style: ViewStyle) -> str:
+    """Render one entry for each burst and each gap, under the heading of its day."""
+    query = changes.query
+    bursts = ((each.began_at, render_burst(each, changes, style)) for each in changes.bursts)
+    gaps = sorted((each.since, render_gap(each, style)) for each in (*changes.gaps, *changes.damaged))
+    place = f"the namespace {show_on_one_line(query.namespace)} of " if query.namespace else ""
+    end = f" until {format_local_time(query.until)}" if query.until < math.inf else ""
+    lines, last_day = [f"Changes of {place}{query.cluster} since {format_local_time(query.since)}{end}"], ""
+    if changes.log_since > query.since:
+        lines.append(f"The change log begins at {format_local_time(changes.log_since)}. Earlier writes are unknown.")
+    if changes.log_until < query.until:
+        lines.append(f"The newest write in the store is from {format_local_time(changes.log_until)}.")
+    for at, text in heapq.merge(bursts, gaps, key=lambda each: each[0]):
+        if (day := format_local_time(at, "%Y-%m-%d %Z")) != last_day:
+            lines += ["", style.paint(last_day := day, "dim")]
+        lines.append(f"{format_local_time(at, '%H:%M:%S')}  {text}")
+    if not changes.bursts:
+        lines += ["", "The change log has no writes in that time, heartbeats aside."]
+    return "\n".join(lines)
+
+
+def render_burst(burst: Burst, changes: ChangeList, style: ViewStyle) -> str:
+    advice = changes.advise_undoing(burst)
+    first, last = burst.first_revision, burst.last_revision
+    revisions = f"revision {first}" if first == last else f"revisions {first} to {last}"
+    details = [f"{revisions}: {describe_keys(burst)}" if burst.total else revisions]
+    if burst.began_at - burst.not_before > EXACT_INTERVAL_S:
+        details.append(f"the daemon was catching up, so this began as early as {format_local_time(burst.not_before)}")
+    title = show_on_one_line(describe_burst(burst))
+    lines = [style.paint(title, "bold") if advice else title]
+    lines += [wrap_text(f"  {show_on_one_line(each)}", style.columns, "    ") for each in details]
+    return "\n".join([*lines, f"  next: {style.emphasize_advice(advice)}"] if advice else lines)
+
+
+def describe_burst(burst: Burst) -> str:
+    """`deleted namespace shop: 143 objects in 6 s`, `wrote 3 keys under /app/`."""
+    place, duration_s = burst.place, burst.ended_at - burst.began_at
+    amount = f"{burst.total} {'object' if place.prefix is None else 'key'}{'' if burst.total == 1 else 's'}"
+    span = f" in {format_seconds(duration_s)}" if duration_s >= 1 else ""
+    if place.action is BurstAction.NAMESPACE_DELETED:
+        verb = "deleted" if burst.is_finished else "began to delete"
+        return f"{verb} namespace {place.namespace}: {amount}{span}"
+    verb = "wrote" if place.action is BurstAction.WRITTEN else "deleted"
+    if place.is_bulk:
+        return f"{verb} {amount}{span or ' at once'}"
+    if place.prefix is None:
+        return f"{verb} {amount} {f'of namespace {place.namespace}' if place.namespace else 'of the cluster'}{span}"
+    return f"{verb} {amount} {f'under {place.prefix}' if place.prefix else 'without a prefix'}{span}"
+
+
+def describe_keys(burst: Burst) -> str:
+    """Name a few keys, and count many by their resource or prefix."""
+    if burst.total <= NAMES_SHOWN:
+        return ", ".join(burst.names)
+    counts = burst.list_counts()
+    rest = sum(count for _, count in counts[GROUPS_SHOWN:])
+    shown = (f"{group or 'no prefix'} ({count})" for group, count in counts[:GROUPS_SHOWN])
+    return ", ".join(shown) + (f", and {rest} more" if rest else "")
+
+
+def render_gap(gap: Gap, style: ViewStyle) -> str:
+    end = f"until {format_local_time(gap.until)}" if gap.until else "from then on"
+    title = style.paint(f"GAP after revision {gap.after_revision}: the writes {end} are unknown", "yellow")
+    return f"{title}\n{wrap_text(f'  {show_on_one_line(gap.reason)}', style.columns, '    ')}"
+
+
+def format_local_time(seconds: float, form: str = "%Y-%m-%d %H:%M:%S %Z") -> str:
+    return datetime.fromtimestamp(seconds, UTC).astimezone().strftime(form)

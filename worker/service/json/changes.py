@@ -1,0 +1,55 @@
+"""The JSON of `quorate changes`."""
+
+from datetime import UTC, datetime
+from typing import Any
+
+from quorate.advice import AdviceFormat
+from quorate.continuous.bursts import Burst
+from quorate.continuous.log_index import Gap
+from worker.service.changes import ChangeList
+
+CHANGES_FIELDS = ("cluster", "log_since", "log_until", "bursts", "gaps")
+
+
+def changes_json(changes: ChangeList, format_advice: AdviceFormat) -> dict[str, Any]:
+    return {
+        "cluster": changes.query.cluster,
+        "log_since": time_json(changes.log_since),
+        "log_until": time_json(changes.log_until),
+        "bursts": [burst_json(each, format_advice(changes.advise_undoing(each))) for each in changes.bursts],
+        "gaps": [
+            gap_json(each) | {"damaged": each in changes.damaged}
+            for each in sorted((*changes.gaps, *changes.damaged), key=lambda each: each.since)
+        ],
+    }
+
+
+def burst_json(burst: Burst, command: str) -> dict[str, Any]:
+    return {
+        "action": burst.place.action.value,
+        "namespace": burst.place.namespace or None,
+        "prefix": burst.place.prefix,
+        "first_revision": burst.first_revision,
+        "last_revision": burst.last_revision,
+        "not_before": time_json(burst.not_before),
+        "began_at": time_json(burst.began_at),
+        "ended_at": time_json(burst.ended_at),
+        "finished": burst.is_finished,
+        "keys": burst.total,
+        "counts": [{"group": group, "keys": count} for group, count in burst.list_counts()],
+        "names": burst.names,
+        "next": command or None,
+    }
+
+
+def gap_json(gap: Gap) -> dict[str, Any]:
+    return {
+        "after_revision": gap.after_revision,
+        "since": time_json(gap.since),
+        "until": time_json(gap.until) if gap.until else None,
+        "reason": gap.reason,
+    }
+
+
+def time_json(seconds: float) -> str:
+    return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
