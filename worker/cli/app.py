@@ -14,6 +14,7 @@ from worker.cli import (
     audit,
     backup,
     cancel,
+    changes,
     config,
     defrag,
     doctor,
@@ -134,6 +135,7 @@ app.command()(status.status)
 app.command()(init.init)
 app.command()(inspect.inspect)
 app.command()(backup.backup)
+app.command()(changes.changes)
 app.command()(restore.restore)
 app.add_typer(plan.app, name="plan")
 app.command()(freeze.freeze)

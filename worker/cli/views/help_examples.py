@@ -9,6 +9,7 @@ GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
         "Every day": ("status", "inspect", "backup", "snapshots", "doctor", "schedule", "drill", "report"),
         "In an incident": (
             "page",
+            "changes",
             "plan",
             "restore",
             "replace-member",
@@ -65,6 +66,10 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
     "inspect": (
         ("Examine the cluster prod once.", "quorate inspect prod"),
         ("Examine it again every 10 seconds.", "quorate inspect prod --watch 10"),
+    ),
+    "changes": (
+        ("Show what was written and deleted in the last two hours.", "quorate changes prod --since 2h"),
+        ("Show only the namespace shop.", "quorate changes prod --namespace shop"),
     ),
     "backup": (
         ("Take a backup of the cluster prod.", "quorate backup prod"),
