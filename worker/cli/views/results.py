@@ -152,6 +152,7 @@ def render_verify_result(result: "VerifyResult", style: ViewStyle) -> str:
         counts = "none was due; `--all` verifies them all again"
     lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}", f"  backups  {counts}"]
     lines += [f"  newest   {result.newest or NO_USABLE_BACKUP}"]
+    lines += [f"  log      proved between {each} and the backup before it" for each in result.log_proved]
     lines += [f"  finding  {each}" for each in result.findings]
     return join_lines([*lines, *(f"  note     {each}" for each in result.notes)])
 
