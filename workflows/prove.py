@@ -58,7 +58,7 @@ class Prove(LinearOperation):
     async def run_steps(self) -> ProveResult:
         started_at = workflow.time()
         backup = await self.run_step("choose", ProofBackup)
-        self.task = replace(self.task, chosen=backup)
+        self.task = self.task.with_backup(backup)
         if not backup.snapshot:
             return build_not_due_result(self.task)
         self.work = asyncio.create_task(self.try_backup())

@@ -7,10 +7,9 @@ from temporalio import activity
 
 from activities.backup.bundle_reader import read_bundle
 from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs
-from activities.drill.sandbox_restore import read_chosen_manifest
+from activities.drill.sandbox_restore import read_chosen_manifest, run_guarded_step
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
-from activities.streams.pipeline import run_with_heartbeat
 from quorate.backup.catalogue import Manifest
 from quorate.backup.image_programs import API_SERVER, list_api_server_minors
 from quorate.converge import Heartbeat, converge
@@ -18,27 +17,38 @@ from quorate.errors import CommandFailed, DidNotConverge, QuorateError, Refusal,
 from quorate.node.probe import Probe
 from quorate.node.tar_archive import PackedFile, unpack_tar
 from quorate.ports import RemoteNode
-from quorate.remote.command import Command, Ticket
+from quorate.remote.command import Command, Node, Ticket
 from quorate.runbooks.prove import ApiServerResult, ProveStepInput
 from quorate.sandbox.api_server import (
-    COUNTED_PREFIXES,
+    COUNTED_KINDS,
+    DEFAULT_PREFIX,
+    ENCRYPTION_FLAG,
+    PAGE_OBJECTS,
+    PREFIX_FLAG,
     READY_S,
     READYZ_PATH,
     ApiAnswer,
     ApiServerKeys,
     SandboxApiServer,
+    compare_kubernetes_version,
     compare_object_count,
     describe_api_answer,
+    drop_versioned_flags,
+    fails_only_to_decrypt,
     find_api_server_keys,
     get_manifest_count,
+    list_kubelet_versions,
     parse_api_answer,
     parse_kubernetes_version,
     parse_object_page,
 )
-from quorate.sandbox.etcd_server import POLL_S, build_journal_command
+from quorate.sandbox.etcd_server import POLL_S, build_journal_command, build_version_command
+from quorate.sandbox.member_files import build_socket_query, find_node_process, get_process_program, read_node_keys
+from quorate.sandbox.wording import NODE_KEYS, OWN_KEYS
 
-# Its answer if it cannot decrypt, and how often that has to be repeated before it counts.
-INTERNAL_ERROR, BELIEVED_ERRORS = 500, 3
+INTERNAL_ERROR = 500  # its answer if it cannot decrypt
+UNDECRYPTED_S = 5.0  # how long that has to last: the first contact with a KMS plugin takes a moment
+UNDECRYPTED_NOTE = "the API server cannot decrypt, because it lacks a key or the KMS plugin: it serves only the rest"
 JOURNAL_CHARACTERS = 500
 UNKNOWN_VERSION_NOTE = (
     "the backup does not say which Kubernetes version wrote it: the stored API server nearest to its time was used"
@@ -54,18 +64,12 @@ class ApiServerActivities:
     @activity.defn(name="sandbox.serve", no_thread_cancel_exception=True)
     def serve(self, task: ProveStepInput) -> ApiServerResult:
         """Start the API server, after a check that its network has no connection to the outside."""
-        return self._beaten(task, self._serve)
+        return run_guarded_step(self.services, task, self.ticket(task), self._serve)
 
     @activity.defn(name="sandbox.ask", no_thread_cancel_exception=True)
     def ask(self, task: ProveStepInput) -> ApiServerResult:
         """Count the backup's objects. Those that the API server itself has written are newer, and do not count."""
-        return self._beaten(task, self._ask)
-
-    def _beaten(
-        self, task: ProveStepInput, work: Callable[[ProveStepInput, Ticket, Heartbeat], ApiServerResult]
-    ) -> ApiServerResult:
-        ticket = self.ticket(task)
-        return run_with_heartbeat(lambda tick: work(task, ticket, tick), self.services.tick)
+        return run_guarded_step(self.services, task, self.ticket(task), self._ask)
 
     def _serve(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> ApiServerResult:
         manifest, api = read_chosen_manifest(self.services.stores, task, ticket), build_api_server(task)
@@ -85,26 +89,68 @@ class ApiServerActivities:
             way_out = run_for_output(host, api.outward(node.address, node.ssh.port), tick)
         except CommandFailed as error:
             return ApiServerResult(f"{node.name}: {error}")
-        keys = ApiServerKeys(note=why_no_bundle) if why_no_bundle else find_api_server_keys(bundle)
-        facts = {"api_server": version, "keys": keys.node or "its own", "way_out": f"{node.host}: {way_out}"}
-        notes = tuple(filter(None, (keys.note, program_note)))
+        stored_keys = ApiServerKeys(note=why_no_bundle) if why_no_bundle else find_api_server_keys(bundle)
+        node_keys = self._read_node_keys(task)
+        keys = node_keys or stored_keys
+        facts = {"api_server": version, "keys": keys.node or OWN_KEYS, "way_out": f"{node.host}: {way_out}"}
         try:
-            facts["readyz_s"] = f"{self._started(task, host, api, keys, tick):.2f}"
-        except Refusal as error:
-            return ApiServerResult(str(error), notes, facts)
+            run_for_output(host, api.trial.disarm_alarms(), tick)
+            keys, ready_s = self._start_server(task, host, api, keys, tick)
+            if ready_s is None and node_keys and ENCRYPTION_FLAG in stored_keys.files:
+                # The node may have dropped the key of an old backup.
+                converge(host, api.stop, READY_S, self.services.clock, tick)
+                keys, ready_s = self._start_server(task, host, api, replace(stored_keys, sockets=keys.sockets), tick)
         except (CommandFailed, DidNotConverge) as error:
-            said = " ".join(host.do((build_journal_command(api.trial.api_unit),), tick).ran[0].tail.split())
-            return ApiServerResult(f"{error}; its journal ends: {said[-JOURNAL_CHARACTERS:]}", notes, facts)
-        return ApiServerResult("", notes, facts)
+            journal = " ".join(host.do((build_journal_command(api.trial.api_unit),), tick).ran[0].tail.split())
+            notes = tuple(filter(None, (keys.note, program_note)))
+            return ApiServerResult(f"{error}; its journal ends: {journal[-JOURNAL_CHARACTERS:]}", notes, facts)
+        facts["keys"] = NODE_KEYS if keys.node_files else keys.node or OWN_KEYS
+        if ready_s is not None:
+            facts["readyz_s"] = f"{ready_s:.2f}"
+        if PREFIX_FLAG in keys.words:
+            facts[PREFIX_FLAG] = keys.words[PREFIX_FLAG]
+        notes = tuple(filter(None, (keys.note, program_note, UNDECRYPTED_NOTE if ready_s is None else "")))
+        kubelets = list_kubelet_versions(self._look(task, api.get(f"/api/v1/nodes?limit={PAGE_OBJECTS}")))
+        written_by = (*list_api_server_minors(bundle)[:1], *kubelets)
+        return ApiServerResult(compare_kubernetes_version(version, written_by), notes, facts)
 
     def _provide_program(self, programs: SandboxPrograms, bundle: tuple[PackedFile, ...]) -> tuple[str, str]:
-        """Return the path of the machine's own API server, else send one. A note says if its version is a guess."""
-        node, own = programs.request.node, programs.request.api_server
-        if not programs.can_send(API_SERVER) or own in self.services.hosts.survey(node, Probe(paths=(own,))).paths:
+        """Return the path of the machine's own API server, or send one if that is missing or too old.
+
+        A note says if the version is a guess.
+        """
+        request, minors = programs.request, list_api_server_minors(bundle)
+        running = programs.find_running(API_SERVER)
+        own = get_process_program(running) if running else request.api_server
+        if programs.can_send(API_SERVER) and not self._is_usable(request.node, own, minors):
+            with refuse_damaged_programs():
+                return programs.send(API_SERVER, minors), "" if minors else UNKNOWN_VERSION_NOTE
+        if not request.placement:
             return own, ""
-        minors = list_api_server_minors(bundle)
-        with refuse_damaged_programs():
-            return programs.send(API_SERVER, minors), "" if minors else UNKNOWN_VERSION_NOTE
+        try:
+            return programs.copy_on_node(own, API_SERVER), ""
+        except CommandFailed as error:
+            raise Refusal(f"no API server runs on {request.node.name}, and {own} cannot be used: {error}") from error
+
+    def _is_usable(self, node: Node, program: str, minors: tuple[str, ...]) -> bool:
+        """Whether the program runs, and is not older than the API server that wrote the backup."""
+        try:
+            output = b"".join(self.services.hosts.read(node, build_version_command(program)))
+        except CommandFailed:
+            return False
+        return not compare_kubernetes_version(parse_kubernetes_version(output.decode(errors="replace")), minors[:1])
+
+    def _read_node_keys(self, task: ProveStepInput) -> ApiServerKeys | None:
+        """Return the settings of the API server that runs on the member's node; None if there is none."""
+        node, hosts = task.request.node, self.services.hosts
+        if not task.request.placement:
+            return None
+        seen = hosts.survey(node, Probe(running=True))
+        if (running := find_node_process(seen, API_SERVER)) is None:
+            return None
+        query = build_socket_query(running)
+        endpoints = b"".join(hosts.read(node, query)).decode(errors="replace") if query else ""
+        return read_node_keys(node.name, running, seen, endpoints)
 
     def _read_bundle(
         self, task: ProveStepInput, manifest: Manifest, ticket: Ticket
@@ -120,30 +166,40 @@ class ApiServerActivities:
         except QuorateError as error:
             return (), f"the bundle could not be used: {error}"
 
-    def _started(
+    def _start_server(
         self, task: ProveStepInput, host: RemoteNode, api: SandboxApiServer, keys: ApiServerKeys, tick: Heartbeat
-    ) -> float:
-        """Start the API server, and return the time until it was ready, by the clock of that machine."""
+    ) -> tuple[ApiServerKeys, float | None]:
+        """Start the API server. Return the settings that it has accepted, and the answer of `_wait_until_ready`."""
         for command in api.lay(keys):
             run_for_output(host, command, tick)
-        converge(host, lambda seen, _: api.start(keys, seen), READY_S, self.services.clock, tick)
-        return self._ready(task, api, tick)
+        try:
+            converge(host, lambda seen, _: api.start(keys, seen), READY_S, self.services.clock, tick)
+        except CommandFailed:
+            if (reduced := drop_versioned_flags(keys)) == keys:
+                raise
+            converge(host, api.stop, READY_S, self.services.clock, tick)
+            return self._start_server(task, host, api, reduced, tick)
+        return keys, self._wait_until_ready(task, api, tick)
 
-    def _ready(self, task: ProveStepInput, api: SandboxApiServer, tick: Heartbeat) -> float:
-        """Wait until it is ready.
+    def _wait_until_ready(self, task: ProveStepInput, api: SandboxApiServer, tick: Heartbeat) -> float | None:
+        """Return the time until it was ready, by the clock of that machine.
 
-        Refusal if it fails to decrypt three times, because waiting does not change its keys.
+        Return None if it cannot decrypt, because waiting does not change its keys.
         """
-        deadline, refused = self.services.clock.monotonic() + READY_S, 0
+        clock = self.services.clock
+        started_at = decrypted_at = clock.monotonic()
         while (answer := self._look(task, api.get(READYZ_PATH))).status != 200:
-            secrets = self._look(task, api.page("secrets")) if answer.status else ApiAnswer()
-            refused = refused + 1 if secrets.status == INTERNAL_ERROR else 0
-            if refused == BELIEVED_ERRORS:
-                raise Refusal(f"its secrets cannot be read: {describe_api_answer(secrets)}")
-            if self.services.clock.monotonic() > deadline:
+            is_undecrypted = fails_only_to_decrypt(answer) and (
+                b"[-]kms" in answer.body or self._look(task, api.page("secrets")).status == INTERNAL_ERROR
+            )
+            if not is_undecrypted:
+                decrypted_at = clock.monotonic()
+            elif clock.monotonic() - decrypted_at >= UNDECRYPTED_S:
+                return None
+            if clock.monotonic() - started_at > READY_S:
                 raise DidNotConverge(f"it was not ready after {READY_S:.0f} s: {describe_api_answer(answer)}")
             tick(f"the API server starts: {describe_api_answer(answer)}")
-            self.services.clock.sleep(POLL_S)
+            clock.sleep(POLL_S)
         return answer.up_s
 
     def _look(self, task: ProveStepInput, question: Command) -> ApiAnswer:
@@ -153,13 +209,13 @@ class ApiServerActivities:
         manifest, api = read_chosen_manifest(self.services.stores, task, ticket), build_api_server(task)
         self.services.hosts.at(task.request.node, api.trial.look(), ticket).look()
         facts, notes = dict[str, str](), list[str]()
-        for kind in COUNTED_PREFIXES:
+        for kind in COUNTED_KINDS:
             try:
                 found = self._counted(task, api, kind, manifest.revision, ticket)
             except CommandFailed as error:
                 return ApiServerResult(f"its {kind} cannot be read: {error}", tuple(notes), facts)
             facts[kind] = str(found)
-            expected = get_manifest_count(manifest.live, kind)
+            expected = get_manifest_count(manifest.live, kind, task.facts.get(PREFIX_FLAG, DEFAULT_PREFIX))
             if why := compare_object_count(kind, found, expected):
                 return ApiServerResult(why, tuple(notes), facts)
             if expected is None:

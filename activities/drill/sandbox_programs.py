@@ -1,4 +1,7 @@
-"""Give the sandbox a program that it lacks: from the store, which gets it from the images of the cluster."""
+"""Give the sandbox a program that it lacks: from the store, which gets it from the images of the cluster.
+
+The node of a member gives its own programs.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,13 +12,15 @@ from activities.engine.services import Services
 from activities.streams.node_upload import send_restore_tool
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
-from quorate.backup.image_programs import ProgramRecord, WantedProgram, choose_program
+from quorate.backup.image_programs import RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
 from quorate.converge import Heartbeat, require_success
 from quorate.errors import Corrupt, Refusal
 from quorate.node.probe import Probe
+from quorate.node.processes import NodeProcess
 from quorate.node.restore_tool import UploadedTool
 from quorate.remote.command import Command, Ticket
 from quorate.runbooks.prove import ProveRequest
+from quorate.sandbox.member_files import build_program_copy, find_node_process
 
 
 @contextmanager
@@ -57,7 +62,21 @@ class SandboxPrograms:
         require_success(host.do((*request.trial.prepare(), make_folder), self.tick))
         store = self.services.stores.at(request.store, self.ticket)
         send_restore_tool(host, upload, store, self.ticket, self.tick)
-        return upload.path
+        return self.copy_on_node(upload.path, kind) if request.placement and kind != RESTORE_TOOL else upload.path
+
+    def find_running(self, program: str) -> NodeProcess | None:
+        """Return the process of a program on the member's node; None on a sandbox machine."""
+        if not self.request.placement:
+            return None
+        return find_node_process(self.services.hosts.survey(self.request.node, Probe(running=True)), program)
+
+    def copy_on_node(self, source: str, program: str) -> str:
+        """Copy a program of the member's node into the directory of the proof, and return the path of the copy."""
+        target = self.request.trial.get_program_path(program)
+        host = self.services.hosts.at(self.request.node, Probe(), self.ticket)
+        host.look()
+        require_success(host.do(build_program_copy(source, target), self.tick))
+        return target
 
     def _find(self, wanted: WantedProgram) -> ProgramRecord:
         request = self.request

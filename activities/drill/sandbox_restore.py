@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from temporalio import activity
 
+from activities.drill.sandbox_member import MemberGuard, SandboxMembers
 from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs
 from activities.engine.audited import AuditedStores
 from activities.engine.services import Services
@@ -15,7 +16,7 @@ from activities.engine.step_ticket import build_ticket
 from activities.streams.checksums import drain_stream
 from activities.streams.node_upload import send_restore_tool, send_to_node
 from activities.streams.page_walk import PageWalk
-from activities.streams.pipeline import run_with_heartbeat
+from activities.streams.pipeline import RateLimit, run_with_heartbeat
 from activities.streams.snapshot_reader import read_snapshot
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
@@ -45,13 +46,19 @@ from quorate.runbooks.prove import (
     is_proof_due,
 )
 from quorate.runbooks.verify import get_newest_counting_id
+from quorate.sandbox.cleanup_watch import CleanupWatch
 from quorate.sandbox.etcd_server import (
+    START_S,
     build_journal_command,
     build_version_command,
     check_etcd_version,
     compare_hash,
+    format_quota_flag,
+    opens_version,
     parse_hash_answer,
 )
+from quorate.sandbox.member_choice import describe_placement
+from quorate.sandbox.member_files import get_image_tool, get_process_program
 from quorate.sandbox.wording import name_sandbox
 
 T = TypeVar("T")
@@ -78,6 +85,7 @@ class SandboxActivities:
             if other := self.services.hosts.survey(request.node, trial.claim.look()).holder:
                 raise Busy(f"{error}; {describe_sandbox_owner(request, other)}", next=error.advice) from error
             raise
+        self._beaten(task, self._prepare_member)
 
     @activity.defn(name="sandbox.restore", no_thread_cancel_exception=True)
     def restore(self, task: ProveStepInput) -> RestoredBackup:
@@ -85,7 +93,7 @@ class SandboxActivities:
 
         It is decrypted and decompressed on the way, and only the sandbox writes it to a disk.
         """
-        return self._beaten(task, self._restore)
+        return run_guarded_step(self.services, task, self.ticket(task), self._restore)
 
     @activity.defn(name="sandbox.read", no_thread_cancel_exception=True)
     def read(self, task: ProveStepInput) -> BackupComparison:
@@ -93,16 +101,18 @@ class SandboxActivities:
 
         A running etcd changes it: leases expire, and a started compaction is completed.
         """
-        return self._beaten(task, self._read)
+        return run_guarded_step(self.services, task, self.ticket(task), self._read)
 
     @activity.defn(name="sandbox.start", no_thread_cancel_exception=True)
     def start(self, task: ProveStepInput) -> BackupComparison:
         """Start etcd and compare its data. If it does not start, the error quotes its journal."""
-        return self._beaten(task, self._start)
+        return run_guarded_step(self.services, task, self.ticket(task), self._start)
 
     @activity.defn(name="sandbox.clear", no_thread_cancel_exception=True)
     def clear(self, task: ProveStepInput) -> None:
+        """Remove everything, but keep the claim for another try."""
         self._beaten(task, self._clear)
+        self._beaten(task, self._prepare_member)
 
     @activity.defn(name="sandbox.remove", no_thread_cancel_exception=True)
     def remove(self, task: ProveStepInput) -> None:
@@ -130,55 +140,92 @@ class SandboxActivities:
         found = choose_proof_backup(index, request, doubts)
         if why := doubts.get(found.id):
             raise Refusal(f"{found.id}: {why}", next=advise("snapshots ls", request.cluster))
-        return ProofBackup(found.id, found.manifest_key, hashlib.sha256(found.encode()).hexdigest())
+        members = SandboxMembers(self.services, request, ticket)
+        return ProofBackup(
+            found.id,
+            found.manifest_key,
+            hashlib.sha256(found.encode()).hexdigest(),
+            placement=members.choose_placement(found.size_bytes) if request.on_member else None,
+        )
+
+    def _prepare_member(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:
+        """On a member's node, check the gates, start the watch that cleans up, and set the limits."""
+        request, watch = task.request, CleanupWatch(task.request.trial)
+        if not request.placement:
+            return
+        host = self._host(task, ticket, watch.look())
+        if watch.over(host.look()):
+            SandboxMembers(self.services, request, ticket).check_gates(request.placement)
+            require_success(host.do(watch.begin(), tick))
+        require_success(host.do(request.placement.limits.build_commands(request.trial.home), tick))
 
     def _restore(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> RestoredBackup:
         request, manifest = task.request, self._manifest(task, ticket)
         trial, host = request.trial, self._host(task, ticket, self._look(task))
         seen = host.look()
         with refuse_damaged_programs():
-            self._provide_etcd(SandboxPrograms(self.services, request, manifest, ticket, tick), host)
+            etcd_version = self._provide_etcd(SandboxPrograms(self.services, request, manifest, ticket, tick), host)
             require_success(host.do(trial.prepare(), tick))
-            tool = self._tool(task, manifest, seen, ticket, tick)
+            tool = self._provide_tool(task, manifest, seen, etcd_version, ticket, tick)
         if trial.needs_snapshot(seen, manifest.size_bytes):
             arriving = trial.arriving(ticket.turn, ticket.attempt)
             chunks = read_snapshot(
                 self.services.stores.at(request.store, ticket), self.services.cipher, manifest, request.identities
             )
+            chunks = RateLimit(trial.limits.write_bytes_s if trial.limits else 0, self.services.clock).of(chunks)
             send_to_node(host, trial.receive(arriving, manifest.size_bytes), chunks, manifest.key, tick)
             require_success(host.do((trial.arrived(arriving),), tick))
         self._converge(
             task, ticket, tick, self._look(task), lambda now, _: trial.restore(tool, manifest.sha256, now), 1800
         )
-        return RestoredBackup(tool, manifest.size_bytes)
+        is_newer = not self.etcd_version and not opens_version(manifest.version, etcd_version)
+        return RestoredBackup(tool, manifest.size_bytes, etcd_version if is_newer else "")
 
-    def _provide_etcd(self, programs: SandboxPrograms, host: RemoteNode) -> None:
-        """Check the machine's own etcd. If it does not fit the backup, send the one from the cluster's image."""
+    def _provide_etcd(self, programs: SandboxPrograms, host: RemoteNode) -> str:
+        """Check the machine's own etcd, and return its version. If it is too old, send the one from an image."""
         request, version = programs.request, self.etcd_version or programs.manifest.version
 
-        def check_program(path: str) -> None:
+        def check_program(path: str) -> str:
             (ran, *_) = host.do((build_version_command(path),), programs.tick).ran
-            check_etcd_version(ran.tail if ran.exit == 0 else "", version, path, request.node.name)
+            return check_etcd_version(ran.tail if ran.exit == 0 else "", version, path, request.node.name)
 
+        path = request.etcd
+        if request.placement and not self.etcd_version:
+            running = programs.find_running(ETCD)
+            path = programs.copy_on_node(get_process_program(running) if running else path, ETCD)
         try:
-            check_program(request.etcd)
+            return check_program(path)
         except Refusal:
             if self.etcd_version or not programs.can_send(ETCD):
                 raise
-            check_program(programs.send(ETCD, (get_minor_version(version),)))
+            return check_program(programs.send(ETCD, (get_minor_version(version),)))
 
-    def _tool(
-        self, task: ProveStepInput, manifest: Manifest, seen: NodeState, ticket: Ticket, tick: Heartbeat
+    def _provide_tool(
+        self,
+        task: ProveStepInput,
+        manifest: Manifest,
+        seen: NodeState,
+        etcd_version: str,
+        ticket: Ticket,
+        tick: Heartbeat,
     ) -> str:
-        """Return a program of the backup's version on the machine, else send one from the store or an image."""
+        """Return a restore tool of the machine, else send one of the backup's version from the store or an image."""
         request, wanted = task.request, get_minor_version(manifest.version)
-        if get_minor_version(seen.tools.get(request.restore_tool, "")) == wanted:
+        programs = SandboxPrograms(self.services, request, manifest, ticket, tick)
+
+        def is_fitting(version: str) -> bool:
+            return opens_version(version, wanted) and opens_version(etcd_version, version)
+
+        if is_fitting(seen.tools.get(request.restore_tool, "")):
             return request.restore_tool
+        if running := programs.find_running(ETCD):
+            path = get_image_tool(running, etcd_version)
+            if is_fitting(self.services.hosts.survey(request.node, Probe(tools=(path,))).tools.get(path, "")):
+                return path
         store = self.services.stores.at(request.store, ticket)
         kept = choose_stored_tool(
             store, manifest.version, seen.architecture, self.services.find_signers(request.cluster)
         )
-        programs = SandboxPrograms(self.services, request, manifest, ticket, tick)
         if (kept is None or kept.unsigned) and programs.can_send(RESTORE_TOOL):
             return programs.send(RESTORE_TOOL, (wanted,))
         if kept is None:
@@ -231,14 +278,26 @@ class SandboxActivities:
     def _start(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> BackupComparison:
         manifest, trial = self._manifest(task, ticket), task.request.trial
         host = self._host(task, ticket, trial.look())
+        flags = (format_quota_flag(max(manifest.size_bytes, task.restored.size_bytes)), *self.etcd_flags)
         try:
-            converge(host, replace(trial, flags=self.etcd_flags).start, 600, self.services.clock, tick)
+            converge(host, replace(trial, flags=flags).start, START_S, self.services.clock, tick)
             (answer,) = require_success(host.do((trial.ask(manifest.revision),), tick)).ran
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((build_journal_command(trial.unit),), tick).ran[0].tail
             raise type(error)(f"{error}; its journal ends: {said}") from error
         found, wanted = parse_hash_answer(answer.tail, manifest.revision), manifest.hash_kv
         facts = {"hash": str(found.hash), "revision": str(found.revision)}
+        if placement := task.request.placement:
+            facts["member"] = describe_placement(placement)
+        if task.request.moment:
+            return BackupComparison(facts=facts)  # no hash was taken in the cluster at that revision
+        if (newer := task.restored.newer_etcd) and manifest.content:
+            # Versions of etcd may hash the same data differently, and a difference would quarantine the backup.
+            is_equal = wanted is not None and wanted.hash == found.hash
+            unused = "" if is_equal else ", so HashKV was not compared"
+            return BackupComparison(
+                note=f"etcd {newer} opened this backup of etcd {manifest.version}{unused}", facts=facts
+            )
         if wanted and wanted.compact_revision == found.compact_revision:
             return BackupComparison(compare_hash(found, wanted.hash), facts=facts)
         why = "the manifest has none"
@@ -252,7 +311,11 @@ class SandboxActivities:
 
     def _clear(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> NodeState:
         trial = task.request.trial
-        return self._converge(task, ticket, tick, trial.look(), trial.remove)
+        seen = self._converge(task, ticket, tick, trial.look(), trial.remove)
+        if trial.limits:  # the watch removes the limits when it ends, so it has to end before the next one begins
+            watch = CleanupWatch(trial)
+            self._converge(task, ticket, tick, watch.look(), watch.wait_for_end)
+        return seen
 
     def _remove(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:
         trial = task.request.trial
@@ -297,6 +360,25 @@ class SandboxActivities:
 
     def _now(self) -> datetime:
         return datetime.fromtimestamp(self.services.clock.time(), UTC)
+
+
+def run_guarded_step(
+    services: Services, task: ProveStepInput, ticket: Ticket, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]
+) -> T:
+    """Run a step with heartbeats. On a member's node, the member is watched meanwhile."""
+    guard = MemberGuard(SandboxMembers(services, task.request, ticket))
+
+    def run_work(tick: Heartbeat) -> T:
+        def report_unless_ended(progress: str) -> None:
+            guard.raise_if_ended()
+            tick(progress)
+
+        return work(task, ticket, report_unless_ended)
+
+    with guard.guard_member():
+        result = run_with_heartbeat(run_work, services.tick)
+    guard.raise_if_ended()
+    return result
 
 
 def read_chosen_manifest(stores: AuditedStores, task: ProveStepInput, ticket: Ticket) -> Manifest:

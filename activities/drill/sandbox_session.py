@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from activities.drill.sandbox_api_server import ApiServerActivities, build_api_server
+from activities.drill.sandbox_member import MemberGuard, SandboxMembers
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
@@ -19,6 +20,7 @@ from quorate.remote.command import Ticket
 from quorate.runbooks.prove import ProveRequest, ProveStepInput, describe_sandbox_leftover, describe_unserved
 from quorate.sandbox.api_server import ApiAnswer, parse_api_answer
 from quorate.sandbox.cleanup_watch import ALIVE_SIGN_S, SILENT_MINUTES, CleanupWatch
+from quorate.sandbox.member_choice import describe_placement
 
 OK = 200
 BUSY_S, BUSY_POLL_S = 600.0, 5.0  # longest wait for another operation to leave the sandbox
@@ -65,14 +67,19 @@ class ServedBackup:
 
     services: Services
     task: ProveStepInput
+    guard: MemberGuard | None = None
 
     def get(self, path: str, accept: str = "application/json") -> ApiAnswer:
+        """Send one request. Refusal if the sandbox was ended to protect the cluster."""
         request, command = self.task.request, build_api_server(self.task).get(path, accept)
 
         def read() -> list[bytes]:
             return self.services.hosts.process_output(request.node, command, build_session_ticket(self.task), list)
 
-        return parse_api_answer(b"".join(retry_unreachable(self.services.clock, read)))
+        answer = parse_api_answer(b"".join(retry_unreachable(self.services.clock, read)))
+        if self.guard:
+            self.guard.raise_if_ended()
+        return answer
 
     def note_secrets(self, answer: ApiAnswer) -> None:
         """Write into the audit trail which Secrets an answer held with their values."""
@@ -107,8 +114,9 @@ def list_secrets(answer: ApiAnswer) -> tuple[str, ...]:
 
 @dataclass
 class SandboxSession:
-    """Runs the steps of a proof that serve a backup, in this process. `say` receives a line if the sandbox is busy.
+    """Runs the steps of a proof that serve a backup, in this process.
 
+    `say` receives a line if the sandbox is busy or is a member's node, and the notes of the API server.
     `track_step` learns of the steps in `SESSION_TITLES`.
     `left` says afterwards what could not be removed, and how a person does it.
     """
@@ -125,13 +133,18 @@ class SandboxSession:
     def served(self, request: ProveRequest) -> Iterator[ServedBackup]:
         """Restore and serve a backup, and remove all of it from the sandbox in every ending."""
         task = ProveStepInput(request, "", 0)
-        task = replace(task, chosen=self._run_step("choose", self.sandbox.choose, task))
+        task = task.with_backup(self._run_step("choose", self.sandbox.choose, task))
+        if placement := task.request.placement:
+            self.say(f"the sandbox is the node of the follower {describe_placement(placement)}")
         try:
             with self.track_step("claim"):
                 self._claim(task)
             with self._watched(task):
                 self._start(task)
-                yield ServedBackup(self.services, self._next("read", task))
+                reading = self._next("read", task)
+                guard = MemberGuard(SandboxMembers(self.services, task.request, build_session_ticket(reading)))
+                with guard.guard_member():
+                    yield ServedBackup(self.services, reading, guard)
         except QuorateError as error:
             self._remove(task)
             if self.left:
@@ -168,17 +181,23 @@ class SandboxSession:
 
     def _start(self, task: ProveStepInput) -> None:
         with self.track_step("restore"):
-            self._run_step("restore", self.sandbox.restore, task)
+            task = replace(task, restored=self._run_step("restore", self.sandbox.restore, task))
         with self.track_step("start"):
             if differs := self._run_step("start", self.sandbox.start, task).differs:
                 raise Corrupt(f"{task.chosen.snapshot}: {differs}", next=advise("snapshots ls", task.request.cluster))
         with self.track_step("serve"):
-            if wrong := self._run_step("serve", self.serving.serve, task).wrong:
-                raise Failed(describe_unserved(wrong), next=advise("page", "prove"))
+            result = self._run_step("serve", self.serving.serve, task)
+            if result.wrong:
+                raise Failed(describe_unserved(result.wrong), next=advise("page", "prove"))
+        for note in result.notes:
+            self.say(note)
 
     @contextmanager
     def _watched(self, task: ProveStepInput) -> Iterator[None]:
         """Send signs of life to the sandbox, which removes everything by itself when they stop."""
+        if task.request.placement:  # the claim has started the watch, and the guard of the member sends the signs
+            yield
+            return
         node, watch, over = task.request.node, CleanupWatch(task.request.trial), threading.Event()
 
         def send_signs_of_life() -> None:

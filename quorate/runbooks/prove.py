@@ -4,20 +4,27 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from quorate.advice import advise
+from quorate.advice import Advice, advise
 from quorate.backup.catalogue import LATEST, BackupIndex, Manifest, find_backup
-from quorate.backup.image_programs import PodSource, list_pod_sources
+from quorate.backup.image_programs import API_SERVER, PodSource, list_pod_sources
+from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
 from quorate.errors import BadInput, Refusal
+from quorate.etcd.members import build_etcd_target
+from quorate.inventory.machines import DEFAULT_API_SERVER, Sandbox
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
-from quorate.remote.command import Node
-from quorate.sandbox.etcd_server import SandboxTrial, build_sandbox_node
+from quorate.node.data_directory import NodeClaim
+from quorate.remote.command import Node, build_node
+from quorate.sandbox.etcd_server import SANDBOX_CLAIM, SANDBOX_LOCK_DIR, SandboxTrial, build_sandbox_node
+from quorate.sandbox.member_choice import MemberPlacement, MemberSandbox, SandboxMember
+from quorate.sandbox.wording import name_sandbox
 
 PROVE_WORKFLOW = "prove"
 SANDBOX_BUSY_S = 2 * 3600.0  # the longest time to wait for another operation in the sandbox
 SANDBOX_POLL_S = 20.0
+MEMBER_CPU_PERCENT, MEMBER_WRITE_MIB_S = 100, 50  # the default limits on the node of a member
 
 PROVE_STEPS = (
     Step("choose", "Choose the newest backup that counts", "sandbox.choose", "cluster", patience_s=300),
@@ -51,10 +58,25 @@ class ProveRequest:
     within_s: float = 0.0  # skip the proof if one is more recent than this; 0 never skips
     api_server: str = ""  # the API server program to start on the restored etcd; "" starts none
     images: tuple[PodSource, ...] = ()  # pods whose images have the programs that the sandbox lacks
+    on_member: MemberSandbox | None = None  # if the sandbox is a follower's node; `node` has no host until then
+    placement: MemberPlacement | None = None  # once that follower is chosen
+    moment: Moment | None = None  # it is restored in place of the backup itself
 
     @property
     def trial(self) -> SandboxTrial:
-        return SandboxTrial(self.data_dir, self.operation, self.etcd)
+        limits = self.placement.limits if self.placement else None
+        return SandboxTrial(self.data_dir, self.operation, self.etcd, limits=limits)
+
+    @property
+    def place(self) -> str:
+        """Where the steps run, for people."""
+        return "follower" if self.on_member and not self.placement else self.node.name
+
+    def with_placement(self, placement: MemberPlacement | None) -> "ProveRequest":
+        """Return the request with the node of the chosen member."""
+        if not (placement and self.on_member):
+            return self
+        return replace(self, node=self.on_member.get_member(placement.member).node, placement=placement)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +90,8 @@ class ProofBackup:
     manifest_key: str = ""
     manifest_sha256: str = ""
     note: str = ""
+    placement: MemberPlacement | None = None  # only for a sandbox on a member
+    moment: Moment | None = None  # of the change log after the backup; a scheduled proof restores it too
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +100,7 @@ class RestoredBackup:
 
     tool: str = ""
     size_bytes: int = 0
+    newer_etcd: str = ""  # the version of the sandbox's etcd, if it has a later minor version than the backup
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +142,10 @@ class ProveStepInput:
     duration_s: float = 0.0
     times: dict[str, float] = field(default_factory=dict)  # by step, when it was done
 
+    def with_backup(self, chosen: ProofBackup) -> "ProveStepInput":
+        """Return the input for the steps after `choose`."""
+        return replace(self, chosen=chosen, request=self.request.with_placement(chosen.placement))
+
 
 @dataclass(frozen=True, slots=True)
 class ProveResult:
@@ -144,12 +173,62 @@ def build_prove_request(
     within_s: float = 0.0,
     *,
     store: Store | None = None,
+    on_member: bool = False,
 ) -> ProveRequest:
     """Build the request of a proof, by default for the store that is written first."""
-    settings = inventory.cluster(cluster)
+    settings = inventory.cluster(cluster).with_member_sandbox() if on_member else inventory.cluster(cluster)
     store = store or inventory.stores[settings.backup.store]
     request = build_sandbox_request(settings, cluster, store, operation=operation, actor=actor)
     return replace(request, snapshot=snapshot, within_s=within_s)
+
+
+def build_reading_request(
+    inventory: Inventory,
+    cluster: str,
+    operation: str,
+    actor: str,
+    *,
+    store: Store | None = None,
+    on_member: bool = False,
+) -> ProveRequest:
+    """Build the request of a session that reads objects through an API server. BadInput says what is missing."""
+    request = build_prove_request(inventory, cluster, operation, actor, store=store, on_member=on_member)
+    if request.api_server:
+        return request
+    if request.on_member or any(each.supplies(API_SERVER) for each in request.images):
+        return replace(request, api_server=DEFAULT_API_SERVER)
+    raise BadInput(
+        f"{cluster} has no API server in {name_sandbox(request.node.name)}, which is needed to read objects from a "
+        "backup",
+        next=advise_on_member(f"`sandbox: {{api_server: …}}` to clusters.{cluster}"),
+    )
+
+
+def advise_on_member(addition: str) -> Advice:
+    return advise(
+        "page", "prove", comment=f"repeat your command with --on-member, or add {addition} in the inventory"
+    )
+
+
+def build_member_sandbox(settings: Cluster, cluster: str, sandbox: Sandbox) -> MemberSandbox:
+    """Describe the members as sandboxes. Their nodes get a lock and a claim apart from those of the member."""
+    member_claim = NodeClaim(settings.lock_dir, cluster, "").file
+    if member_claim == NodeClaim(SANDBOX_LOCK_DIR, SANDBOX_CLAIM, "").file:
+        raise BadInput(f"a cluster with the name {cluster} cannot have a sandbox on a member: rename the cluster")
+    members = (
+        SandboxMember(
+            replace(build_node(SANDBOX_CLAIM, settings, each), lock_dir=SANDBOX_LOCK_DIR),
+            build_etcd_target(settings, each),
+        )
+        for each in settings.members
+    )
+    return MemberSandbox(
+        tuple(members),
+        member_claim,
+        cpu_percent=sandbox.cpu_percent or MEMBER_CPU_PERCENT,
+        write_mib_s=sandbox.write_mib_s or MEMBER_WRITE_MIB_S,
+        memory_mib=sandbox.memory_mib or 0,
+    )
 
 
 def build_sandbox_request(
@@ -158,9 +237,16 @@ def build_sandbox_request(
     """Build the request to restore the newest backup in the sandbox; BadInput if the cluster has no sandbox."""
     if (sandbox := settings.sandbox) is None:
         raise BadInput(
-            f"{cluster} has no sandbox, a machine outside every cluster where backups are restored to prove them",
-            next=advise("config validate", comment=f"after you added clusters.{cluster}.sandbox with a host"),
+            f"{cluster} has no sandbox, the place where a backup is restored to prove it or to read it",
+            next=advise_on_member(f"`sandbox: member` to clusters.{cluster}"),
         )
+    images = list_pod_sources(cluster, settings)
+    # A member's node has an API server only if the cluster runs one there, or in an image, or one was installed.
+    has_api_server = (
+        not sandbox.on_member
+        or sandbox.api_server != DEFAULT_API_SERVER
+        or any(each.role == API_SERVER for each in (*settings.control_plane, *images))
+    )
     return ProveRequest(
         operation=operation,
         cluster=cluster,
@@ -168,12 +254,13 @@ def build_sandbox_request(
         node=build_sandbox_node(settings, sandbox),
         data_dir=sandbox.data_dir,
         etcd=sandbox.etcd,
-        restore_tool=sandbox.restore_tool,
-        api_server=sandbox.api_server or "",
+        restore_tool=settings.etcd.restore_tool if sandbox.on_member else sandbox.restore_tool,
+        api_server=(sandbox.api_server or "") if has_api_server else "",
         actor=actor,
         identities=settings.backup.identities,
         trust=settings.trust,
-        images=list_pod_sources(cluster, settings),
+        images=images,
+        on_member=build_member_sandbox(settings, cluster, sandbox) if sandbox.on_member else None,
     )
 
 

@@ -2,36 +2,47 @@
 
 It writes as any API server does (leases, default roles), so it starts after the data of etcd has been compared. No
 controller and no scheduler runs beside it. It makes its own certificates, which are removed with it. The keys that
-decrypt the cluster's Secrets come from the backup's bundle and lie beside the database.
+decrypt the cluster's Secrets come from the backup's bundle, or from the API server of the member's node, and lie
+beside the database.
 """
 
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from quorate.backup.catalogue import LiveKeyCounts
 from quorate.converge import RemainingActs, Wait
 from quorate.database.content_digest import OTHER_PREFIXES
 from quorate.errors import CommandFailed
+from quorate.etcd.members import get_minor_version
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command
-from quorate.sandbox.etcd_server import POLL_S, PRIVATE_NETWORK_CHECK, SANDBOX_CLIENT_URL, SandboxTrial
+from quorate.sandbox.etcd_server import POLL_S, PRIVATE_NETWORK_CHECK, SANDBOX_CLIENT_URL, SandboxTrial, opens_version
 
 API_SERVER_PORT = 6443
 READY_S = 120.0
 READYZ_PATH = "/readyz"
 METADATA_CONTENT_TYPE = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"  # metadata, no values
 PAGE_OBJECTS = 500
-COUNTED_PREFIXES = {
-    "namespaces": "/registry/namespaces",
-    "secrets": "/registry/secrets",
-}  # by their API names
+COUNTED_KINDS = ("namespaces", "secrets")
+PREFIX_FLAG, DEFAULT_PREFIX = "etcd-prefix", "/registry"
 SIGNING_KEY_FLAG, PUBLIC_KEY_FLAG = "service-account-signing-key-file", "service-account-key-file"
 ENCRYPTION_FLAG = "encryption-provider-config"
-DEFAULT_API_FLAGS = {"service-account-issuer": "https://kubernetes.default.svc", "service-cluster-ip-range": ""}
+KEY_FLAGS = (ENCRYPTION_FLAG, PUBLIC_KEY_FLAG, SIGNING_KEY_FLAG)
+DEFAULT_API_FLAGS = {"service-account-issuer": "https://kubernetes.default.svc"}
+# These say which kinds and fields exist. Another version of the program may not know their values.
+VERSIONED_FLAGS = ("runtime-config", "feature-gates", "emulated-version")
+CARRIED_FLAGS = (
+    *DEFAULT_API_FLAGS,
+    "service-cluster-ip-range",
+    "service-node-port-range",
+    PREFIX_FLAG,
+    *VERSIONED_FLAGS,
+)
+DECRYPTION_CHECKS = ("informer-sync", "kms-provider")  # of `/readyz`; they fail while Secrets cannot be decrypted
 
 _LOOPBACK_ALONE = (
     '[ "$(sed 1,2d "/proc/$1/net/dev" | cut -d: -f1 | tr -d " ")" = lo ] || '
@@ -82,6 +93,12 @@ class ApiServerKeys:
     files: dict[str, bytes] = field(default_factory=dict)
     words: dict[str, str] = field(default_factory=dict)
     note: str = ""
+    node_files: dict[str, str] = field(default_factory=dict)  # by flag, paths of key files on a member's node
+    sockets: dict[str, str] = field(default_factory=dict)  # of KMS plugins, from the configured path to the node's
+
+    @property
+    def key_flags(self) -> frozenset[str]:
+        return frozenset((*self.files, *self.node_files))
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +151,21 @@ class SandboxApiServer:
             Command(("install", "-m", "0600", "/dev/stdin", self.file(flag)), given, data.decode())
             for flag, data in keys.files.items()
         )
-        return (Command(("sh", "-c", _PREPARE, "prepare", self.home), given), *files)
+        copies = (
+            Command(("install", "-m", "0600", path, self.file(flag)), given) for flag, path in keys.node_files.items()
+        )
+        moves = (
+            Command(("sed", "-i", f"s|unix://{inside}|unix://{outside}|", self.file(ENCRYPTION_FLAG)), given)
+            for inside, outside in keys.sockets.items()
+            if inside != outside
+        )
+        return (Command(("sh", "-c", _PREPARE, "prepare", self.home), given), *files, *copies, *moves)
+
+    def stop(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Stop the API server, so that it can be started with other settings."""
+        unit = seen.units.get(self.trial.api_unit, UnitState(self.trial.api_unit))
+        verb = "reset-failed" if unit.state == "failed" else "stop"
+        return () if unit.gone else (Command(("systemctl", verb, unit.unit)),)
 
     def start(self, keys: ApiServerKeys, seen: NodeState) -> RemainingActs[Command]:
         unit = seen.units.get(self.trial.api_unit, UnitState(self.trial.api_unit))
@@ -157,13 +188,14 @@ class SandboxApiServer:
         above = (f"JoinsNamespaceOf={etcd}", f"BindsTo={etcd}", f"After={etcd}")
         # A kill is safe here, and an orderly stop with open watches would take a minute.
         killed = ("KillSignal=SIGKILL", "SuccessExitStatus=SIGKILL", f"TimeoutStartSec={READY_S:.0f}")
-        run = self.trial.transient(self.trial.api_unit, *above, *killed)
+        sockets = (f"BindReadOnlyPaths=-{path}" for path in keys.sockets.values())  # its own /tmp would hide one
+        run = self.trial.transient(self.trial.api_unit, *above, *killed, *sockets)
         return (*run, "sh", "-c", _RUN, "alone", self.program, *self._flags(keys))
 
     def _flags(self, keys: ApiServerKeys) -> Iterator[str]:
         own = f"{self.certificates}/apiserver.key"  # created by the API server before it reads it
-        signing = self.file(SIGNING_KEY_FLAG) if SIGNING_KEY_FLAG in keys.files else own
-        verifying = self.file(PUBLIC_KEY_FLAG) if PUBLIC_KEY_FLAG in keys.files else signing
+        signing = self.file(SIGNING_KEY_FLAG) if SIGNING_KEY_FLAG in keys.key_flags else own
+        verifying = self.file(PUBLIC_KEY_FLAG) if PUBLIC_KEY_FLAG in keys.key_flags else signing
         yield from (
             f"--etcd-servers={SANDBOX_CLIENT_URL}",
             "--bind-address=127.0.0.1",
@@ -181,10 +213,47 @@ class SandboxApiServer:
             f"--{SIGNING_KEY_FLAG}={signing}",
             f"--{PUBLIC_KEY_FLAG}={verifying}",
         )
-        if ENCRYPTION_FLAG in keys.files:
+        if ENCRYPTION_FLAG in keys.key_flags:
             yield f"--{ENCRYPTION_FLAG}={self.file(ENCRYPTION_FLAG)}"
-        words = DEFAULT_API_FLAGS | keys.words
-        yield from (f"--{name}={words[name]}" for name in DEFAULT_API_FLAGS if words[name])
+        yield from (f"--{name}={value}" for name, value in (DEFAULT_API_FLAGS | keys.words).items())
+
+
+def select_carried_flags(flags: Mapping[str, str]) -> dict[str, str]:
+    """Select the flags of the cluster's API server that say where objects are, and which ones exist."""
+    return {name: flags[name] for name in CARRIED_FLAGS if flags.get(name)}
+
+
+def drop_versioned_flags(keys: ApiServerKeys) -> ApiServerKeys:
+    """Return the settings for a program that refuses the feature gates or API versions of the cluster."""
+    dropped = ", ".join(f"--{name}" for name in VERSIONED_FLAGS if name in keys.words)
+    if not dropped:
+        return keys
+    note = f"the API server does not accept the cluster's {dropped}, so kinds that need them are not served"
+    words = {name: value for name, value in keys.words.items() if name not in VERSIONED_FLAGS}
+    return replace(keys, words=words, note="; ".join(filter(None, (keys.note, note))))
+
+
+def fails_only_to_decrypt(readiness: ApiAnswer) -> bool:
+    """Whether an API server is not ready only because of its keys. It then serves all that is not encrypted."""
+    failed = _UNREADY.findall(readiness.body.decode(errors="replace"))
+    return bool(failed) and all(name.startswith(DECRYPTION_CHECKS) for name in failed)
+
+
+def list_kubelet_versions(nodes: ApiAnswer) -> tuple[str, ...]:
+    """List the versions in a page of Nodes. The API server that wrote them was not older than a kubelet."""
+    return tuple(each.decode() for each in re.findall(rb'"kubeletVersion": *"(v\d+\.\d+)', nodes.body))
+
+
+def compare_kubernetes_version(program: str, written_by: Iterable[str]) -> str:
+    """Say why a program is too old for the data; "" if it is not, or if a version is unknown."""
+    newer = [each for each in written_by if program and not opens_version(program, each)]
+    if not newer:
+        return ""
+    wanted = get_minor_version(newer[0]).removeprefix("v")
+    return (
+        f"the API server is {program}, but the cluster ran Kubernetes {wanted} or later. An older one drops the "
+        f"fields that it does not know: install kube-apiserver {wanted} in the sandbox"
+    )
 
 
 def find_api_server_keys(packed: Iterable[PackedFile]) -> ApiServerKeys:
@@ -199,15 +268,11 @@ def find_api_server_keys(packed: Iterable[PackedFile]) -> ApiServerKeys:
 
 
 def _read_api_server_keys(node: str, flags: Mapping[str, str], by_path: Mapping[str, bytes | None]) -> ApiServerKeys:
-    named = {
-        flag: by_path.get(f"/{node}/rootfs{flags[flag]}")
-        for flag in (ENCRYPTION_FLAG, PUBLIC_KEY_FLAG, SIGNING_KEY_FLAG)
-        if flag in flags
-    }
+    named = {flag: by_path.get(f"/{node}/rootfs{flags[flag]}") for flag in KEY_FLAGS if flag in flags}
     files = {flag: data for flag, data in named.items() if data}
     lacking = ", ".join(f"{flags[flag]} (--{flag})" for flag in named if flag not in files)
     note = f"the bundle of {node} has no {lacking}" if lacking else ""
-    return ApiServerKeys(node, files, {name: flags[name] for name in DEFAULT_API_FLAGS if flags.get(name)}, note)
+    return ApiServerKeys(node, files, select_carried_flags(flags), note)
 
 
 def parse_api_answer(said: bytes) -> ApiAnswer:
@@ -240,11 +305,11 @@ def describe_api_answer(answer: ApiAnswer) -> str:
     return f"it answers {answer.status}: {said.strip()[-300:]}"
 
 
-def get_manifest_count(live: Mapping[str, LiveKeyCounts], kind: str) -> int | None:
+def get_manifest_count(live: Mapping[str, LiveKeyCounts], kind: str, prefix: str = DEFAULT_PREFIX) -> int | None:
     """Return the manifest's number of objects; None if it did not count them separately."""
-    if found := live.get(COUNTED_PREFIXES[kind]):
+    if found := live.get(f"/{prefix.strip('/')}/{kind}"):
         return found.keys
-    return None if OTHER_PREFIXES in live or not live else 0
+    return None if OTHER_PREFIXES in live or not live or prefix != DEFAULT_PREFIX else 0
 
 
 def compare_object_count(kind: str, found: int, manifest: int | None) -> str:

@@ -3,13 +3,17 @@
 A proof is removed by its workflow, which survives every process. A command that reads has no workflow. So the sandbox
 itself checks for a sign of life and removes everything if there is none. A killed command or a lost connection leaves
 no Secret behind.
+
+On a member's node a proof has this watch too, because nobody protects the member while the daemon is dead.
 """
 
 from dataclasses import dataclass
 
+from quorate.converge import RemainingActs, Wait
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command
-from quorate.sandbox.etcd_server import SandboxTrial
+from quorate.sandbox.etcd_server import POLL_S, SandboxTrial
+from quorate.sandbox.member_limits import SLICE
 
 SILENT_MINUTES = 3
 ALIVE_SIGN_S = 20.0  # between two signs of life
@@ -21,10 +25,14 @@ while [ -e "$home/alive" ]; do
   sleep 1
   [ -z "$(find "$home/alive" -mmin "+$minutes" 2>/dev/null)" ] || break
 done
-[ -e "$home/alive" ] || exit 0
-systemctl stop "$unit"; rm -rf "$home"
+[ -z "$7" ] || { systemctl stop "$7"; systemctl revert "$7"; }
+[ -e "$home/alive" ] || { rm -f "$8"; exit 0; }
+systemctl stop "$unit"; systemctl reset-failed "quorate-sandbox-$operation*"; rm -rf "$home" "$8"
 read -r holder _ <"$claim" && [ "$holder" = "$operation" ] && mv -T "$claim" "$released"
 """
+# A boot ends the watch. systemd then removes what this file names. If /etc is read-only, the sandbox runs without it.
+BOOT_RULES = "/etc/tmpfiles.d/quorate-sandbox.conf"
+_WRITE_BOOT_RULES = 'install -D -m 0644 /dev/stdin "$0" && sync "$0" || true'
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,14 +57,24 @@ class CleanupWatch:
         trial, claim = self.trial, self.trial.claim
         words = (trial.home, trial.unit, claim.file, claim.released, trial.operation, str(SILENT_MINUTES))
         run = ("systemd-run", "--quiet", "--collect", f"--unit={self.unit}", "sh", "-c", _WATCH, "watch", *words)
+        if trial.limits:
+            run += (SLICE, BOOT_RULES)
         return (
             *trial.prepare(),
             Command(("install", "-m", "0600", "/dev/null", self.alive)),
             Command(run, given=(self.alive,)),
+            *((self._write_boot_rules(),) if trial.limits else ()),
         )
+
+    def _write_boot_rules(self) -> Command:
+        rules = "".join(f'R! "{path}"\n' for path in (self.trial.home, self.trial.claim.file, BOOT_RULES))
+        return Command(("sh", "-c", _WRITE_BOOT_RULES, BOOT_RULES), stdin=rules)
 
     def sign(self) -> Command:
         return Command(("touch", "-c", self.alive))
 
     def over(self, seen: NodeState) -> bool:
         return seen.units.get(self.unit, UnitState(self.unit)).gone
+
+    def wait_for_end(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        return () if self.over(seen) else Wait(f"{self.unit} still runs", POLL_S)

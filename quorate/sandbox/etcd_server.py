@@ -7,19 +7,22 @@ from dataclasses import dataclass
 from quorate.advice import advise
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import CommandFailed, Refusal
-from quorate.etcd.members import HashKV, get_minor_version
+from quorate.etcd.members import HashKV, get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Sandbox
 from quorate.inventory.models import Cluster
 from quorate.node.data_directory import NodeClaim
 from quorate.node.free_space import build_receive_command, compute_staging_bytes
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
+from quorate.sandbox.member_limits import IN_SLICE, UNIT_PROPERTIES, MemberLimits
 from quorate.sandbox.wording import name_sandbox
 
 SANDBOX_CLAIM = "sandbox"  # cluster name of its claim: one proof at a time, whatever cluster it is for
 SANDBOX_LOCK_DIR = "/var/lib/quorate"
 SANDBOX_CLIENT_URL, SANDBOX_PEER_URL = "http://127.0.0.1:2379", "http://127.0.0.1:2380"
 POLL_S = 0.2
+START_S = 600  # for etcd to open the data
+QUOTA_SPARE_BYTES = 2 * 2**30  # for the writes of an API server
 TRIAL_S_MAX = 6 * 3600  # after this it is stopped by systemd, even without Quorate
 LEFTOVER_DAYS = 7  # claims of operations older than this are removed, since no attempt can still run
 
@@ -50,6 +53,19 @@ p=$(grep -lzx -e "--\(data\|cert\)-di[r]=$1/.*" -e "$1/arrivin[g].part/.*" /proc
 [ ! -e "$1" ] || { echo "$1 is there"; exit 1; }
 echo "no unit, no process, no directory"
 """
+# An alarm is part of the database, so the backup brings it along.
+_DISARM = rf"""
+p=$(systemctl show --property=MainPID --value "$1") && [ "$p" -gt 0 ] || {{ echo "$1 does not run"; exit 1; }}
+set -- "$p"; {PRIVATE_NETWORK_CHECK}
+nsenter --net="/proc/$1/ns/net" bash -c '
+  post() {{
+    {{ printf "POST /v3/maintenance/alarm HTTP/1.0\r\nContent-Length: %s\r\n\r\n%s" "${{#1}}" "$1" >&3; cat <&3; }} \
+      3<>/dev/tcp/127.0.0.1/2379
+  }}
+  post "{{}}" | grep -o "{{[^{{}}]*\"alarm\":[^{{}}]*}}" | while read -r alarm; do
+    post "{{\"action\":\"DEACTIVATE\",${{alarm#?}}" | tail -n 1
+  done'
+"""
 _SAME = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
 SANDBOX_UNIT_PROPERTIES = (
     "Type=notify",
@@ -73,6 +89,12 @@ class SandboxTrial:
     operation: str
     etcd: str
     flags: tuple[str, ...] = ()  # beside those that give it its name, directory and URLs
+    limits: MemberLimits | None = None  # only on the node of a member
+
+    @property
+    def in_limits(self) -> tuple[str, ...]:
+        """The prefix of a command that has to keep the limits."""
+        return IN_SLICE if self.limits else ()
 
     @property
     def claim(self) -> NodeClaim:
@@ -89,7 +111,14 @@ class SandboxTrial:
 
     @property
     def sent_etcd(self) -> str:
-        return f"{self.programs}/etcd"
+        return self.get_program_path("etcd")
+
+    def get_program_path(self, program: str) -> str:
+        """Return the path of a program that was sent or copied.
+
+        On a member's node it gets another name, because surveys find the member's processes by their names.
+        """
+        return f"{self.programs}/{'sandbox-' if self.limits else ''}{program}"
 
     @property
     def arrivals(self) -> str:
@@ -133,7 +162,7 @@ class SandboxTrial:
 
     def receive(self, arriving: str, size_bytes: int) -> Command:
         """Receive the snapshot, if there is room for it, for the restored data and for a reserve."""
-        argv = build_receive_command(arriving, self.home, compute_staging_bytes(size_bytes), ("cat",))
+        argv = build_receive_command(arriving, self.home, compute_staging_bytes(size_bytes), (*self.in_limits, "cat"))
         return Command(argv, given=(self.home, f"!{self.data}"))
 
     def arrived(self, arriving: str) -> Command:
@@ -152,6 +181,7 @@ class SandboxTrial:
             return ()
         given = (self.snapshot, f"!{self.data}")
         argv = (
+            *self.in_limits,
             tool,
             "snapshot",
             "restore",
@@ -182,7 +212,8 @@ class SandboxTrial:
 
     def transient(self, unit: str, *more: str) -> tuple[str, ...]:
         """Build the prefix of a command that runs it as a transient unit."""
-        properties = (*SANDBOX_UNIT_PROPERTIES, f"ReadWritePaths={self.home}", *more)
+        limited = UNIT_PROPERTIES if self.limits else ()
+        properties = (*SANDBOX_UNIT_PROPERTIES, *limited, f"ReadWritePaths={self.home}", *more)
         return (
             "systemd-run",
             "--quiet",
@@ -194,6 +225,10 @@ class SandboxTrial:
     def ask(self, revision: int) -> Command:
         """Build the request for the hash of all keys at a revision, sent from within the network namespace."""
         return Command(("sh", "-c", _ASK, "ask", self.unit, f'{{"revision":{revision}}}'))
+
+    def disarm_alarms(self) -> Command:
+        """Build the command that disarms all alarms. With an alarm, etcd refuses the writes of an API server."""
+        return Command(("sh", "-c", _DISARM, "disarm", self.unit))
 
     def remove(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Stop the units and remove the directory. Only names of this operation are touched."""
@@ -237,13 +272,26 @@ class SandboxTrial:
             f"--initial-cluster=sandbox={SANDBOX_PEER_URL}",
             f"--initial-cluster-token={self.operation}",
         )
-        argv = (*self.transient(self.unit), "sh", "-c", _RUN, "alone", *etcd, *self.flags)
+        argv = (
+            *self.transient(self.unit, f"TimeoutStartSec={START_S}"),
+            "sh",
+            "-c",
+            _RUN,
+            "alone",
+            *etcd,
+            *self.flags,
+        )
         return Command(argv, given=(self.data,))
 
 
 def build_sandbox_node(settings: Cluster, sandbox: Sandbox) -> Node:
-    """Build the sandbox's machine as the node of a cluster of its own."""
-    return Node(sandbox.name, sandbox.host, sandbox.ssh or settings.ssh, SANDBOX_LOCK_DIR, SANDBOX_CLAIM)
+    """Build the sandbox's machine as the node of a cluster of its own. It has no host until a member is chosen."""
+    return Node(sandbox.name, sandbox.host or "", sandbox.ssh or settings.ssh, SANDBOX_LOCK_DIR, SANDBOX_CLAIM)
+
+
+def format_quota_flag(size_bytes: int) -> str:
+    """Give etcd a quota above the size of the database. Its default is 2 GiB."""
+    return f"--quota-backend-bytes={2 * size_bytes + QUOTA_SPARE_BYTES}"
 
 
 def build_journal_command(unit: str) -> Command:
@@ -255,10 +303,10 @@ def build_version_command(path: str) -> Command:
     return Command((path, "--version"))
 
 
-def check_etcd_version(said: str, wanted: str, path: str, node: str) -> None:
-    """Check the version of the sandbox's etcd; Refusal if it is missing or not of the backup's minor version."""
+def check_etcd_version(said: str, wanted: str, path: str, node: str) -> str:
+    """Return the version of the sandbox's etcd; Refusal if it is missing or older than the backup's minor version."""
     found = re.search(r"etcd Version: (\S+)", said)
-    if found is None or get_minor_version(found[1]) != get_minor_version(wanted):
+    if found is None or not opens_version(found[1], wanted):
         has = f"is {found[1]}" if found else "does not run"
         raise Refusal(
             f"{name_sandbox(node)} has no etcd {get_minor_version(wanted)}, the version of the backup: {path} {has}",
@@ -266,6 +314,12 @@ def check_etcd_version(said: str, wanted: str, path: str, node: str) -> None:
                 "doctor", comment=f"after you installed it there; set `sandbox.etcd` if the path is not {path}"
             ),
         )
+    return found[1]
+
+
+def opens_version(program: str, data: str) -> bool:
+    """Whether a program of one version opens the data of another: its minor version is the same or a later one."""
+    return bool(program) and parse_vendor_version(program)[:2] >= parse_vendor_version(data)[:2]
 
 
 def parse_hash_answer(said: str, revision: int) -> HashKV:

@@ -4,6 +4,8 @@ from collections.abc import Iterator, Mapping
 
 DEFAULT_NAME = "sandbox"
 OWN_KEYS = "its own"  # the value of the fact `keys` if the backup's bundle had none
+NODE_KEYS = "its node's"  # the value if they are those of the member's node
+KEY_SOURCES = {OWN_KEYS: "new keys", NODE_KEYS: "the keys of the member's node"}
 DESCRIBED_FACTS = frozenset(
     ("revision", "hash", "content", "api_server", "readyz_s", "namespaces", "secrets", "keys", "way_out")
 )
@@ -27,7 +29,7 @@ def describe_proof_facts(facts: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     if counts := [count_objects(facts[kind], kind) for kind in ("namespaces", "secrets") if kind in facts]:
         yield "objects", f"the API server read {' and '.join(counts)}"
     if "keys" in facts:
-        source = "new keys" if facts["keys"] == OWN_KEYS else f"the keys of {facts['keys']} from the backup"
+        source = KEY_SOURCES.get(facts["keys"], f"the keys of {facts['keys']} from the backup")
         yield "key files", f"the API server used {source}"
     if "way_out" in facts:  # recorded only after a connection to the outside has failed
         yield "isolated", "yes, the restored copy cannot reach the network"

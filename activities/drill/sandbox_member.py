@@ -1,0 +1,159 @@
+"""A sandbox on the node of a follower: choose the member, set the limits, and end it if it harms the cluster."""
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+
+from activities.backup.throttle import read_disk
+from activities.cluster.queries import ask_all
+from activities.engine.services import Services
+from quorate.advice import advise
+from quorate.errors import QuorateError, Refusal
+from quorate.etcd.disk_latency import NO_FSYNCS, WINDOW_S, DiskStats, compute_mean_fsync_s, has_enough_fsyncs
+from quorate.etcd.members import EtcdStatus
+from quorate.node.free_space import MIB
+from quorate.remote.command import Ticket
+from quorate.runbooks.prove import ProveRequest
+from quorate.sandbox.cleanup_watch import ALIVE_SIGN_S, CleanupWatch
+from quorate.sandbox.member_choice import (
+    MemberPlacement,
+    MemberSandbox,
+    MemberStatuses,
+    MemberSurvey,
+    NodeRoom,
+    build_member_refusal,
+    build_room_query,
+    can_judge_disk,
+    choose_sandbox_member,
+    find_disk_problem,
+    find_spare_problem,
+    list_member_gates,
+    parse_node_room,
+)
+from quorate.sandbox.member_limits import MemberLimits, build_stop_command, compute_memory_bytes
+
+BAD_READINGS_MAX = 3  # in a row; a single slow write or an election ends nothing
+
+
+@dataclass(frozen=True)
+class SandboxMembers:
+    """Examines the members for one operation, and changes nothing."""
+
+    services: Services
+    request: ProveRequest
+    ticket: Ticket
+
+    @property
+    def settings(self) -> MemberSandbox:
+        assert self.request.on_member, "only a request with `on_member` has members"
+        return self.request.on_member
+
+    def choose_placement(self, snapshot_bytes: int) -> MemberPlacement:
+        """Choose the member and the limits. Refusal if no member passes the gates."""
+        settings = self.settings
+        default_bytes = compute_memory_bytes(snapshot_bytes, with_api_server=bool(self.request.api_server))
+        limits = MemberLimits(
+            settings.memory_mib * MIB or default_bytes, settings.cpu_percent, settings.write_mib_s * MIB
+        )
+        name = choose_sandbox_member(self.survey_members(), limits, snapshot_bytes)
+        disk = self.read_disk_stats(name)
+        usual_s = compute_mean_fsync_s(NO_FSYNCS, disk) if disk and has_enough_fsyncs(NO_FSYNCS, disk) else None
+        return MemberPlacement(name, limits, snapshot_bytes, usual_s)
+
+    def check_gates(self, placement: MemberPlacement) -> None:
+        """Check the chosen member again: the operation may have waited for the sandbox."""
+        survey = self.survey_members()
+        if gates := tuple(list_member_gates(placement.member, survey, placement.limits, placement.snapshot_bytes)):
+            raise build_member_refusal(gates)
+
+    def survey_members(self) -> MemberSurvey:
+        request, settings = self.request, self.settings
+        query = build_room_query(
+            request.data_dir, member_claim=settings.claim_file, sandbox_claim=request.trial.claim.file
+        )
+
+        def read_room(name: str) -> NodeRoom:
+            output = b"".join(self.services.hosts.read(settings.get_member(name).node, query))
+            return parse_node_room(output.decode(errors="replace"))
+
+        statuses = self.read_statuses()
+        return MemberSurvey(request.operation, statuses, ask_all(statuses, read_room))
+
+    def read_statuses(self) -> MemberStatuses:
+        def read_status(name: str) -> EtcdStatus:
+            with self.services.etcds.at(self.settings.get_member(name).target, self.ticket) as etcd:
+                return etcd.look()
+
+        return ask_all((each.node.name for each in self.settings.members), read_status)
+
+    def read_disk_stats(self, name: str) -> DiskStats | None:
+        stats = read_disk(self.services.disks, self.settings.get_member(name).target)
+        return stats if isinstance(stats, DiskStats) else None
+
+
+@dataclass
+class MemberGuard:
+    """Watches the member while the sandbox runs on its node. It does nothing for a sandbox machine.
+
+    It also sends the signs of life. So if this process dies, and nobody watches, the node removes the sandbox.
+    """
+
+    members: SandboxMembers
+    reason: str = ""  # why the sandbox was ended
+    last_disk: DiskStats | None = None
+    slow_readings: int = 0
+    needed_readings: int = 0
+
+    @contextmanager
+    def guard_member(self) -> Iterator[None]:
+        """Watch during the block. If the sandbox was ended, that replaces any error that it has caused."""
+        placement, is_over = self.members.request.placement, threading.Event()
+        if placement:
+            threading.Thread(target=self._watch, args=(placement, is_over), name="member guard", daemon=True).start()
+        try:
+            yield
+        except QuorateError:
+            self.raise_if_ended()
+            raise
+        finally:
+            is_over.set()
+
+    def raise_if_ended(self) -> None:
+        if self.reason:
+            request = self.members.request
+            raise Refusal(
+                f"the sandbox on {request.node.name} was ended to protect the cluster: {self.reason}",
+                next=advise("inspect", request.cluster, comment="try again when the cluster is healthy"),
+            )
+
+    def _watch(self, placement: MemberPlacement, is_over: threading.Event) -> None:
+        services, request = self.members.services, self.members.request
+        next_sign_at = 0.0
+        while not is_over.is_set():
+            if not self.reason and services.clock.monotonic() >= next_sign_at:
+                with suppress(QuorateError):
+                    list(services.hosts.read(request.node, CleanupWatch(request.trial).sign()))
+                    next_sign_at = services.clock.monotonic() + ALIVE_SIGN_S
+            self.reason = self.reason or self._judge_disk(placement) or self._judge_cluster(placement)
+            # The stop takes no lock, because a restore may hold it. It is repeated for a process that starts later.
+            if self.reason and not is_over.is_set():
+                with suppress(QuorateError):
+                    services.hosts.read_output(request.node, build_stop_command(), self.members.ticket)
+            is_over.wait(ALIVE_SIGN_S if self.reason else WINDOW_S)
+
+    def _judge_disk(self, placement: MemberPlacement) -> str:
+        before, now = self.last_disk, self.members.read_disk_stats(placement.member)
+        if before is None or now is None or now.fsyncs < before.fsyncs:
+            self.last_disk = now
+            return ""
+        if not can_judge_disk(before, now):
+            return ""
+        problem = find_disk_problem(placement, before, now)
+        self.last_disk, self.slow_readings = now, self.slow_readings + 1 if problem else 0
+        return problem if self.slow_readings >= BAD_READINGS_MAX else ""
+
+    def _judge_cluster(self, placement: MemberPlacement) -> str:
+        problem = find_spare_problem(placement.member, self.members.read_statuses())
+        self.needed_readings = self.needed_readings + 1 if problem else 0
+        return problem if self.needed_readings >= BAD_READINGS_MAX else ""

@@ -1,0 +1,60 @@
+"""The limits of a sandbox on a member's node. All of its processes share one slice of systemd."""
+
+from dataclasses import dataclass
+
+from quorate.node.free_space import MIB
+from quorate.remote.command import Command
+
+SLICE = "quorate_sandbox.slice"  # a dash would make it the child of another slice
+# The command keeps its input and the lock of the node. It must have no `$`, which systemd may replace.
+IN_SLICE = ("systemd-run", "--quiet", "--scope", "--collect", f"--slice={SLICE}")
+# If the whole node runs out of memory, the kernel kills these processes first.
+UNIT_PROPERTIES = (f"Slice={SLICE}", "OOMScoreAdjust=1000")
+WEIGHT = 25  # for processor and disk, when they are scarce; other slices have 100
+ETCD_MEMORY_BYTES, API_SERVER_MEMORY_BYTES = 512 * MIB, 1024 * MIB
+
+# systemd accepts a limit without the kernel's controller for it, so look for the file of cgroup v2 or v1.
+_HAS_MEMORY_LIMIT = (
+    f"test -e /sys/fs/cgroup/{SLICE}/memory.max || test -e /sys/fs/cgroup/memory/{SLICE}/memory.limit_in_bytes || "
+    '{ echo "systemd cannot limit memory on this node"; exit 1; }'
+)
+
+
+@dataclass(frozen=True, slots=True)
+class MemberLimits:
+    """What all processes of the sandbox may use together. 100 percent is one core."""
+
+    memory_bytes: int
+    cpu_percent: int
+    write_bytes_s: int
+
+    def build_commands(self, directory: str) -> tuple[Command, ...]:
+        """Set the limits until the next boot, and check them. The limit on writes is for the disk of `directory`."""
+        properties = (
+            f"MemoryMax={self.memory_bytes}",
+            "MemorySwapMax=0",
+            f"CPUQuota={self.cpu_percent}%",
+            f"CPUWeight={WEIGHT}",
+            f"IOWeight={WEIGHT}",
+            f"IOWriteBandwidthMax={directory} {self.write_bytes_s}",
+        )
+        return (
+            Command(("systemctl", "set-property", "--runtime", SLICE, *properties), given=(directory,)),
+            Command((*IN_SLICE, "sh", "-c", _HAS_MEMORY_LIMIT)),
+        )
+
+    def __str__(self) -> str:
+        return (
+            f"{self.memory_bytes // MIB} MiB of memory, {self.cpu_percent} % of a core, "
+            f"{self.write_bytes_s // MIB} MiB/s of disk writes"
+        )
+
+
+def compute_memory_bytes(snapshot_bytes: int, *, with_api_server: bool) -> int:
+    """Compute the default limit. etcd's index and the API server's lists grow with the database."""
+    return snapshot_bytes + ETCD_MEMORY_BYTES + (API_SERVER_MEMORY_BYTES if with_api_server else 0)
+
+
+def build_stop_command() -> Command:
+    """Build the command that ends every process of the sandbox at once, and no other."""
+    return Command(("sh", "-c", f"systemctl kill --signal=KILL {SLICE}; systemctl stop {SLICE}"))
