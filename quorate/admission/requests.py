@@ -94,9 +94,18 @@ def rebuild_request(request: AnyRequest, inventory: Inventory) -> AnyRequest:
             verify = build_verify_request(inventory, cluster, operation, actor, store=store)
             return verify if request.verify_within_s else replace(verify, verify_within_s=0.0)
         case ProveRequest():
-            return build_prove_request(
-                inventory, cluster, operation, actor, request.snapshot, request.within_s, store=store
+            on_member = request.on_member is not None
+            proof = build_prove_request(
+                inventory,
+                cluster,
+                operation,
+                actor,
+                request.snapshot,
+                request.within_s,
+                store=store,
+                on_member=on_member,
             )
+            return replace(proof, moment=request.moment)
         case PruneRequest():
             return replace(
                 build_prune_request(inventory, cluster, operation, actor, store=store), shown=request.shown
