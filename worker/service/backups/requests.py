@@ -54,7 +54,13 @@ def prepare_verification(
 
 
 def prepare_proof(
-    wiring: "Wiring", snapshot: str, actor: str, *, store: str = "", warn: Callable[[str], None]
+    wiring: "Wiring",
+    snapshot: str,
+    actor: str,
+    *,
+    store: str = "",
+    on_member: bool = False,
+    warn: Callable[[str], None],
 ) -> "ProveRequest":
     """Prepare the proof of a snapshot. For the bare name of a cluster, the daemon takes the newest that counts.
 
@@ -66,6 +72,6 @@ def prepare_proof(
     settings, (cluster, slash, _) = wiring.settings, snapshot.partition("/")
     store_settings = settings.get_store(cluster, store)
     request = build_prove_request(
-        settings.inventory, cluster, make_operation_id("prove"), actor, store=store_settings
+        settings.inventory, cluster, make_operation_id("prove"), actor, store=store_settings, on_member=on_member
     )
     return replace(request, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id if slash else "")
