@@ -10,6 +10,7 @@ from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.options import ActorOption, OutputOption, StoreName, WaitTimeoutOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.backups import render_sound_snapshot
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.backups import VERIFY_FIELDS
@@ -36,6 +37,7 @@ def verify(
     *,
     store: StoreName = "",
     restore: RestoreOption = False,
+    on_member: OnMemberOption = False,
     everything: AllOption = False,
     actor_option: ActorOption = "",
     wait_timeout: WaitTimeoutOption = HOUR,
@@ -54,6 +56,8 @@ def verify(
     """
     from worker.service.backups.requests import prepare_proof, prepare_verification
 
+    if on_member and not restore:
+        raise BadInput("--on-member says where a backup is restored, so it needs --restore")
     if everything and (restore or "/" in snapshot):
         raise BadInput("--all is for a whole cluster, and not with --restore, which takes the newest backup")
     cli, actor = get_cli_context(ctx), get_actor(actor_option)
@@ -63,7 +67,7 @@ def verify(
     with json_errors(cli, output, {}, runbook=runbook) as fields:
         settings = cli.open_settings()
         request = (
-            prepare_proof(cli.build_wiring(), snapshot, actor, store=store, warn=print_warning)
+            prepare_proof(cli.build_wiring(), snapshot, actor, store=store, on_member=on_member, warn=print_warning)
             if restore
             else prepare_verification(settings, snapshot, actor, store=store, include_recent=everything)
         )
