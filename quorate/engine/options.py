@@ -72,6 +72,7 @@ class UpgradeTarget:
     release: str = ""  # for systemd units: the archive or directory with its programs, on the daemon's machine
     image: str = ""  # for static pods; by default the present image with the version in its tag
     soak_s: float = 0.0  # the wait before the last member is upgraded
+    on_member: bool = False  # rehearse on the node of a follower, whatever sandbox the inventory has
 
 
 @dataclass(frozen=True, slots=True)
