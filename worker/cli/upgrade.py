@@ -6,6 +6,7 @@ import typer
 
 from worker.cli.common.operation_options import SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName
+from worker.cli.common.sandbox_options import OnMemberOption
 from worker.service.inputs import parse_duration_option
 
 VersionArgument = Annotated[
@@ -48,6 +49,7 @@ def upgrade(
     release: ReleaseOption = "",
     image: ImageOption = "",
     soak: SoakOption = "",
+    on_member: OnMemberOption = False,
     shared: SharedOptions,
 ) -> int:
     """Change the version of etcd, one member at a time.
@@ -62,6 +64,7 @@ def upgrade(
     from worker.cli.common.planned_command import run_planned_command
 
     def read_options() -> UpgradeOptions:
-        return UpgradeOptions(UpgradeTarget(version, release, image, parse_duration_option(soak) if soak else 0.0))
+        soak_s = parse_duration_option(soak) if soak else 0.0
+        return UpgradeOptions(UpgradeTarget(version, release, image, soak_s, on_member))
 
     return run_planned_command(ctx, "upgrade", cluster, shared, read_options)
