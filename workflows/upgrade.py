@@ -8,6 +8,7 @@ from temporalio import workflow
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationRequest, OperationResult, StepRecord
+    from quorate.engine.options import UpgradeOptions
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP, V2_UNCHECKED
     from workflows.plan_execution import StepAnswer
@@ -28,7 +29,9 @@ class Upgrade(RollingOperation):
         if verb == SOAK_STEP.verb:
             await self.wait_for_soak(step)
         if verb in SANDBOX_VERBS and isinstance(step_input, ClusterStepInput):
-            step_input = replace(step_input, settings=self.request.settings)
+            settings, options = self.request.settings, self.request.options
+            on_member = isinstance(options, UpgradeOptions) and options.upgrade and options.upgrade.on_member
+            step_input = replace(step_input, settings=settings.with_member_sandbox() if on_member else settings)
         answer = await super().run_at_place(step_input, verb, key, step)
         if answer.receipt and (member := answer.receipt.facts.get(V2_UNCHECKED)):
             remark = f"{member} was not checked for keys of the v2 API: no etcdutl there has `check v2store`"
