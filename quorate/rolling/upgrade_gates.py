@@ -12,6 +12,7 @@ from quorate.node.unknown_flags import explain_unknown_flag
 from quorate.rolling.etcd_pin import explain_unstartable_etcd, read_kubernetes_minor
 from quorate.rolling.rolling_gates import RESTART_GATES, GateTable, omit_gates
 from quorate.rolling.upgrade_context import UpgradeContext
+from quorate.sandbox.member_choice import find_spare_problem_of_all
 
 KNOWN_MINORS = range(4, 8)
 # The lowest patch from which a minor version may be reached: etcd's upgrade guides.
@@ -142,12 +143,22 @@ def check_room(case: UpgradeContext) -> str:
     )
 
 
+def rehearses_on_member(case: UpgradeContext) -> bool:
+    return case.target.on_member or bool(case.settings.sandbox and case.settings.sandbox.on_member)
+
+
 def check_sandbox(case: UpgradeContext) -> str:
     """Refuse without a rehearsal. There is none for a downgrade: an older etcd does not open a newer backup."""
     if case.distance < 0 or not case.changing:
         return ""
-    if case.settings.sandbox is None:
-        return "the inventory has no `sandbox`, so the new version cannot be tried on a backup first"
+    if rehearses_on_member(case):
+        if problem := find_spare_problem_of_all(case.up):
+            return f"the new version cannot be tried on a member's node: {problem}"
+    elif case.settings.sandbox is None:
+        return (
+            "the inventory has no `sandbox`, so the new version cannot be tried on a backup first; "
+            "with --on-member, it is tried on the node of a follower"
+        )
     return "the store cannot be read, so there is no backup to try the new version on" if case.seen.store else ""
 
 
