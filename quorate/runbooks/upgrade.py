@@ -201,7 +201,12 @@ def list_followups(case: UpgradeContext) -> Iterator[str]:
     installed = any(case.get_node(name).tools.get(str(tool)) for name in case.changing)
     if case.distance and installed and tool.name not in {each.name for each in case.programs}:
         yield f"replace {tool} on the nodes by that of etcd {case.target.version}: a restore needs it"
-    if case.distance and settings.sandbox and not get_etcd_process(settings).runs_from_image:
+    if (
+        case.distance > 0
+        and settings.sandbox
+        and settings.sandbox.host
+        and not get_etcd_process(settings).runs_from_image
+    ):
         yield f"install etcd {case.target.version} in the sandbox as {settings.sandbox.etcd}: proofs need it"
     if is_recorded_for_kubeadm(case):
         pin = describe_pin(case.kubeadm_config, get_image_tag(case.get_images(case.changing[0])[1]))
