@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import PurePosixPath
 
+from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.restore.node_activities import define_activity
 from activities.rolling.other_etcds import list_other_clusters
@@ -61,7 +62,7 @@ class UpgradeActivities:
 
     @define_activity("upgrade.clear")
     def clear(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda cluster: open_sandbox(cluster).remove(build_proof(task)))
+        return self.rolling.run(task, clear_sandbox)
 
     @define_activity("upgrade.lower")
     def lower_version(self, task: ClusterStepInput) -> Receipt:
@@ -220,7 +221,7 @@ def rehearse_version(cluster: RollingCluster) -> dict[str, str]:
     release, proof = get_release(cluster), build_proof(cluster.task)
     flags = list_rehearsal_flags(parse_arguments(read_arguments(cluster)))
     sandbox = replace(open_sandbox(cluster), etcd_version=release.version, etcd_flags=flags)
-    proof = replace(proof, chosen=sandbox.choose(proof))
+    proof = proof.with_backup(sandbox.choose(proof))
     sandbox.claim(proof)
     sandbox.clear(proof)  # an earlier attempt may have chosen another backup
     copy_to_sandbox(cluster, proof.request, release.locate_etcd(cluster.get_home()))
@@ -229,6 +230,17 @@ def rehearse_version(cluster: RollingCluster) -> dict[str, str]:
     if compared.differs:
         raise Refusal(f"etcd {release.version} reads {proof.chosen.snapshot} differently: {compared.differs}")
     return {"snapshot": proof.chosen.snapshot, **compared.facts}
+
+
+def clear_sandbox(cluster: RollingCluster) -> None:
+    """Empty the sandbox. If it is a member's node, its claim says which one."""
+    proof = build_proof(cluster.task)
+    if proof.request.on_member:
+        placement = SandboxMembers(cluster.services, proof.request, cluster.ticket).find_own_placement()
+        if placement is None:
+            return
+        proof = replace(proof, request=proof.request.with_placement(placement))
+    open_sandbox(cluster).remove(proof)
 
 
 def copy_to_sandbox(cluster: RollingCluster, request: ProveRequest, program: str) -> None:
