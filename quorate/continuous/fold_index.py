@@ -65,8 +65,8 @@ class KeyIndex:
         for transaction in read_revisions(read_transactions, self.backup_revision, revision, self._tick):
             self.revision = transaction.revision
             self.deleted.clear()
-            for lease, granted_s in transaction.leases:
-                self.granted_s[lease & UINT64_MASK] = granted_s
+            for lease, granted_s in transaction.leases:  # the follower logs the shortest time until it knows better
+                self.granted_s[lease & UINT64_MASK] = max(granted_s, self.granted_s.get(lease & UINT64_MASK, 0))
             for position, change in enumerate(transaction.changes):
                 self._apply_change(change, position)
 

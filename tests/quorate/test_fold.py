@@ -96,8 +96,8 @@ def test_fold_adds_only_the_leases_that_a_live_key_names_and_the_backup_lacks() 
     backup = write_snapshot({b"key": dict(RECORDS), b"meta": {b"term": bytes(8)}, b"lease": known})
     puts = [Change(b"lease %d" % lease, b"", 7, 1, lease) for lease in (1, 2, 3, 4, -1)]
     log = [
-        build_transaction(7, *puts, leases=((1, 5), (2, 60), (3, 60), (-1, 7))),
-        build_transaction(8, Change(b"lease 3")),
+        build_transaction(7, *puts, leases=((1, 5), (2, 1), (3, 60), (-1, 7))),
+        build_transaction(8, Change(b"lease 3"), leases=((2, 60), (-1, 1))),
     ]
     assert read_buckets(fold_in_memory(backup, log, 8))[b"lease"] == known | {
         (2).to_bytes(8): b"\x08\x02\x10\x3c",
