@@ -51,15 +51,25 @@ class SandboxMembers:
 
     def choose_placement(self, snapshot_bytes: int) -> MemberPlacement:
         """Choose the member and the limits. Refusal if no member passes the gates."""
-        settings = self.settings
-        default_bytes = compute_memory_bytes(snapshot_bytes, with_api_server=bool(self.request.api_server))
-        limits = MemberLimits(
-            settings.memory_mib * MIB or default_bytes, settings.cpu_percent, settings.write_mib_s * MIB
-        )
+        limits = self.build_limits(snapshot_bytes)
         name = choose_sandbox_member(self.survey_members(), limits, snapshot_bytes)
         disk = self.read_disk_stats(name)
         usual_s = compute_mean_fsync_s(NO_FSYNCS, disk) if disk and has_enough_fsyncs(NO_FSYNCS, disk) else None
         return MemberPlacement(name, limits, snapshot_bytes, usual_s)
+
+    def find_own_placement(self) -> MemberPlacement | None:
+        """Find the node whose sandbox this operation has claimed. One that does not answer cleans up by itself."""
+        for name, room in self.survey_members().rooms.items():
+            if isinstance(room, NodeRoom) and room.sandbox_holder == self.request.operation:
+                return MemberPlacement(name, self.build_limits(0), 0)
+        return None
+
+    def build_limits(self, snapshot_bytes: int) -> MemberLimits:
+        settings = self.settings
+        default_bytes = compute_memory_bytes(snapshot_bytes, with_api_server=bool(self.request.api_server))
+        return MemberLimits(
+            settings.memory_mib * MIB or default_bytes, settings.cpu_percent, settings.write_mib_s * MIB
+        )
 
     def check_gates(self, placement: MemberPlacement) -> None:
         """Check the chosen member again: the operation may have waited for the sandbox."""

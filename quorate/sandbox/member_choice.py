@@ -176,6 +176,12 @@ def find_spare_problem(name: str, statuses: MemberStatuses) -> str:
     return "" if others >= quorum else f"a quorum needs {quorum} healthy voters, and there are {others} beside {name}"
 
 
+def find_spare_problem_of_all(statuses: MemberStatuses) -> str:
+    """Say why the cluster can spare no member; "" if it can spare one."""
+    problems = [find_spare_problem(name, statuses) for name in sorted(statuses)]
+    return "; ".join(dict.fromkeys(problems)) if all(problems) else ""
+
+
 def is_healthy_voter(status: EtcdStatus | NoAnswer, leader: EtcdStatus) -> bool:
     return (
         isinstance(status, EtcdStatus)
