@@ -10,12 +10,14 @@ from urllib.parse import urlsplit
 
 from activities.cluster.queries import ask_all
 from activities.cluster.survey import ClusterSurveyor
+from activities.continuous.moment_search import find_moment, read_moment_survey
 from quorate.advice import advise
-from quorate.backup.catalogue import Manifest, find_backup, parse_manifest, read_small_object
+from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.cluster.control_plane import is_kubelet_starting
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
@@ -33,6 +35,7 @@ from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
 from quorate.restore.gates import list_doubtful_versions
 from quorate.restore.kept_data import find_kept_data
+from quorate.restore.moments import offer_moment_before_shrink
 from quorate.restore.removed_members import (
     RemovedMember,
     describe_removed_member,
@@ -91,7 +94,10 @@ class RestoreSurveyor(ClusterSurveyor):
             seen = self._formerly(request, seen)
         if request.options.without:
             seen = self._listed(request, seen)
-        if not (request.options.from_member or request.options.from_kept):
+        seen = self.add_latest_moment(request.cluster, request.settings, request.store, seen)
+        if request.options.moment and not seen.store:
+            seen = self._add_moment_survey(request, request.options.moment, seen)
+        elif not (request.options.from_member or request.options.from_kept):
             seen = self._sealed(request, self._afresh(request, seen))
         seen = self.with_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
         if kubernetes := request.settings.kubernetes:
@@ -100,7 +106,25 @@ class RestoreSurveyor(ClusterSurveyor):
                 why = self.why_no_rights(request.cluster, request.settings)
             seen = replace(seen, kubeconfig=why)
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
-        return replace(plan_restore(request, seen), ways=find_recovery_options(exclude_left_out_nodes(case)))
+        ways = find_recovery_options(exclude_left_out_nodes(case))
+        ways = offer_moment_before_shrink(request.cluster, seen.moment_survey, ways)
+        return replace(plan_restore(request, seen), ways=ways)
+
+    def _add_moment_survey(
+        self, request: OperationRequest[RestoreOptions], choice: MomentChoice, seen: ClusterState
+    ) -> ClusterState:
+        """Find the moment, and check its backup like one that is restored itself."""
+        log = self.open_change_log(request.cluster, request.settings, request.store)
+        if request.options.snapshot == LATEST:
+            found = find_moment(log, choice, seen.counting, seen.related())
+        else:
+            found = find_moment(
+                log, choice, (find_backup(seen.manifests, request.options.snapshot, request.cluster, ()),)
+            )
+        named = replace(request, options=replace(request.options, snapshot=found.manifest.id))
+        seen = self._sealed(named, self._afresh(named, seen))
+        found = replace(found, manifest=find_backup(seen.manifests, found.manifest.id, request.cluster, ()))
+        return replace(seen, moment_survey=read_moment_survey(log, found, request.settings.backup.shrink_percent))
 
     def _add_installed_versions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Ask etcd's program for its version, where neither a member nor a backup tells it."""

@@ -13,15 +13,20 @@ from urllib.parse import urlsplit
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.queries import PARALLEL, ask_all, collect_answers, try_asking
 from activities.cluster.unread_certificates import add_unread_certificates
+from activities.continuous.change_log import ChangeLog
+from activities.continuous.moment_search import find_latest_moment
+from activities.continuous.moment_snapshot import open_log_for_reading
 from activities.streams.compression import decompress_any
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.backup.signers import TrustedSigners
 from quorate.cluster.connectivity import list_dial_targets, needs_connection_tests
+from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
 from quorate.cluster.state import ClusterState, Lineage
+from quorate.continuous.changes import Moment
 from quorate.database.last_revision import build_file_part_command, find_last_revision
 from quorate.database.wal import LogPosition, build_last_segment_command, read_log_position
 from quorate.engine.operation_records import load_lineages
@@ -211,7 +216,27 @@ class ClusterSurveyor:
         )
         if may_be_electing(whole, read):
             whole = self._elected(cluster, whole)
-        return self._tooled(cluster, store, self._closer(name, cluster, whole))
+        whole = self._tooled(cluster, store, self._closer(name, cluster, whole))
+        may_need_restore = cluster.backup.continuous and (not whole.has_quorum or find_impostor_evidence(whole))
+        return self.add_latest_moment(name, cluster, store, whole) if may_need_restore else whole
+
+    def add_latest_moment(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
+        """Add the newest moment of the change log. A log that cannot be listed prevents no restore of a backup."""
+        if seen.latest_moment or seen.store or not seen.counting:
+            return seen
+
+        def find_moment(_: str) -> Moment | None:
+            return find_latest_moment(self.open_change_log(name, cluster, store), seen.counting, seen.related())
+
+        found = ask_all((STORE_NAME,), find_moment, self.patience.store_s)[STORE_NAME]
+        if isinstance(found, NoAnswer):
+            self.report_progress(f"the change log cannot be listed: {show_on_one_line(found.reason)}")
+            return seen
+        return replace(seen, latest_moment=found)
+
+    def open_change_log(self, name: str, cluster: Cluster, store: Store) -> ChangeLog:
+        signers = TrustedSigners(self.signatures, cluster.trust, self.read_own_key())
+        return open_log_for_reading(self.stores.at(store), name, self.cipher, signers, cluster.backup.identities)
 
     def _note_logins(
         self, name: str, cluster: Cluster, nodes: dict[str, NodeState | NoAnswer]

@@ -8,8 +8,7 @@ from itertools import islice
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Moment, Transaction
 from quorate.continuous.heartbeats import is_heartbeat_key
-from quorate.continuous.moment_choice import MomentChoice
-from quorate.continuous.moment_text import EXACT_INTERVAL_S
+from quorate.continuous.log_moments import ResolvedMoment
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.times import format_utc_time
 
@@ -28,7 +27,7 @@ class MomentSurvey:
     backup: Manifest
     size_bytes: int  # an estimate: the backup, and the keys that were created since
     lost_writes: tuple[str, ...] = ()  # the first writes after the moment, without their values
-    imprecision: str = ""  # why the moment may be earlier than the time that was asked for
+    notes: tuple[str, ...] = ()  # why the moment is not simply the one that was asked for
     suspicion: str = ""  # how many keys are gone, if they are more than `shrink_percent`
     revision_before_shrink: int = 0
 
@@ -92,44 +91,29 @@ class KeyTally:
 
 
 def survey_moment(
-    backup: Manifest,
-    moment: Moment,
-    choice: MomentChoice,
+    found: ResolvedMoment,
     *,
     earlier: Iterable[Transaction],
     later: Iterable[Transaction],
     shrink_percent: int,
 ) -> MomentSurvey:
     """Survey a moment. `earlier` leads from the backup to the moment, and `later` continues after it."""
-    tally = KeyTally(backup, shrink_percent)
+    tally = KeyTally(found.manifest, shrink_percent)
     for transaction in earlier:
         tally.add_transaction(transaction)
-    imprecision, lost_writes = "", list[str]()
+    lost_writes: list[str] = []
     for transaction in islice(later, LATER_REVISIONS_MAX):
-        if transaction.revision == moment.revision + 1:
-            imprecision = describe_imprecision(transaction, choice)
         lost_writes += islice(describe_writes(transaction), LOST_WRITES_MAX - len(lost_writes))
         if len(lost_writes) == LOST_WRITES_MAX:
             break
     return MomentSurvey(
-        moment=moment,
-        backup=backup,
+        moment=found.moment,
+        backup=found.manifest,
         size_bytes=tally.size_bytes,
         lost_writes=tuple(lost_writes),
-        imprecision=imprecision,
+        notes=found.notes,
         suspicion=tally.describe_shrink(),
         revision_before_shrink=tally.revision_before_shrink,
-    )
-
-
-def describe_imprecision(following: Transaction, choice: MomentChoice) -> str:
-    """Say so if the revision after the moment may have been written before the time that was asked for."""
-    if following.not_before >= choice.time or following.not_after - following.not_before <= EXACT_INTERVAL_S:
-        return ""
-    return (
-        f"the change log was catching up from {format_utc_time(following.not_before)} to "
-        f"{format_utc_time(following.not_after)}, so the times of these writes are unknown; revision "
-        f"{following.revision - 1} is the last one that is surely earlier than {format_utc_time(choice.time)}"
     )
 
 

@@ -1,9 +1,8 @@
 """A moment in words."""
 
 from quorate.continuous.changes import Moment
+from quorate.continuous.log_moments import EXACT_S
 from quorate.text.times import format_utc_time, format_zoned_time
-
-EXACT_INTERVAL_S = 5.0  # a write with a longer interval arrived while the follower was catching up
 
 
 def describe_moment(moment: Moment) -> str:
@@ -12,7 +11,7 @@ def describe_moment(moment: Moment) -> str:
 
 
 def describe_interval(not_before: float, not_after: float) -> str:
-    if not_after - not_before <= EXACT_INTERVAL_S:
+    if not_after - not_before <= EXACT_S:
         return f"at {format_zoned_time(not_after)}"
     return f"between {format_zoned_time(not_before)} and {format_zoned_time(not_after)}"
 

@@ -35,7 +35,10 @@ def get_fold_prefix(cluster: str) -> str:
 
 
 def build_moment_source(survey: MomentSurvey) -> MomentSource:
-    return MomentSource(survey.moment, survey.backup.manifest_key, hash_manifest(survey.backup))
+    """Build what is approved. A moment at the revision of its backup needs no chain, however it was found."""
+    is_backup = survey.moment.revision == survey.backup.revision
+    moment = replace(survey.moment, chain="", chain_hash="") if is_backup else survey.moment
+    return MomentSource(moment, survey.backup.manifest_key, hash_manifest(survey.backup))
 
 
 def hash_manifest(manifest: Manifest) -> str:
@@ -59,8 +62,7 @@ def build_moment_snapshot_ref(survey: MomentSurvey, settings: Cluster) -> Snapsh
 
 
 def describe_lost_writes(survey: MomentSurvey) -> Iterator[str]:
-    if survey.imprecision:
-        yield survey.imprecision
+    yield from survey.notes
     if survey.lost_writes:
         yield "the first writes that are lost, without heartbeats and events:"
         yield from (f"  {each}" for each in survey.lost_writes)

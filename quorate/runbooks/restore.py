@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.cluster import control_plane
 from quorate.cluster.data_source import (
@@ -25,7 +26,7 @@ from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
-from quorate.errors import BadInput, NoAnswer
+from quorate.errors import BadInput, NoAnswer, Unreachable
 from quorate.etcd.members import compute_revision_bump
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -436,6 +437,8 @@ def find_restore_source(
         return None, survey.origin, moments.build_moment_snapshot_ref(survey, request.settings)
     copies = " or ".join(f"--store {each}" for each in request.settings.backup.copies)
     unread = f"{seen.store}; to restore from a copy, add {copies}" if seen.store and copies else seen.store
+    if request.options.moment:
+        raise Unreachable(f"the change log cannot be read: {unread}", next=advise("doctor", request.cluster))
     manifest = find_backup(
         seen.manifests, request.options.snapshot, request.cluster, seen.related(), seen.discounted, unread
     )

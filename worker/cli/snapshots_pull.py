@@ -7,6 +7,7 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import OutputOption, SnapshotId, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.backups import render_pulled_files
@@ -29,6 +30,9 @@ def pull(
     ctx: typer.Context,
     snapshot: SnapshotId,
     to: FileArgument = None,
+    *,
+    at: AtOption = None,
+    revision: RevisionOption = None,
     bundle: BundleOption = None,
     store: StoreName = "",
     output: OutputOption = OutputForm.TABLE,
@@ -37,6 +41,8 @@ def pull(
 
     The file is verified and has the bytes that etcd sent, so that you can use it with `etcdutl snapshot restore`.
     With --bundle, you also get the files of the nodes: certificates, keys, units and settings.
+
+    With --at or --revision, name only the cluster. The file is then the snapshot of that moment.
     """
     from worker.cli.common.local_progress import open_local_progress
     from worker.service.backups.pull import prepare_pull, pull_backup
@@ -55,14 +61,17 @@ def pull(
             store=store,
             fields=fields,
             warn=print_warning,
+            choice=read_moment_choice(at, revision),
         )
         heading = f"PULL {request.manifest.id}"
         with open_local_progress(
             output, heading=heading, titles=request.step_titles, place=request.store
         ) as progress:
-            pull_backup(wiring, request, progress, fields)
+            manifest = pull_backup(wiring, request, progress, fields)
     if output is OutputForm.JSON:
         print_json(fields)
     else:
-        print_text(render_pulled_files(request.manifest, snapshot_file=snapshot_file, bundle_file=bundle_file))
+        print_text(
+            render_pulled_files(manifest, request.moment, snapshot_file=snapshot_file, bundle_file=bundle_file)
+        )
     return 0

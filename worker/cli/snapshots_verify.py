@@ -8,6 +8,7 @@ from quorate.errors import BadInput
 from worker.cli.common import completion
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
+from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import ActorOption, OutputOption, StoreName, WaitTimeoutOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.common.sandbox_options import OnMemberOption
@@ -35,6 +36,8 @@ def verify(
     ctx: typer.Context,
     snapshot: SnapshotOrCluster,
     *,
+    at: AtOption = None,
+    revision: RevisionOption = None,
     store: StoreName = "",
     restore: RestoreOption = False,
     on_member: OnMemberOption = False,
@@ -53,6 +56,8 @@ def verify(
 
     With --restore, the daemon starts an etcd from the backup in the sandbox. For a cluster, it takes the newest
     backup that counts.
+
+    With --at or --revision, Quorate checks the snapshot of that moment in place of a backup.
     """
     from worker.service.backups.requests import prepare_proof, prepare_verification
 
@@ -60,14 +65,25 @@ def verify(
         raise BadInput("--on-member says where a backup is restored, so it needs --restore")
     if everything and (restore or "/" in snapshot):
         raise BadInput("--all is for a whole cluster, and not with --restore, which takes the newest backup")
+    has_moment = at is not None or revision is not None
+    if everything and has_moment:
+        raise BadInput("--all is for the backups of a cluster, and not for one moment")
     cli, actor = get_cli_context(ctx), get_actor(actor_option)
-    if "/" in snapshot and not restore:
-        return verify_in_this_process(cli, snapshot, actor, store=store, output=output)
+    if ("/" in snapshot or has_moment) and not restore:
+        return verify_in_this_process(cli, snapshot, actor, at=at, revision=revision, store=store, output=output)
     runbook, timeout_s = "prove" if restore else "verify", parse_duration_option(wait_timeout)
     with json_errors(cli, output, {}, runbook=runbook) as fields:
         settings = cli.open_settings()
         request = (
-            prepare_proof(cli.build_wiring(), snapshot, actor, store=store, on_member=on_member, warn=print_warning)
+            prepare_proof(
+                cli.build_wiring(),
+                snapshot,
+                actor,
+                store=store,
+                on_member=on_member,
+                choice=read_moment_choice(at, revision),
+                warn=print_warning,
+            )
             if restore
             else prepare_verification(settings, snapshot, actor, store=store, include_recent=everything)
         )
@@ -75,15 +91,26 @@ def verify(
     return print_result(result, cli, output)
 
 
-def verify_in_this_process(cli: CliContext, snapshot: str, actor: str, *, store: str, output: OutputForm) -> int:
-    from worker.service.backups.verify import verify_snapshot
+def verify_in_this_process(
+    cli: CliContext,
+    snapshot: str,
+    actor: str,
+    *,
+    at: str | None,
+    revision: int | None,
+    store: str,
+    output: OutputForm,
+) -> int:
+    from worker.service.backups.verify import verify_moment, verify_snapshot
 
     with json_errors(cli, output, dict.fromkeys(VERIFY_FIELDS)) as fields:
-        manifest = verify_snapshot(
-            cli.build_wiring(), snapshot, actor, store=store, fields=fields, warn=print_warning
-        )
+        wiring, moment = cli.build_wiring(), None
+        if choice := read_moment_choice(at, revision):
+            manifest, moment = verify_moment(wiring, snapshot, choice, store=store, fields=fields, warn=print_warning)
+        else:
+            manifest = verify_snapshot(wiring, snapshot, actor, store=store, fields=fields, warn=print_warning)
     if output is OutputForm.JSON:
         print_json(fields)
     else:
-        print_text(render_sound_snapshot(manifest))
+        print_text(render_sound_snapshot(manifest, moment))
     return 0

@@ -25,6 +25,7 @@ from activities.restore.kubernetes_corrections import CorrectionActivities
 from activities.restore.lost_node_files import LostFilesActivities
 from activities.restore.member_replacement import MemberReplacementActivities
 from activities.restore.member_snapshot import MemberSnapshotActivities
+from activities.restore.moment_fold import MomentActivities
 from activities.restore.node_activities import NodeActivities
 from activities.rolling.authority_rotation import AuthorityActivities
 from activities.rolling.certificate_rotation import CertificateActivities
@@ -83,6 +84,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         MemberSnapshotActivities(
             services, wiring.hosts, SnapshotActivities(services, wiring.signing_key, wiring.uploads)
         ),
+        MomentActivities(services),
         KeyListActivities(services),
         ControlPlaneActivities(services, apis),
         CorrectionActivities(services, apis),

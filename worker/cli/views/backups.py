@@ -14,6 +14,7 @@ from worker.cli.views.terminal import join_lines
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest
     from quorate.backup.marks import MarkState
+    from quorate.continuous.changes import Moment
     from worker.service.backups.listing import BackupList
     from worker.service.backups.prune import PrunePreview
 
@@ -71,16 +72,25 @@ def format_proof(manifest: "Manifest", marks: "MarkState", now: datetime) -> str
     return ", ".join((*proofs[: max(1, len(proofs) - 1)], *marks.words))
 
 
-def render_sound_snapshot(manifest: "Manifest") -> str:
+def render_sound_snapshot(manifest: "Manifest", moment: "Moment | None" = None) -> str:
     size = format_size(manifest.size_bytes)
+    if moment:
+        from quorate.continuous.moment_text import describe_moment
+
+        return (
+            f"The moment is {describe_moment(moment)}.\n"
+            f"Its snapshot is made from {manifest.id} and the change log, and is sound: {size}, sha256 {manifest.sha256}"
+        )
     return f"{manifest.id} is sound: {size}, revision {manifest.revision}, sha256 {manifest.sha256}"
 
 
-def render_pulled_files(manifest: "Manifest", *, snapshot_file: Path | None, bundle_file: Path | None) -> str:
+def render_pulled_files(
+    manifest: "Manifest", moment: "Moment | None" = None, *, snapshot_file: Path | None, bundle_file: Path | None
+) -> str:
     lines = []
     if snapshot_file:
         lines += [
-            render_sound_snapshot(manifest),
+            render_sound_snapshot(manifest, moment),
             f"The snapshot is in {snapshot_file}.",
             f"  To inspect it: {Advice('etcdutl snapshot status', (str(snapshot_file), '-w', 'table'))}",
         ]

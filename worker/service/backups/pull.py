@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from activities.backup.bundle_reader import read_bundle
-from activities.streams.snapshot_reader import read_snapshot
 from quorate.backup.catalogue import Manifest
+from quorate.continuous.changes import Moment
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
 from worker.runtime.wiring import Wiring
+from worker.service.backups.moment_lookup import open_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.backups.verify import find_trusted_snapshot, list_sound_fields
 
@@ -23,10 +25,13 @@ class Pull:
     manifest: Manifest
     store: str
     files: Mapping[str, Path]
+    moment: Moment | None = None  # whose snapshot is written in place of the backup's
 
     @property
     def step_titles(self) -> dict[str, str]:
-        return {step: f"Fetch and verify the {step}" for step in self.files}
+        titles = {step: f"Fetch and verify the {step}" for step in self.files}
+        is_folded = self.moment and "snapshot" in titles
+        return titles | ({"snapshot": "Make a snapshot of the moment from the change log"} if is_folded else {})
 
 
 def prepare_pull(
@@ -38,29 +43,34 @@ def prepare_pull(
     store: str,
     fields: dict[str, Any],
     warn: Callable[[str], None],
+    choice: MomentChoice | None = None,
 ) -> Pull:
-    """Find the backup. BadInput if one of the files exists."""
-    manifest = find_trusted_snapshot(wiring, snapshot, store, fields=fields, warn=warn)
+    """Find the backup, and the moment if one is chosen. BadInput if one of the files exists."""
+    manifest, moment = find_trusted_snapshot(wiring, snapshot, choice, store, fields=fields, warn=warn)
     fields["file"] = str(snapshot_file) if snapshot_file else None
     files = {step: path for step, path in (("bundle", bundle_file), ("snapshot", snapshot_file)) if path}
     for path in files.values():
         require_new_file(path)
-    return Pull(manifest, store or wiring.settings.get_cluster(manifest.cluster).backup.stores[0], files)
+    return Pull(manifest, store or wiring.settings.get_cluster(manifest.cluster).backup.stores[0], files, moment)
 
 
-def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str, Any]) -> None:
-    """Write the files. The snapshot has the bytes that etcd sent."""
-    cluster = pull.manifest.cluster
-    identities = wiring.settings.get_cluster(cluster).backup.identities
-    for step, path in pull.files.items():
-        with progress.track_step(step):
-            read = read_bundle if step == "bundle" else read_snapshot
+def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str, Any]) -> Manifest:
+    """Write the files, and return the manifest that describes the snapshot. The store is only read."""
+    manifest, cluster = pull.manifest, pull.manifest.cluster
+    if path := pull.files.get("bundle"):
+        with progress.track_step("bundle"):
             store = wiring.stores.at(wiring.settings.get_store(cluster, pull.store))
-            pieces = read(store, wiring.cipher, pull.manifest, identities)
+            pieces = read_bundle(
+                store, wiring.cipher, manifest, wiring.settings.get_cluster(cluster).backup.identities
+            )
             write_new_file(path, progress.count_bytes(pieces, "written"))
-        if step == "bundle":
-            fields["bundle"] = str(path)
-    fields.update(list_sound_fields(pull.manifest))
+        fields["bundle"] = str(path)
+    if path := pull.files.get("snapshot"):
+        with progress.track_step("snapshot"), open_snapshot_at(wiring, manifest, pull.moment, pull.store) as snapshot:
+            write_new_file(path, progress.count_bytes(snapshot.read_chunks(), "written"))
+            manifest = snapshot.manifest
+    fields.update(list_sound_fields(manifest))
+    return manifest
 
 
 def write_new_file(path: Path, pieces: Iterator[bytes]) -> None:

@@ -14,6 +14,7 @@ from worker.inventory_file import Settings
 from worker.service.inputs import make_operation_id
 
 if TYPE_CHECKING:
+    from quorate.continuous.moment_choice import MomentChoice
     from quorate.runbooks.prove import ProveRequest
     from quorate.runbooks.verify import VerifyRequest
     from worker.runtime.wiring import Wiring
@@ -60,18 +61,22 @@ def prepare_proof(
     *,
     store: str = "",
     on_member: bool = False,
+    choice: "MomentChoice | None" = None,
     warn: Callable[[str], None],
 ) -> "ProveRequest":
     """Prepare the proof of a snapshot. For the bare name of a cluster, the daemon takes the newest that counts.
 
-    `CLUSTER/latest` is resolved here, so that the operation concerns one fixed snapshot.
+    `CLUSTER/latest` and a moment are resolved here, so that the operation concerns one fixed snapshot.
     """
     from quorate.runbooks.prove import build_prove_request
-    from worker.service.backups.lookup import find_snapshot
+    from worker.service.backups.moment_lookup import find_snapshot_at
 
     settings, (cluster, slash, _) = wiring.settings, snapshot.partition("/")
     store_settings = settings.get_store(cluster, store)
     request = build_prove_request(
         settings.inventory, cluster, make_operation_id("prove"), actor, store=store_settings, on_member=on_member
     )
-    return replace(request, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id if slash else "")
+    if not (slash or choice):
+        return replace(request, snapshot="")
+    backup, moment = find_snapshot_at(wiring, snapshot, choice, store, warn=warn)
+    return replace(request, snapshot=backup.id, moment=moment)

@@ -3,14 +3,19 @@
 from collections.abc import Callable
 from typing import Any
 
+from activities.continuous.moment_snapshot import FoldedSnapshot
+from activities.streams.checksums import drain_stream
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_signature_problem
+from quorate.continuous.changes import Moment
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import Corrupt, Failed, Refusal
 from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
-from worker.service.backups.lookup import find_snapshot
+from worker.service.backups.moment_lookup import find_snapshot_at, open_snapshot_at
 from worker.service.inputs import make_operation_id
+from worker.service.json.moments import moment_json
 from worker.service.record_lookup import record_outcome
 
 
@@ -18,7 +23,7 @@ def verify_snapshot(
     wiring: Wiring, snapshot: str, actor: str, *, store: str, fields: dict[str, Any], warn: Callable[[str], None]
 ) -> Manifest:
     """Verify a snapshot and its bundle. Corrupt if the snapshot is damaged; `latest` then skips it."""
-    manifest = find_trusted_snapshot(wiring, snapshot, store, fields=fields, warn=warn)
+    manifest, _ = find_trusted_snapshot(wiring, snapshot, None, store, fields=fields, warn=warn)
     cluster, ticket = manifest.cluster, Ticket(make_operation_id("verify"), 1, 1, "verify", actor)
     identities = wiring.settings.get_cluster(cluster).backup.identities
     fields.update(operation=ticket.operation, cluster=cluster)
@@ -36,16 +41,43 @@ def verify_snapshot(
     return manifest
 
 
+def verify_moment(
+    wiring: Wiring,
+    snapshot: str,
+    choice: MomentChoice,
+    *,
+    store: str,
+    fields: dict[str, Any],
+    warn: Callable[[str], None],
+) -> tuple[Manifest, Moment | None]:
+    """Fold a moment and check the result. Nothing is written: a mark would be about the backup, not the moment."""
+    backup, moment = find_trusted_snapshot(wiring, snapshot, choice, store, fields=fields, warn=warn)
+    with open_snapshot_at(wiring, backup, moment, store) as opened:
+        drain_stream(opened.read_chunks())
+        if isinstance(opened, FoldedSnapshot):
+            opened.check_pages()
+        fields.update(list_sound_fields(opened.manifest), cluster=backup.cluster)
+        return opened.manifest, moment
+
+
 def find_trusted_snapshot(
-    wiring: Wiring, snapshot: str, store: str, *, fields: dict[str, Any], warn: Callable[[str], None]
-) -> Manifest:
-    """Find a snapshot. Refusal if its signature is not trusted."""
-    manifest = find_snapshot(wiring, snapshot, store, warn=warn)
+    wiring: Wiring,
+    snapshot: str,
+    choice: MomentChoice | None,
+    store: str,
+    *,
+    fields: dict[str, Any],
+    warn: Callable[[str], None],
+) -> tuple[Manifest, Moment | None]:
+    """Find a backup, and the moment if one is chosen. Refusal if the backup's signature is not trusted."""
+    manifest, moment = find_snapshot_at(wiring, snapshot, choice, store, warn=warn)
+    if moment:
+        fields["moment"] = moment_json(moment)
     fields.update(snapshot=manifest.id, ok=False, encrypted=manifest.encryption is not None)
     trust = wiring.settings.get_cluster(manifest.cluster).trust
     if trust and (problem := find_signature_problem(manifest, trust, wiring.signatures)):
         raise Refusal(f"{manifest.id}: {problem}", next=advise("snapshots ls", manifest.cluster))
-    return manifest
+    return manifest, moment
 
 
 def list_sound_fields(manifest: Manifest) -> dict[str, Any]:

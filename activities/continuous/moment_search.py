@@ -1,0 +1,41 @@
+"""Find the moment that a person asks for in the change log, and survey it."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+
+from activities.continuous.change_log import ChangeLog
+from quorate.backup.catalogue import Manifest
+from quorate.continuous.changes import Moment, Transaction
+from quorate.continuous.log_moments import ResolvedMoment, WantedMoment
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.moment_survey import MomentSurvey, survey_moment
+from quorate.errors import QuorateError
+
+
+def find_moment(
+    log: ChangeLog, choice: MomentChoice, backups: Collection[Manifest], lineage: Collection[str] = ()
+) -> ResolvedMoment:
+    """Find the moment, and the one of `backups` that it is folded from. BadInput names the nearest moments."""
+    return log.resolve_moment(WantedMoment(choice.time or None, choice.revision or None), backups, lineage)
+
+
+def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: int) -> MomentSurvey:
+    """Read the log from the backup to the moment, and a little further. Corrupt if the first part is damaged."""
+    earlier = log.build_reader(found.moment, found.manifest.revision)()
+    later = read_later_transactions(log, found.moment)
+    return survey_moment(found, earlier=earlier, later=later, shrink_percent=shrink_percent)
+
+
+def read_later_transactions(log: ChangeLog, moment: Moment) -> Iterator[Transaction]:
+    """Read on after the moment as far as the log is sound. Later damage is no reason to refuse the moment."""
+    with suppress(QuorateError):
+        yield from log.read_transactions(moment.chain, after=moment.revision) if moment.chain else ()
+
+
+def find_latest_moment(log: ChangeLog, backups: Collection[Manifest], lineage: Collection[str]) -> Moment | None:
+    """Find the newest moment by the names in the store. No segment is read, so its hash is unknown."""
+    ranges = [each for each in log.read_index().list_ranges(backups) if not lineage or each.cluster_id in lineage]
+    if not ranges:
+        return None
+    newest = ranges[-1]
+    return Moment(newest.find_backup(newest.last).id, newest.chain, newest.last, "", newest.until, newest.until)

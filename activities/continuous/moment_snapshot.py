@@ -1,0 +1,119 @@
+"""Read a backup, or a moment of the change log, as an ordinary snapshot. The store is only read."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NoReturn
+
+from activities.continuous.change_log import ChangeLog
+from activities.continuous.fold import Fold, check_fold_room, open_fold
+from activities.streams.checksums import check_before_last, drain_stream
+from activities.streams.page_walk import PageWalk
+from activities.streams.snapshot_reader import feed_examination, read_snapshot
+from quorate.backup.catalogue import Manifest
+from quorate.backup.signers import TrustedSigners
+from quorate.continuous.changes import Moment
+from quorate.converge import Heartbeat
+from quorate.database.snapshot_check import SnapshotCheck, join_blobs
+from quorate.errors import Corrupt
+from quorate.ports import Cipher, ObjectStore
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSnapshot:
+    """The snapshot of a backup, as etcd sent it."""
+
+    manifest: Manifest
+    read_chunks: Callable[[], Iterator[bytes]]
+
+
+class FoldedSnapshot:
+    """The snapshot of a moment. Each reading folds it anew, and gives the same bytes."""
+
+    def __init__(self, backup: Manifest, fold: Fold) -> None:
+        self._backup, self._fold = backup, fold
+        self._manifest: Manifest | None = None
+        self._page_uses = b""
+
+    @property
+    def manifest(self) -> Manifest:
+        """The backup's manifest, with the revision, size, hashes and key counts of the folded snapshot.
+
+        The hashes are known after one complete reading, so read the chunks first if you need both.
+        """
+        if self._manifest is None:
+            drain_stream(self.read_chunks())
+        assert self._manifest
+        return self._manifest
+
+    def read_chunks(self) -> Iterator[bytes]:
+        """Yield the snapshot. Corrupt is raised before the last chunk unless it is one of the moment's revision."""
+        examination = SnapshotCheck(self._fold.revision)
+        chunks = feed_examination(join_blobs(self._fold.read_chunks()), examination)
+        return check_before_last(chunks, lambda: self._note_properties(examination))
+
+    def check_pages(self) -> None:
+        """Check every page and record, as the verification of a backup does."""
+        if self._manifest is None:
+            drain_stream(self.read_chunks())
+        walk = PageWalk(self._page_uses)
+        drain_stream(walk.of(self._fold.read_chunks()))
+        walk.walked()
+
+    def _note_properties(self, examination: SnapshotCheck) -> None:
+        found = examination.facts()
+        if found.revision != self._fold.revision:
+            raise Corrupt(f"the folded snapshot has revision {found.revision}, not {self._fold.revision}")
+        self._page_uses = examination.uses
+        self._manifest = self._backup.model_copy(
+            update={
+                "revision": found.revision,
+                "size_bytes": found.size_bytes,
+                "sha256": found.sha256,
+                "db_sha256": found.db_sha256,
+                "keys": {prefix: self._fold.count_keys(prefix.encode()) for prefix in {"": 0, **self._backup.keys}},
+                "live": {},
+                "hash_kv": None,
+                "content": None,
+                "pages": None,
+            }
+        )
+
+
+@contextmanager
+def open_snapshot(
+    store: ObjectStore,
+    cipher: Cipher,
+    backup: Manifest,
+    identities: tuple[str, ...],
+    moment: Moment | None,
+    *,
+    signers: TrustedSigners,
+    directory: Path,
+    tick: Heartbeat,
+) -> Iterator[StoredSnapshot | FoldedSnapshot]:
+    """Open the snapshot of a moment, or that of the backup if there is no moment or no change since the backup.
+
+    Raise Corrupt if the backup or the log is damaged, and NoSpace if `directory` has no room for the backup.
+    """
+    stored = StoredSnapshot(backup, lambda: read_snapshot(store, cipher, backup, identities))
+    if moment is None or moment.revision == backup.revision:
+        yield stored
+        return
+    check_fold_room(directory, backup.size_bytes)
+    log = open_log_for_reading(store, backup.cluster, cipher, signers, identities)
+    read_transactions = log.build_reader(moment, backup.revision)
+    with open_fold(stored.read_chunks(), read_transactions, moment.revision, directory=directory, tick=tick) as fold:
+        yield FoldedSnapshot(backup, fold)
+
+
+def open_log_for_reading(
+    store: ObjectStore, cluster: str, cipher: Cipher, signers: TrustedSigners, identities: tuple[str, ...]
+) -> ChangeLog:
+    """Open the change log without a signing key."""
+    return ChangeLog(store, cluster, cipher, signers, _refuse_signing, identities=identities)
+
+
+def _refuse_signing() -> NoReturn:
+    raise AssertionError("this change log was opened for reading")

@@ -1,0 +1,103 @@
+"""Fold the moment of a restore into a snapshot, keep it in the store while the nodes fetch it, and remove it."""
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+from temporalio import activity
+
+from activities.continuous.moment_snapshot import open_snapshot
+from activities.engine.services import Services
+from activities.restore.node_activities import build_node_ticket
+from activities.streams.checksums import StreamChecksum
+from activities.streams.compression import compress_zstd
+from activities.streams.encryption import encrypt_stream
+from activities.streams.pipeline import prefetch_chunks, run_with_heartbeat
+from quorate.backup.catalogue import ENCRYPTED_SNAPSHOT_FILE, SNAPSHOT_FILE, parse_manifest, read_small_object
+from quorate.converge import Heartbeat, Receipt
+from quorate.engine.approved_plan import SnapshotRef
+from quorate.engine.step_input import ClusterStepInput
+from quorate.errors import Corrupt, Missing, QuorateError
+from quorate.ports import ObjectStore
+from quorate.remote.command import Ticket
+from quorate.restore.moments import get_fold_prefix, hash_manifest
+from quorate.runbooks.restore_from_member import SNAPSHOT_FACT, SNAPSHOT_REF_ADAPTER
+
+PREFETCHED_CHUNKS = 4
+
+
+@dataclass(frozen=True)
+class MomentActivities:
+    services: Services
+
+    @activity.defn(name="moment.fold", no_thread_cancel_exception=True)
+    def fold_moment(self, task: ClusterStepInput) -> Receipt:
+        """Store the snapshot of the moment. It is folded once, and every node checks it when it is staged."""
+        started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
+        snapshot = run_with_heartbeat(lambda tick: self._store_fold(task, ticket, tick), self.services.tick)
+        facts = {SNAPSHOT_FACT: SNAPSHOT_REF_ADAPTER.dump_json(snapshot).decode()}
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+
+    @activity.defn(name="moment.discard", no_thread_cancel_exception=True)
+    def discard_folds(self, task: ClusterStepInput) -> Receipt:
+        """Remove the folded snapshots of the cluster. A failure is only reported, because it harms no restore.
+
+        The operation has claimed the nodes, so any other folded snapshot is one that an aborted restore has left.
+        """
+        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        prefix, store = get_fold_prefix(task.cluster), self._open_store(task, build_node_ticket(task))
+        facts = {}
+        try:
+            run_with_heartbeat(lambda _tick: remove_objects(store, prefix), self.services.tick)
+        except QuorateError as error:
+            facts["left"] = f"a folded snapshot stays in the store under {prefix}, and you can delete it: {error}"
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+
+    def _store_fold(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> SnapshotRef:
+        assert task.moment, "only a plan with a moment has this step"
+        source, planned, services = task.moment, task.snapshot, self.services
+        store = self._open_store(task, ticket)
+        backup = parse_manifest(read_small_object(store, source.manifest_key), source.manifest_key)
+        if hash_manifest(backup) != source.manifest_sha256:
+            raise Corrupt(f"{source.manifest_key} has changed since the plan was made; nothing was stopped")
+        name = ENCRYPTED_SNAPSHOT_FILE if planned.recipients else SNAPSHOT_FILE
+        key = f"{get_fold_prefix(task.cluster)}{task.operation}/{ticket.turn}-{ticket.attempt}-{name}"
+        stored = StreamChecksum()
+        with (
+            open_snapshot(
+                store,
+                services.cipher,
+                backup,
+                planned.identities,
+                source.moment,
+                signers=services.find_signers(task.cluster),
+                directory=services.fold_directory,
+                tick=tick,
+            ) as snapshot,
+            prefetch_chunks(snapshot.read_chunks(), PREFETCHED_CHUNKS, tick) as chunks,
+        ):
+            store.put(
+                key, stored.of(encrypt_stream(services.cipher, compress_zstd(chunks), planned.recipients)), tick
+            )
+            folded = snapshot.manifest
+        return replace(
+            planned,
+            key=key,
+            created_at=datetime.fromtimestamp(source.moment.not_before, UTC).isoformat(),
+            size_bytes=folded.size_bytes,
+            sha256=folded.sha256,
+            db_sha256=folded.db_sha256,
+            stored_bytes=stored.size_bytes,
+            stored_sha256=stored.sha256,
+            keys=dict(folded.keys),
+        )
+
+    def _open_store(self, task: ClusterStepInput, ticket: Ticket) -> ObjectStore:
+        assert task.store, "a restore always has one"
+        return self.services.stores.at(task.store, ticket)
+
+
+def remove_objects(store: ObjectStore, prefix: str) -> None:
+    for each in store.ls(prefix):
+        with suppress(Missing):
+            store.remove(each.key)

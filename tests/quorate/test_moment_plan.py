@@ -1,0 +1,153 @@
+"""The plan of a restore to a moment, and the place of the change log among the ways to recover."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from quorate.advice import advise
+from quorate.continuous.changes import Change, Moment, Transaction
+from quorate.continuous.log_moments import ResolvedMoment
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.moment_survey import MomentSurvey, survey_moment
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.engine.plan import Plan
+from quorate.restore.moments import offer_moment_before_shrink
+from quorate.runbooks.restore import plan_restore
+from tests.support.cluster_states import QUORUM_LOST
+from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.restore_request import restore_request
+from tests.support.stopped_clusters import CLUSTER_DOWN
+from worker.service.plans import choose_next_command, list_source_options
+from worker.service.requests import approve_shown_plan
+
+REQUEST = restore_request(Path("/srv"))
+BACKUP = manifest()  # revision 41, with 20 keys
+START = BACKUP_TIME.timestamp()
+LATEST = MomentChoice()
+
+
+def build_log(*writes: tuple[float, list[Change]]) -> list[Transaction]:
+    """Number the writes, each with its seconds since the backup."""
+    return [
+        Transaction(revision, tuple(changes), START + seconds - 0.5, START + seconds)
+        for revision, (seconds, changes) in enumerate(writes, BACKUP.revision + 1)
+    ]
+
+
+def build_moment(revision: int) -> Moment:
+    return Moment(BACKUP.id, "chain", revision, "a" * 64, START + 59, START + 60)
+
+
+def survey_log(log: list[Transaction], revision: int, *notes: str) -> MomentSurvey:
+    split = revision - BACKUP.revision
+    found = ResolvedMoment(build_moment(revision), BACKUP, notes)
+    return survey_moment(found, earlier=log[:split], later=log[split:], shrink_percent=50)
+
+
+def plan_moment(survey: MomentSurvey) -> Plan:
+    return plan_restore(REQUEST, replace(CLUSTER_DOWN, moment_survey=survey))
+
+
+def update_key(key: bytes) -> list[Change]:
+    return [Change(key, b"the secret value", 3, 2)]
+
+
+def delete_keys(first: int, count: int) -> list[Change]:
+    return [Change(b"/old/%d" % number) for number in range(first, first + count)]
+
+
+LOG = build_log(
+    (1, update_key(b"/kept")),
+    (2, update_key(b"/registry/leases/kube-system/scheduler")),
+    (3, [Change(b"/two\nlines")]),
+    *((4, update_key(b"/later")) for _ in range(9)),
+)
+
+
+def test_plan_names_the_first_lost_writes_without_values_or_heartbeats() -> None:
+    losses = plan_moment(survey_log(LOG, 42)).losses
+    writes = [each.strip() for each in losses if each.startswith("  ")]
+    assert writes[0] == "2026-11-21 10:45:03Z  revision 44  delete /two\\u000alines"
+    assert len(writes) == 5
+    assert "(revision 42)" in losses[0]
+    assert "secret value" not in "".join(losses)
+
+
+def test_moment_is_folded_before_anything_is_staged_or_stopped() -> None:
+    chosen = plan_moment(survey_log(LOG, 42)).chosen
+    assert [step.key for step in chosen.steps][:5] == ["claim", "fold", "stage", "compare", "discard-fold"]
+    assert (chosen.snapshot.id, chosen.snapshot.revision, chosen.snapshot.key) == (BACKUP.id, 42, "")
+
+
+def test_digest_covers_backup_revision_and_chain_hash_but_no_times() -> None:
+    survey = survey_log(LOG, 42)
+
+    def compute_digest(**changes: object) -> str:
+        return plan_moment(replace(survey, moment=replace(survey.moment, **changes))).chosen.digest()  # type: ignore[arg-type]
+
+    other_backup = plan_moment(replace(survey, backup=manifest(stored=b"other"))).chosen.digest()
+    assert (
+        len({compute_digest(), compute_digest(revision=43), compute_digest(chain_hash="b" * 64), other_backup}) == 4
+    )
+    assert compute_digest(not_before=START, not_after=START + 1) == compute_digest()
+
+
+def test_approved_request_and_printed_command_name_the_revision_that_was_shown() -> None:
+    plan = plan_moment(survey_log(LOG, 42))
+    options = approve_shown_plan(replace(REQUEST, options=replace(REQUEST.options, moment=LATEST)), plan).options
+    assert options == replace(REQUEST.options, snapshot=BACKUP.id, moment=MomentChoice(revision=42))
+    assert list_source_options(plan) == ("--snapshot", BACKUP.id, "--revision", "42")
+
+
+def test_bump_passes_the_newest_revision_of_the_log() -> None:
+    seen = replace(CLUSTER_DOWN, moment_survey=survey_log(LOG, 42), latest_moment=build_moment(5 * 10**9))
+    assert 42 + plan_restore(REQUEST, seen).chosen.bump > 5 * 10**9
+
+
+def test_plan_of_the_newest_backup_says_what_the_log_would_save() -> None:
+    plan = plan_restore(REQUEST, replace(CLUSTER_DOWN, latest_moment=build_moment(141)))
+    assert plan.losses[1].startswith("`--at latest` would save 100 revisions")
+    assert plan.chosen.digest() == plan_restore(REQUEST, CLUSTER_DOWN).chosen.digest()
+
+
+def test_moment_after_mass_deletion_is_refused_and_the_one_before_is_offered() -> None:
+    log = build_log(
+        (1, delete_keys(0, 1)),
+        (100, update_key(b"/kept")),
+        (200, delete_keys(1, 4)),
+        (201, update_key(b"/kept")),
+        (202, delete_keys(5, 10)),
+        (900, update_key(b"/kept")),
+    )
+    survey = survey_log(log, 47)
+    plan = replace(plan_moment(survey), ways=offer_moment_before_shrink("demo", survey, ()))
+    assert [gate.id for gate in plan.refusals] == ["suspect"]
+    assert "75 % are gone" in plan.refusals[0].evidence
+    offered = choose_next_command(plan, advise("restore")).advice.format_command()
+    assert offered == f"quorate restore demo --snapshot {BACKUP.id} --revision 43"
+    assert plan_moment(survey_log(log, 43)).refusals == ()
+
+
+def test_keys_that_were_created_after_the_backup_count_for_shrink_and_size() -> None:
+    created = [Change(b"/new/%d" % number, bytes(1000), 42, 1) for number in range(100)]
+    log = build_log((1, created), (2, [Change(each.key) for each in created]))
+    assert survey_log(log, 42).size_bytes > BACKUP.size_bytes + 100_000
+    assert "has 20 keys, and an earlier one had 120" in survey_log(log, 43).suspicion
+
+
+def test_plan_says_if_the_moment_is_not_the_time_that_was_asked_for() -> None:
+    assert "The time is unknown." in plan_moment(survey_log(LOG, 42, "The time is unknown.")).losses
+
+
+@pytest.mark.parametrize(
+    ("member_revision", "order"),
+    [(50, ["moment", "from-member", "backup"]), (60, ["from-member", "moment", "backup"])],
+)
+def test_log_is_ranked_against_the_data_of_a_member_by_revision(member_revision: int, order: list[str]) -> None:
+    survivor = replace(QUORUM_LOST.answering["a"], revision=member_revision)
+    seen = replace(QUORUM_LOST, etcd={**QUORUM_LOST.etcd, "a": survivor}, latest_moment=build_moment(55))
+    ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
+    assert [way.id for way in ways] == order
+    assert ways[order.index("moment")].command == "quorate restore demo --at latest"
