@@ -8,6 +8,7 @@ from pathlib import Path
 
 from temporalio import activity
 
+from activities.continuous.change_log import ChangeLog
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
@@ -19,6 +20,7 @@ from quorate.backup.mark_signatures import find_mark_problem
 from quorate.backup.marks import Mark, MarkKind, list_mark_names, write_mark
 from quorate.backup.retention import RetentionContext, RetentionDecision
 from quorate.backup.signed_retention import decide_signed_retention
+from quorate.continuous.log_retention import find_backups_for_moments
 from quorate.converge import Heartbeat
 from quorate.engine.operation_records import find_published_snapshots, find_used_snapshots
 from quorate.errors import Denied, Failed
@@ -71,10 +73,12 @@ class PruneActivities:
         index = self.services.read_backup_index(store, request.store, request.cluster)
         hidden = self._hidden(store, request.cluster)
         now = datetime.fromtimestamp(self.services.clock.time(), UTC)
+        doubted = find_untrusted_backups(index.manifests, request.trust, self.services.signatures)
         around = RetentionContext(
-            doubted=find_untrusted_backups(index.manifests, request.trust, self.services.signatures),
+            doubted=doubted,
             used=self._used(store, request.cluster),
             now=now,
+            needed=self._find_backups_for_moments(store, request, index.sound(doubted)),
         )
         times = list_stray_times(index, now, attended=request.shown is not None)
         signers = self.services.find_signers(request.cluster)
@@ -110,6 +114,24 @@ class PruneActivities:
                 notes += self._remove(store, directory, keys, ticket)
                 removed.append(directory)
         return build_prune_result(task, tuple(removed), tuple(stay), tuple(notes))
+
+    def _find_backups_for_moments(
+        self, store: ObjectStore, request: PruneRequest, sound: tuple[Manifest, ...]
+    ) -> Mapping[str, str]:
+        """By id, why the change log needs a backup. An added backup cannot release the signed one before it."""
+        if not request.keep_s:
+            return {}
+        signers = self.services.find_signers(request.cluster)
+        index = ChangeLog(store, request.cluster, self.services.cipher, signers, self.services.load_key).read_index()
+        counting = [each for each in sound if each.counts]
+        signed = (
+            counting if request.trust else [each for each in counting if not find_manifest_problem(each, signers)]
+        )
+        now = self.services.clock.time()
+        return {
+            **find_backups_for_moments(index, counting, request.keep_s, now),
+            **find_backups_for_moments(index, signed, request.keep_s, now),
+        }
 
     def _hidden(self, store: ObjectStore, cluster: str) -> tuple[str, ...]:
         """List keys with hidden versions; empty without the right to list versions, which prevents no removal."""

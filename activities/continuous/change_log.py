@@ -123,11 +123,14 @@ class ChangeLog:
                 raise Corrupt(f"the store already has {segment.key}, with other changes") from None
         self.lock_object(segment.key, segment.position.not_after)
 
-    def lock_object(self, key: str, written: float) -> None:
-        """Lock an object if the policy says so. A refusal must not stop the log, so the upkeep reports it."""
+    def lock_object(self, key: str, written: float) -> str:
+        """Lock an object if the policy says so. A refusal is returned, because it must not stop the log."""
         if self.lock and written + self.lock.keep > time.time():
-            with suppress(Denied):
+            try:
                 self.store.lock(key, datetime.fromtimestamp(written + self.lock.keep, UTC), self.lock.mode)
+            except Denied as error:
+                return str(error)
+        return ""
 
     def find_position(self) -> LogPosition | None:
         """Return the end of the newest chain; None if there is none, or if it was ended. It needs no age key."""
@@ -258,6 +261,11 @@ class ChangeLog:
     def fetch_segment(self, name: SegmentName) -> CheckedSegment:
         """Fetch a segment, and check its signature and its sha256."""
         return check_segment(self.fetch_object(name.key), name.key, self.signers, strict=self.strict)
+
+    def prove_segment(self, segment: CheckedSegment) -> None:
+        """Decrypt a segment, and check all its records against the header."""
+        for _ in decode_body(segment.header, decrypt_body(segment, self.cipher, self.identities)):
+            pass
 
     def fetch_object(self, key: str) -> bytes:
         chunks, size_bytes = [], 0

@@ -5,7 +5,7 @@ wrong, no backup grows older.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age
@@ -36,11 +36,13 @@ class RetentionContext:
     """Facts about the snapshots beyond manifests and marks, each by id.
 
     `doubted`: without a trusted signature; `used`: by which open operation. `now` is None if the time is unknown.
+    `needed`: why the change log needs it.
     """
 
     doubted: Mapping[str, str]
     used: Mapping[str, str]
     now: datetime | None = None
+    needed: Mapping[str, str] = field(default_factory=dict)
 
 
 def decide_retention(
@@ -106,6 +108,7 @@ def list_hard_reasons(
     """List reasons that no policy can override."""
     reasons = (
         (around.used.get(each.id), f"{around.used.get(each.id)} uses it"),
+        (each.id in around.needed, around.needed.get(each.id, "")),
         (shelf.standing(each).protected, "it is protected"),
         (each.id in aside, "it is quarantined: it is kept as evidence until a person removes it"),
         (each.id in around.doubted, "no trusted key has signed it: it is kept as evidence until a person removes it"),

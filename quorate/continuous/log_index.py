@@ -1,5 +1,6 @@
 """What the names and records of a change log say: its chains, its gaps, and the ranges that can be restored."""
 
+from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -75,6 +76,10 @@ class Chain:
         return (self.end.reason or "the chain was ended") if self.end else ""
 
     @property
+    def records(self) -> tuple[LogRecord, ...]:
+        return (self.beginning, *self.quarantines, *filter(None, (self.end,)))
+
+    @property
     def last_revision(self) -> int:
         return self.cover[-1].last if self.cover else self.base_revision
 
@@ -99,7 +104,8 @@ class Chain:
         return tuple(runs)
 
     def find_segment(self, revision: int) -> SegmentName | None:
-        return next((each for each in self.cover if each.first <= revision <= each.last), None)
+        index = bisect_left(self.cover, revision, key=lambda each: each.last)
+        return self.cover[index] if index < len(self.cover) and self.cover[index].first <= revision else None
 
     def estimate_time(self, revision: int) -> float:
         """Return a time at which the revision, or the last stored one before it, had been written."""
@@ -108,13 +114,13 @@ class Chain:
 
     def list_gaps(self) -> Iterator[Gap]:
         """List the holes and the quarantined parts inside the chain."""
-        after = self.base_revision
+        after = self.cover[0].first - 1 if self.cover else self.base_revision  # `keep` removes the first segments
         for each in self.cover:
             if each.first > after + 1:
                 reason = f"no segment has the revisions {after + 1} to {each.first - 1}"
                 yield Gap(self.id, after, each.first, self.estimate_time(after), each.not_before, reason)
             after = each.last
-        if self.end and self.end.last > after:
+        if self.end and self.cover and self.end.last > after:
             reason = f"no segment has the revisions {after + 1} to {self.end.last}"
             yield Gap(self.id, after, self.end.last + 1, self.estimate_time(after), self.end.at, reason)
         for mark in self.quarantines:

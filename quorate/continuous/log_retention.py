@@ -1,13 +1,16 @@
 """Decide which segments are merged, and what `keep` releases: segments, chains and the backups that they need.
 
-Age is measured from the end of the log, or from now if that is earlier. So nothing grows older while the daemon is
-away, and a clock that is ahead for a while releases nothing.
+As for backups, age is measured from the newest backup that counts, or from now if that is earlier. So nothing grows
+older while the daemon is away, or while its clock is ahead of the backups.
 """
 
+import math
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.log_index import Chain, LogIndex, RestorableRange, format_log_time
+from quorate.continuous.log_index import Chain, LogIndex
+from quorate.continuous.log_records import LogRecord
 from quorate.continuous.segment import SegmentName
 
 MERGE_AFTER_S = 3600.0
@@ -16,7 +19,7 @@ MERGED_BYTES_MAX = 16 << 20  # a reader holds a whole segment in memory
 
 
 def plan_merges(chain: Chain, now: float) -> Iterator[tuple[SegmentName, ...]]:
-    """Group neighbouring segments of each hour that has ended an hour ago. No group spans a hole or a clock's jump."""
+    """Group the segments of each hour that has ended an hour ago. No group spans a hole or a jump of the clock."""
     group: list[SegmentName] = []
     size_bytes = 0
     for each in chain.cover:
@@ -56,47 +59,61 @@ def is_quarantined(chain: Chain, segment: SegmentName) -> bool:
     return any(mark.first <= segment.last and segment.first <= mark.last for mark in chain.quarantines)
 
 
-def compute_keep_limit(index: LogIndex, keep_s: float, now: float, backups: Collection[Manifest]) -> float:
+def compute_keep_limit(backups: Collection[Manifest], keep_s: float, now: float) -> float:
     """Compute the time from which every moment is kept."""
-    newest_backup = max((each.created_at.timestamp() for each in backups), default=0.0)
-    log_end = index.newest.not_after if index.newest else newest_backup
-    return min(now, newest_backup, log_end) - keep_s
+    return min(now, max((each.created_at.timestamp() for each in backups), default=0.0)) - keep_s
 
 
-def list_needed_backups(found: RestorableRange, chain: Chain, limit: float) -> tuple[Manifest, ...]:
-    """List the backups of a range from the one that its oldest kept moment needs."""
-    kept = (each for each in chain.cover if each.not_after >= limit and each.last > found.first)
-    oldest = next((each for each in kept if each.first <= found.last), None)
-    if oldest is None:
-        return ()
-    return found.backups[found.backups.index(found.find_backup(max(found.first, oldest.first - 1))) :]
+def list_needed_backups(
+    index: LogIndex, backups: Collection[Manifest], limit: float
+) -> Iterator[tuple[str, Manifest]]:
+    """List the backups from which kept moments are folded, each with its chain.
+
+    A quarantine counts by its name alone, so it must not release a backup.
+    """
+    unmarked = replace(index, chains=tuple(replace(each, quarantines=()) for each in index.chains))
+    for found in unmarked.list_ranges(backups):
+        chain = index.find_chain(found.chain)
+        assert chain, "a range belongs to a chain of its index"
+        kept = (each for each in chain.segments if each.not_after >= limit and each.last > found.first)
+        oldest = min((each.first - 1 for each in kept if each.first <= found.last), default=None)
+        if oldest is None and (chain.end or chain is not index.chains[-1] or found.last < chain.last_revision):
+            continue
+        since = found.find_backup(found.last if oldest is None else max(found.first, oldest)).revision
+        first_by_revision = {each.revision: each for each in reversed(found.backups) if each.revision >= since}
+        yield from ((chain.id, each) for each in first_by_revision.values())
 
 
 def find_backups_for_moments(
     index: LogIndex, backups: Collection[Manifest], keep_s: float, now: float
 ) -> Mapping[str, str]:
-    """By id, why the log needs a backup. Those after the first keep a fold short, and outlast a lost segment."""
-    limit, needed = compute_keep_limit(index, keep_s, now, backups), {}
-    for found in index.list_ranges(backups):
-        chain = index.find_chain(found.chain)
-        assert chain, "a range belongs to a chain of its index"
-        for each in list_needed_backups(found, chain, limit):
-            since = format_log_time(each.created_at.timestamp())
-            needed[each.id] = f"the change log needs it for the moments after {since} (backup.continuous.keep)"
-    return needed
+    """By id, why the log needs a backup."""
+    reason = f"the change log needs it for the moments of the last {keep_s / 3600:g} h (backup.continuous.keep)"
+    limit = compute_keep_limit(backups, keep_s, now)
+    return {each.id: reason for _, each in list_needed_backups(index, backups, limit)}
 
 
 def list_expired_segments(
-    index: LogIndex, backups: Collection[Manifest], keep_s: float, now: float
+    index: LogIndex, backups: Collection[Manifest], limit: float, used: Collection[str] = ()
 ) -> Iterator[SegmentName]:
-    """List the segments that no kept moment needs, oldest first. The newest chain keeps its end."""
-    limit, ranges = compute_keep_limit(index, keep_s, now, backups), index.list_ranges(backups)
+    """List the segments that no kept moment needs, oldest first.
+
+    The newest chain keeps its end, from which it goes on. `used` are the ids of backups that open restores use.
+    """
+    needed = list(list_needed_backups(index, backups, limit))
     for chain in index.chains:
-        own = (each for each in ranges if each.chain == chain.id)
-        kept_after = [
-            *(backup.revision for each in own for backup in list_needed_backups(each, chain, limit)),
-            *(each.first - 1 for each in chain.segments if each.not_after >= limit),
+        last_expired = min(
             chain.last_revision - 1 if chain is index.chains[-1] else chain.last_revision,
-        ]
-        last_expired = min(kept_after)
+            *(each.revision for chain_id, each in needed if chain_id == chain.id),
+            *(each.revision for each in index.select_backups(chain, backups) if each.id in used),
+            *(each.first - 1 for each in chain.segments if each.not_after >= limit),
+            math.inf,
+        )
         yield from (each for each in chain.segments if each.last <= last_expired)
+
+
+def list_expired_records(index: LogIndex, limit: float) -> Iterator[LogRecord]:
+    """List the records of old chains that have no segment left. The beginning of a chain is its last one."""
+    for chain in index.chains[:-1]:
+        if not chain.segments and all(each.at < limit for each in chain.records):
+            yield from reversed(chain.records)

@@ -35,7 +35,8 @@ PRUNE_STEPS = (
 class PruneRequest:
     """The request of a prune, with all inventory settings that it reads.
 
-    Only backups in `shown` are removed; None removes every backup that may go.
+    Only backups in `shown` are removed; None removes every backup that may go. `keep_s` is how long the moments
+    of the change log are kept, or 0 without continuous backup.
     """
 
     operation: str
@@ -45,6 +46,7 @@ class PruneRequest:
     retention: Retention | None = None
     trust: tuple[str, ...] = ()
     shown: tuple[str, ...] | None = None
+    keep_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +99,7 @@ def build_prune_request(
         actor=actor,
         retention=settings.backup.retention,
         trust=settings.trust,
+        keep_s=settings.backup.continuous.keep if settings.backup.continuous else 0.0,
     )
 
 

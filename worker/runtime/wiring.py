@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from activities.cluster.plan_activities import PlanActivities
     from activities.cluster.revision_sampler import RevisionSampler
     from activities.continuous.change_log import ChangeLog
+    from activities.continuous.log_upkeep import LogUpkeep, UpkeepResult
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
     from activities.engine.step_tracker import StepTracker
@@ -217,6 +218,25 @@ class Wiring:
             lock=policy.lock if settings.s3 else None,
             read_backup_index=lambda objects, name: self.read_backup_index(objects, settings, name),
         )
+
+    def maintain_change_log(self, cluster: str) -> "UpkeepResult":
+        """Copy, merge and shorten the change log of a cluster, as far as that is due. A failure is a finding."""
+        from activities.continuous.log_upkeep import LogUpkeep, UpkeepResult
+
+        try:
+            policy = self.settings.get_cluster(cluster).backup
+            log = self.open_change_log(cluster)
+            copies = {name: self.open_change_log(cluster, name) for name in policy.copies}
+        except QuorateError as error:
+            return UpkeepResult(findings=(f"the change log was not copied, merged or shortened: {error}",))
+        if policy.continuous is None:
+            return UpkeepResult()
+        upkeep = self.log_upkeeps.setdefault(cluster, LogUpkeep())
+        return upkeep.maintain_log(log, copies, keep_s=policy.continuous.keep, now=time.time())
+
+    @cached_property
+    def log_upkeeps(self) -> "dict[str, LogUpkeep]":
+        return {}
 
     @cached_property
     def uploads(self) -> FileUploads:
