@@ -14,8 +14,8 @@ from quorate.backup.catalogue import BackupIndex
 from quorate.errors import BadInput
 from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.kubernetes.recreation import Recreation, plan_recreation
-from quorate.runbooks.extract import EXTRACT_VERB, ApplyCommands, advise_apply, build_extract_request, build_files
-from quorate.runbooks.prove import ProveRequest
+from quorate.runbooks.extract import EXTRACT_VERB, ApplyCommands, advise_apply, build_files
+from quorate.runbooks.prove import ProveRequest, build_reading_request
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import find_snapshot, read_backup_index
 from worker.service.backups.progress import Progress
@@ -56,13 +56,20 @@ class ExtractResult:
 
 
 def prepare_sandbox_session(
-    wiring: Wiring, snapshot: str, actor: str, *, kind: str, store: str, warn: Callable[[str], None]
+    wiring: Wiring,
+    snapshot: str,
+    actor: str,
+    *,
+    kind: str,
+    store: str,
+    on_member: bool = False,
+    warn: Callable[[str], None],
 ) -> ProveRequest:
     """Find the snapshot, and prepare a session in which the sandbox serves it. `kind` begins the operation's id."""
     cluster = snapshot.partition("/")[0]
     settings, operation = wiring.settings, make_operation_id(kind)
-    request = build_extract_request(
-        settings.inventory, cluster, operation, actor, store=settings.get_store(cluster, store)
+    request = build_reading_request(
+        settings.inventory, cluster, operation, actor, store=settings.get_store(cluster, store), on_member=on_member
     )
     return replace(request, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id)
 
