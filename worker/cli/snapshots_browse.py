@@ -18,6 +18,7 @@ from worker.cli.common.options import (
     StoreName,
 )
 from worker.cli.common.output import print_warning
+from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.backups import REMOVING_NOTICE
 from worker.service.inputs import get_actor
 
@@ -41,6 +42,7 @@ def browse(
     command: CommandWords = None,
     *,
     store: StoreName = "",
+    on_member: OnMemberOption = False,
     actor_option: ActorOption = "",
 ) -> int:
     """Read a backup with kubectl.
@@ -56,7 +58,7 @@ def browse(
         raise BadInput(f"{words[0]} is not installed here; nothing was started")
     wiring = get_cli_context(ctx).build_wiring()
     request = prepare_sandbox_session(
-        wiring, snapshot, get_actor(actor_option), kind="browse", store=store, warn=print_warning
+        wiring, snapshot, get_actor(actor_option), kind="browse", store=store, on_member=on_member, warn=print_warning
     )
 
     def read_backup(backup: "ServedBackup") -> int:
