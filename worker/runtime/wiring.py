@@ -28,6 +28,7 @@ from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_mes
 from activities.cluster.tunnels import ForwardedDisks, ForwardedEtcds, forwarding_refusal
 from activities.engine.audited import AuditedHosts, AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
+from activities.engine.step_tracker import track_nothing
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
@@ -70,6 +71,9 @@ if TYPE_CHECKING:
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
     from activities.engine.step_tracker import StepTracker
+    from activities.undelete.undelete_activities import UndeleteActivities
+    from quorate.engine.operation import OperationRequest
+    from quorate.engine.plan import Plan
 
 T = TypeVar("T")
 PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
@@ -368,7 +372,23 @@ class Wiring:
         hosts = surveyor.hosts
         certificates = CertificateSurveyor(hosts, self.certificate_reader, self.secrets)
         rolling = RollingSurveyor(surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases)
-        return PlanActivities(surveyor, hosts, time, self.secrets, rolling.planners, self._build_patient_planning)
+        planners = {**rolling.planners, "undelete": self._plan_undelete}
+        return PlanActivities(surveyor, hosts, time, self.secrets, planners, self._build_patient_planning)
+
+    def _plan_undelete(self, request: "OperationRequest") -> "Plan":
+        return self.undelete_activities.plan(request)
+
+    @cached_property
+    def undelete_activities(self) -> "UndeleteActivities":
+        from activities.undelete.deleted_objects import DeletedObjects
+        from activities.undelete.live_objects import LiveClusters
+        from activities.undelete.undelete_activities import UndeleteActivities
+
+        deleted = DeletedObjects(
+            lambda: self.settings.inventory,
+            lambda tick: self.open_sandbox_session(warn=tick, track_step=track_nothing, tick=tick),
+        )
+        return UndeleteActivities(self.services, deleted, LiveClusters(self.kube_apis, self.hosts), self.stores)
 
     @cached_property
     def releases(self) -> "LocalReleases":
