@@ -97,6 +97,8 @@ def list_step_activities(wiring: Wiring) -> Activities:
         NewNodeActivities(rolling, apis),
         UpgradeActivities(rolling, wiring.releases),
         AuthorityActivities(rolling, certificates, restarts),
+        # Deleted objects.
+        wiring.undelete_activities,
         # Drills.
         DrillActivities(
             services, wiring.short_timeout_etcds, short_timeout_apis, wiring.revision_samples, wiring.follower_states
