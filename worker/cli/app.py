@@ -49,6 +49,7 @@ from worker.cli import (
     status,
     thaw,
     tidy,
+    undelete,
     up,
     update_member,
     upgrade,
@@ -153,6 +154,7 @@ app.command()(update_member.update_member)
 app.command()(migrate.migrate)
 app.command()(upgrade.upgrade)
 app.command()(start_member.start_member)
+app.command()(undelete.undelete)
 app.command()(approve.approve)
 app.command()(watch.watch)
 app.command()(retry.retry)
