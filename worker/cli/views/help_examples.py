@@ -12,6 +12,7 @@ GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
             "changes",
             "plan",
             "restore",
+            "undelete",
             "replace-member",
             "start-member",
             "freeze",
@@ -171,6 +172,15 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
         (
             "Show the plan for the member whose data differs from the others.",
             "quorate replace-member prod --odd-one-out --dry-run",
+        ),
+    ),
+    "undelete": (
+        ("Show what would come back.", "quorate undelete prod --namespace shop --dry-run"),
+        ("Bring back the namespace shop.", "quorate undelete prod --namespace shop"),
+        ("Bring back one Deployment.", "quorate undelete prod --namespace shop deployment/web"),
+        (
+            "Bring back a definition with its objects.",
+            "quorate undelete prod --cluster-scoped crd/widgets.example.com",
         ),
     ),
     "start-member": (("Start the failed member etcd-2.", "quorate start-member prod etcd-2"),),
