@@ -12,6 +12,7 @@ from quorate.text.quantities import format_seconds, format_size
 from quorate.text.step_titles import reword_step_title
 from worker.cli.views.findings import format_page_hint, render_recovery_options
 from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.cli.views.undelete import format_undelete_sections
 from worker.service.plans import get_replaced_member, list_step_hosts
 
 
@@ -23,6 +24,8 @@ def render_plan(plan: Plan, style: ViewStyle) -> str:
             return render_restore_plan(plan, style)
         case "replace-member":
             return render_replace_plan(plan, style.paint)
+        case "undelete":
+            return render_undelete_plan(plan, style.paint)
         case "lay":
             return render_lay_plan(plan, style.paint)
     return render_usual_plan(plan, style.paint)
@@ -65,6 +68,14 @@ def render_usual_plan(plan: Plan, colour: TextColours) -> str:
     parts += [f"{colour('afterwards', 'yellow')} {each}" for each in plan.afterwards]
     parts += [f"{colour('overridden', 'yellow')} {gate.id}: {gate.evidence}" for gate in plan.overridden]
     parts += [*format_approval_need(plan, colour), f"digest {chosen.digest()}"]
+    return "\n\n".join([*parts, *format_refusals(plan, colour)])
+
+
+def render_undelete_plan(plan: Plan, colour: TextColours) -> str:
+    """List every object by name, so that the person who approves knows what the cluster gets."""
+    parts = [*format_undelete_sections(plan, colour), "steps:\n" + format_steps(plan)]
+    parts += [f"{colour('overridden', 'yellow')} {gate.id}: {gate.evidence}" for gate in plan.overridden]
+    parts += [*format_approval_need(plan, colour), f"digest {plan.chosen.digest()}"]
     return "\n\n".join([*parts, *format_refusals(plan, colour)])
 
 
