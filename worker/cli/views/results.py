@@ -45,6 +45,10 @@ def render_operation_result(result: "OperationResult", style: ViewStyle) -> str:
     if not is_restore(result.operation):
         lines = [f"{style.paint.colour_state(result.outcome)}  {result.operation}  {result.member}".rstrip()]
     lines += format_regressions(result, style)
+    if result.undeleted:
+        from worker.cli.views.undelete import format_undeleted_objects
+
+        lines += format_undeleted_objects(result.undeleted)
     if result.moment:
         from quorate.continuous.moment_text import describe_moment
 
