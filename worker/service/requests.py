@@ -39,7 +39,7 @@ from worker.inventory_file import Settings
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.requester import Requester, check_break_glass, check_gates
 
-RUNBOOKS_WITHOUT_BACKUP = frozenset({"restore", "replace-member", "freeze", "thaw", "lay", "tidy"})
+RUNBOOKS_WITHOUT_BACKUP = frozenset({"restore", "replace-member", "freeze", "thaw", "lay", "tidy", "undelete"})
 
 
 def build_request(
