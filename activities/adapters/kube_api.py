@@ -12,11 +12,12 @@ import urllib3
 
 from activities.adapters.kubeconfig_files import read_kubeconfig
 from activities.adapters.memory_file import open_memory_file
-from quorate.errors import Denied, Forbidden, Unreachable
+from quorate.errors import AlreadyThere, Denied, Forbidden, Refusal, Unreachable
 from quorate.kubernetes.kubeconfig import Kubeconfig
 from quorate.kubernetes.readiness import describe_failed_checks
 from quorate.kubernetes.taints import format_taint, parse_taint
-from quorate.ports import ApiServerClient, ControllerLease, KubeNode, SecretResolver
+from quorate.ports import ApiServerClient, ControllerLease, KubeNode, KubeObjectClient, SecretResolver
+from quorate.undelete.rejections import describe_rejection
 
 NAMESPACES = "/apis/coordination.k8s.io/v1/namespaces"
 LEASES = f"{NAMESPACES}/kube-system/leases"
@@ -35,10 +36,13 @@ NEEDED_RIGHTS = (  # verb, group, resource, namespace
 )
 KUBEADM_RESOURCE = {"group": "", "resource": "configmaps", "namespace": "kube-system", "name": "kubeadm-config"}
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+MERGE_PATCH = "application/merge-patch+json"
 INTERNAL_ERROR = 500
+REJECTION_STATUSES = frozenset({400, 403, 404, 405, 409, 413, 422, INTERNAL_ERROR})  # 500: a webhook does not answer
 REFUSAL_STATUSES = {401: Denied, 403: Forbidden}
 TIMEOUT = urllib3.Timeout(connect=2.0, read=5.0)
 PROMPT_TIMEOUT = urllib3.Timeout(connect=1.0, read=2.0)  # for a probe
+OBJECT_TIMEOUT = urllib3.Timeout(connect=2.0, read=40.0)  # an admission webhook may take 30 s
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,11 +51,17 @@ class KubeApis:
     timeout: urllib3.Timeout = TIMEOUT
 
     def at(self, kubeconfig: str, url: str, dial: str = "") -> ApiServerClient:
+        return self._connect(kubeconfig, url, dial, self.timeout)
+
+    def open_objects(self, kubeconfig: str, url: str, dial: str = "") -> KubeObjectClient:
+        return self._connect(kubeconfig, url, dial, OBJECT_TIMEOUT)
+
+    def _connect(self, kubeconfig: str, url: str, dial: str, timeout: urllib3.Timeout) -> "KubeApi":
         found = read_kubeconfig(self.secrets, kubeconfig)
         if dial:
             found = replace(found, proxy="", server_name=found.server_name or urlsplit(url).hostname or "")
         try:
-            pool, headers = open_connections(found, self.timeout, found.server_name), build_auth_header(found)
+            pool, headers = open_connections(found, timeout, found.server_name), build_auth_header(found)
         except (ValueError, OSError, urllib3.exceptions.HTTPError) as error:
             raise Denied(f"{kubeconfig} cannot be used as a kubeconfig: {error}") from error
         return KubeApi(url, pool, f"https://{dial}" if dial else url, headers)
@@ -136,21 +146,21 @@ class KubeApi:
         return tuple(
             f"{verb} {resource}{f' in {namespace}' if namespace else ''}"
             for verb, group, resource, namespace in NEEDED_RIGHTS
-            if not self._may({"verb": verb, "group": group, "resource": resource, "namespace": namespace})
+            if not self.is_allowed({"verb": verb, "group": group, "resource": resource, "namespace": namespace})
         )
 
     def missing_kubeadm_rights(self) -> tuple[str, ...]:
         return tuple(
             f"{verb} the ConfigMap kubeadm-config in kube-system"
             for verb in ("get", "update")
-            if not self._may({"verb": verb, **KUBEADM_RESOURCE})
+            if not self.is_allowed({"verb": verb, **KUBEADM_RESOURCE})
         )
 
-    def _may(self, attributes: dict[str, str]) -> bool:
+    def is_allowed(self, attributes: Mapping[str, str]) -> bool:
         asked = {
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SelfSubjectAccessReview",
-            "spec": {"resourceAttributes": attributes},
+            "spec": {"resourceAttributes": dict(attributes)},
         }
         return bool((self._call("POST", ACCESS_REVIEWS, asked) or {}).get("status", {}).get("allowed"))
 
@@ -172,6 +182,22 @@ class KubeApi:
             if not (more := self._understood("GET", path, status, said).get("metadata", {}).get("continue", "")):
                 return ""
 
+    def read_object(self, path: str) -> dict[str, Any] | None:
+        return self._call("GET", path, fine=404)
+
+    def create_object(self, collection: str, manifest: Mapping[str, Any], manager: str) -> dict[str, Any]:
+        return self._write_object("POST", f"{collection}?fieldManager={manager}", manifest)
+
+    def patch_object(self, path: str, patch: Mapping[str, Any]) -> dict[str, Any]:
+        return self._write_object("PATCH", f"{path}?fieldManager=quorate", patch)
+
+    def _write_object(self, method: str, path: str, body: Mapping[str, Any]) -> dict[str, Any]:
+        status, answer = self._ask(method, path, body)
+        if status not in REJECTION_STATUSES:
+            return self._understood(method, path, status, answer)
+        is_taken = (method, status) == ("POST", 409) and '"AlreadyExists"' in answer
+        raise (AlreadyThere if is_taken else Refusal)(describe_rejection(path, status, answer))
+
     def _get(self, name: str) -> dict[str, Any] | None:
         return self._call("GET", build_lease_path(name), fine=404)
 
@@ -181,7 +207,8 @@ class KubeApi:
 
     def _ask(self, method: str, path: str, body: object = None, accept: str = "application/json") -> tuple[int, str]:
         data = json.dumps(body).encode() if body is not None else None
-        headers = {"Accept": accept, **self.credential, **({"Content-Type": "application/json"} if data else {})}
+        content_type = MERGE_PATCH if method == "PATCH" else "application/json"
+        headers = {"Accept": accept, **self.credential, **({"Content-Type": content_type} if data else {})}
         try:
             answer = self.pool.request(method, self.dialled + path, body=data, headers=headers)
         except (urllib3.exceptions.HTTPError, OSError) as error:

@@ -1,0 +1,164 @@
+"""Create the approved objects, bind their volumes, and give them their owners. Every part can be repeated."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+
+from activities.engine.audited import AuditWriter
+from activities.undelete.live_objects import LiveObjects
+from quorate.converge import Heartbeat
+from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects, Undeletion
+from quorate.errors import AlreadyThere, Refusal
+from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.manifest_cleanup import drop_service_addresses
+from quorate.kubernetes.recreation import RecreatedObject, Recreation
+from quorate.undelete.comparison import (
+    CLAIM_KIND,
+    CREATING_MANAGER,
+    DEFINITION_KIND,
+    build_reservation_patch,
+    find_volume_obstacle,
+    index_objects,
+    is_terminating,
+    is_unfinished,
+    is_untouched_account,
+    list_retained_volumes,
+    name_owners,
+    name_volume,
+)
+from quorate.undelete.rejections import ADDRESS_TAKEN
+
+# A new definition, service account or quota needs a moment before the API server accepts what depends on it.
+ROUND_PAUSES_S = (0.0, 1.0, 2.0, 4.0)
+
+
+@dataclass
+class ObjectCreation:
+    """One attempt of the step `create`. The audit trail gets the name of each object, and nothing of its content."""
+
+    undeletion: Undeletion
+    recreation: Recreation
+    live: LiveObjects
+    audit: AuditWriter
+    tick: Heartbeat
+    is_repeated: bool  # an earlier attempt of this operation may have created objects
+    failures: dict[ObjectName, str] = field(default_factory=dict)
+    created: set[ObjectName] = field(default_factory=set)  # by this attempt
+    foreign: list[ObjectName] = field(default_factory=list)  # somebody else has created them since the plan
+    lost: list[Omission] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        self.objects = index_objects(self.recreation)
+        self.volumes = {each.claim: each.volume for each in self.undeletion.binds}
+        self.retained = list_retained_volumes(self.recreation)
+
+    def run(self) -> UndeletedObjects:
+        """Create all objects without owners, then add the owners: the garbage collector never sees a former uid."""
+        undeletion = self.undeletion
+        self._repeat_for_all(undeletion.creates, self._create_object)
+        ours = [name for name in undeletion.creates if name not in self.failures and name not in self.foreign]
+        self._repeat_for_all((*ours, *undeletion.completes), self._complete_object)
+        return UndeletedObjects(
+            undeletion.namespace,
+            created=tuple(ours),
+            bound=tuple(each for each in undeletion.binds if each.claim in ours),
+            existing=tuple(self.foreign),
+            lost=tuple(self.lost),
+            failed=tuple(Omission(self._format_name(name), reason) for name, reason in self.failures.items()),
+        )
+
+    def _repeat_for_all(self, names: Iterable[ObjectName], work: Callable[[ObjectName], None]) -> None:
+        """Do the work for each object, and again for those that the cluster has rejected."""
+        pending = list(names)
+        for pause_s in ROUND_PAUSES_S:
+            if pending:
+                self.audit.clock.sleep(pause_s)
+            for name in pending:
+                self.tick(str(name))
+                try:
+                    work(name)
+                    self.failures.pop(name, None)
+                except Refusal as error:
+                    self.failures[name] = str(error)
+            pending = [name for name in pending if name in self.failures]
+
+    def _create_object(self, name: ObjectName) -> None:
+        if (each := self.objects.get(name)) is None:
+            raise Refusal("it could not be read from the backup again")
+        if name.kind == DEFINITION_KIND:
+            self.live.expect_definition(each.manifest)
+        self._require_dependents(name, each)
+        # The volume is read before the claim. So its patch fails if a new claim gets the volume in between.
+        volume = self.live.read_object(name_volume(self.volumes[name])) if name in self.volumes else None
+        if present := self.live.read_object(name):
+            self._keep_object(name, each, present)
+            return
+        if volume:
+            self._reserve_volume(name, volume)
+        manifest = each.manifest
+        if name in self.retained and name not in self.volumes:
+            spec = {key: value for key, value in manifest["spec"].items() if key != "volumeName"}
+            manifest = {**manifest, "spec": spec}
+        try:
+            self._post_manifest(name, manifest)
+        except AlreadyThere as error:
+            raise Refusal("another object took its name at the same time") from error  # the next round keeps it
+        self.created.add(name)
+
+    def _require_dependents(self, name: ObjectName, each: RecreatedObject) -> None:
+        """Hold back an object whose controller would put something empty in the place of a rejected object."""
+        for other in self.failures:
+            is_owned = other in self.objects and each.old_uid in name_owners(self.objects[other])
+            is_claimed = (name.kind, other.kind) == ("StatefulSet", CLAIM_KIND) and f"-{name.name}-" in other.name
+            if other != name and (is_owned or is_claimed):
+                raise Refusal(f"it waits for {other}, which its controller would replace with a new one")
+
+    def _keep_object(self, name: ObjectName, each: RecreatedObject, present: KubeObject) -> None:
+        """Leave an object that has appeared since the plan. Only an empty account `default` gets its settings."""
+        if is_terminating(present):
+            raise Refusal("an object of this name is being deleted")
+        if each.is_default_account and is_untouched_account(present):
+            version = {"resourceVersion": present["metadata"]["resourceVersion"]}
+            self._patch_object("fill", name, {**each.manifest, "metadata": each.manifest["metadata"] | version})
+            self.created.add(name)
+        elif not (self.is_repeated or is_unfinished(present)):
+            self.foreign.append(name)
+
+    def _reserve_volume(self, claim: ObjectName, volume: KubeObject) -> None:
+        name = volume["metadata"]["name"]
+        if obstacle := find_volume_obstacle(claim, name, volume):
+            raise Refusal(obstacle)
+        self._patch_object("reserve", name_volume(name), build_reservation_patch(claim, volume))
+
+    def _post_manifest(self, name: ObjectName, manifest: KubeObject) -> None:
+        collection, client = self.live.format_collection(name), self.live.client
+        try:
+            self._record_write("create", name, lambda: client.create_object(collection, manifest, CREATING_MANAGER))
+        except Refusal as error:
+            if str(error) != ADDRESS_TAKEN or (plain := drop_service_addresses(manifest)) == manifest:
+                raise
+            self._post_manifest(name, plain)
+            self.lost.append(Omission(self._format_name(name), f"{ADDRESS_TAKEN}, so it has got other ones"))
+
+    def _complete_object(self, name: ObjectName) -> None:
+        """Give an object that an undelete has created its owners, with their present uids, and its field managers."""
+        each, present = self.objects.get(name), self.live.read_object(name)
+        if each is None or present is None or not (name in self.created or is_unfinished(present)):
+            return
+        uids = dict[str, str]()
+        for old_uid, owner in name_owners(each).items():
+            if (found := self.live.read_object(owner)) and not is_terminating(found):
+                uids[old_uid] = found["metadata"]["uid"]
+            elif owner in self.failures:
+                raise Refusal(f"it is created, but its owner {owner} is not")
+        metadata = each.build_metadata_patch(uids)["metadata"]
+        self._patch_object("complete", name, {"metadata": {**metadata, "uid": present["metadata"]["uid"]}})
+
+    def _patch_object(self, verb: str, name: ObjectName, patch: KubeObject) -> None:
+        self._record_write(verb, name, lambda: self.live.client.patch_object(self.live.format_path(name), patch))
+
+    def _record_write(self, verb: str, name: ObjectName, write: Callable[[], KubeObject]) -> None:
+        scope = ("--namespace", name.namespace) if name.namespace else ()
+        self.audit.record_call((verb, str(name), *scope), lambda: f"uid {write()['metadata']['uid']}")
+
+    def _format_name(self, name: ObjectName) -> str:
+        return name.format_outside(self.undeletion.namespace)

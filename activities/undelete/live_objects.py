@@ -1,0 +1,129 @@
+"""Read the present objects of a cluster by name, and ask which rights the user of its kubeconfig lacks."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from urllib.parse import quote
+
+from activities.cluster.tunnels import Tunnels, tunnel_to_api_server
+from quorate.advice import advise
+from quorate.engine.undeletion import ObjectName, Undeletion
+from quorate.errors import Denied, Refusal, Unreachable
+from quorate.inventory.models import Cluster
+from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.recreation import RecreatedObject
+from quorate.ports import KubeObjectClient, KubeObjectClients
+from quorate.remote.command import build_node
+from quorate.undelete.comparison import Resource, list_defined_resources, name_owners, name_volume
+from quorate.undelete.rights import RBAC_GROUP, Right, list_granted_rights
+
+
+@dataclass
+class LiveObjects:
+    """The objects of a cluster, through one API server."""
+
+    url: str
+    client: KubeObjectClient
+    resources: dict[tuple[str, str], Resource] = field(default_factory=dict)  # by API version and kind
+    discovered: set[str] = field(default_factory=set)  # API versions
+    answers: dict[Right, bool] = field(default_factory=dict)
+
+    def expect_definition(self, definition: KubeObject) -> None:
+        """Know the kinds of a definition that is not in the cluster yet."""
+        self.resources |= list_defined_resources(definition)
+
+    def find_resource(self, name: ObjectName) -> Resource | None:
+        """Return the resource of an object; None if the cluster does not serve its kind in that version."""
+        version = name.api_version
+        if (version, name.kind) not in self.resources and version not in self.discovered:
+            listing = self.client.read_object(f"/{'apis' if name.group else 'api'}/{quote(version)}") or {}
+            self.discovered.add(version)
+            for each in listing.get("resources") or ():
+                if "/" not in each["name"]:
+                    self.resources[version, each["kind"]] = Resource(version, each["name"], each["namespaced"])
+        return self.resources.get((version, name.kind))
+
+    def format_collection(self, name: ObjectName) -> str:
+        if resource := self.find_resource(name):
+            return resource.format_collection(name.namespace)
+        raise Refusal(f"the cluster does not serve {name.kind} in {name.api_version}")
+
+    def format_path(self, name: ObjectName) -> str:
+        return f"{self.format_collection(name)}/{quote(name.name, safe='')}"
+
+    def read_object(self, name: ObjectName) -> KubeObject | None:
+        return self.client.read_object(self.format_path(name)) if self.find_resource(name) else None
+
+    def build_right(self, verb: str, name: ObjectName) -> Right | None:
+        """Return the right to do this with objects of the kind; None if the cluster does not serve it."""
+        resource = self.find_resource(name)
+        return resource and Right(verb, name.group, resource.plural, name.namespace * resource.is_namespaced)
+
+    def is_allowed(self, right: Right) -> bool:
+        if right not in self.answers:
+            self.answers[right] = self.client.is_allowed(right.attributes)
+        return self.answers[right]
+
+    def lacks_right(self, verb: str, name: ObjectName) -> Right | None:
+        right = self.build_right(verb, name)
+        return right if right and not self.is_allowed(right) else None
+
+    def find_missing_write_rights(
+        self, undeletion: Undeletion, objects: Mapping[ObjectName, RecreatedObject]
+    ) -> set[Right]:
+        """Ask for every right that the step `create` uses."""
+        written = (*undeletion.creates, *undeletion.completes)
+        needed = (
+            *(("create", name) for name in undeletion.creates),
+            *(("patch", name) for name in written),
+            *(("patch", name_volume(each.volume)) for each in undeletion.binds),
+            *(("get", owner) for name in written for owner in name_owners(objects[name]).values()),
+        )
+        missing = (
+            *(self.lacks_right(verb, name) for verb, name in needed),
+            *(self._lacks_role_right(name, objects) for name in undeletion.creates if name.group == RBAC_GROUP),
+        )
+        return set(filter(None, missing))
+
+    def _lacks_role_right(self, name: ObjectName, objects: Mapping[ObjectName, RecreatedObject]) -> Right | None:
+        """Return `escalate` or `bind` if the user lacks it, and also some right that the role grants."""
+        reference = objects[name].manifest.get("roleRef") or {"kind": name.kind, "name": name.name}
+        kind, is_binding = reference["kind"], name.kind.endswith("Binding")
+        plural = f"{kind.lower()}s"
+        right = Right("bind" if is_binding else "escalate", RBAC_GROUP, plural, name.namespace, reference["name"])
+        if self.is_allowed(right):
+            return None
+        role_name = ObjectName(name.api_version, kind, name.namespace * (kind == "Role"), reference["name"])
+        if role_name in objects:
+            role: KubeObject | None = objects[role_name].manifest
+        else:
+            role = None if self.lacks_right("get", role_name) else self.read_object(role_name)
+        return None if role and all(map(self.is_allowed, list_granted_rights(role, name.namespace))) else right
+
+
+@dataclass(frozen=True, slots=True)
+class LiveClusters:
+    """Opens the first API server of a cluster that answers."""
+
+    clients: KubeObjectClients
+    tunnels: Tunnels
+
+    @contextmanager
+    def open_cluster(self, cluster: str, settings: Cluster) -> Iterator[LiveObjects]:
+        assert settings.kubernetes, "the request was checked"
+        nodes, reasons = [build_node(cluster, settings, member) for member in settings.members], list[str]()
+        for url in settings.kubernetes.api_urls:
+            with ExitStack() as stack:
+                try:
+                    dial = stack.enter_context(tunnel_to_api_server(self.tunnels, url, nodes))
+                    client = self.clients.open_objects(settings.kubernetes.kubeconfig, url, dial)
+                    client.read_object("/readyz")
+                except Denied:
+                    raise
+                except Unreachable as error:
+                    reasons.append(str(error))
+                    continue
+                yield LiveObjects(url, client)
+                return
+        message = f"no API server of {cluster} is ready, so no object can be created: {'; '.join(reasons)}"
+        raise Unreachable(message, next=advise("inspect", cluster))

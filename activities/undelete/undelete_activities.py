@@ -1,0 +1,114 @@
+"""The plan and the steps of an undelete."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from temporalio import activity
+
+from activities.engine.audited import AuditWriter
+from activities.engine.services import Services
+from activities.streams.pipeline import run_with_heartbeat
+from activities.undelete.creation import ObjectCreation
+from activities.undelete.deleted_objects import DeletedObjects
+from activities.undelete.live_objects import LiveClusters
+from quorate.advice import Advice
+from quorate.backup.catalogue import Manifest, find_backup
+from quorate.converge import Heartbeat, Receipt
+from quorate.engine.operation import OperationRequest
+from quorate.engine.plan import Plan
+from quorate.engine.undeletion import ObjectName
+from quorate.errors import DidNotConverge
+from quorate.kubernetes.recreation import Recreation
+from quorate.ports import ObjectStores
+from quorate.remote.command import Ticket
+from quorate.runbooks.undelete import UndeleteStepInput, encode_undeleted_objects, get_choice, plan_undelete
+from quorate.undelete.comparison import (
+    DEFINITION_KIND,
+    compare_objects,
+    convert_remarks,
+    index_objects,
+    is_terminating,
+    list_compared_names,
+)
+
+POLL_S = 1.0
+
+
+@dataclass(frozen=True)
+class UndeleteActivities:
+    services: Services
+    deleted: DeletedObjects
+    clusters: LiveClusters
+    stores: ObjectStores
+
+    def plan(self, request: OperationRequest) -> Plan:
+        """Read the objects, and plan. An API server has to answer before the sandbox is started."""
+        choice = get_choice(request)
+        index = self.services.read_backup_index(self.stores.at(request.store), request.store, request.cluster)
+        manifest = find_backup(index.manifests, choice.snapshot, request.cluster, ())
+        self.require_api_server(request)
+        return self.compare(request, manifest, self.deleted.read(request, lambda _text: None))
+
+    def require_api_server(self, request: OperationRequest) -> None:
+        with self.clusters.open_cluster(request.cluster, request.settings):
+            return
+
+    def compare(self, request: OperationRequest, manifest: Manifest, recreation: Recreation) -> Plan:
+        """Compare the objects with the cluster, and ask for every right that their creation needs."""
+        objects, names = index_objects(recreation), list_compared_names(recreation)
+        with self.clusters.open_cluster(request.cluster, request.settings) as live:
+            unreadable = {name: right for name in names if (right := live.lacks_right("get", name))}
+            present = {name: found for name in names if name not in unreadable and (found := live.read_object(name))}
+            for name, each in objects.items():
+                if name.kind == DEFINITION_KIND and (name not in present or is_terminating(present[name])):
+                    live.expect_definition(each.manifest)
+            unserved = [name for name in objects if not live.find_resource(name)]
+            undeletion, untouched = compare_objects(get_choice(request), recreation, present, unserved)
+            missing = {*unreadable.values(), *live.find_missing_write_rights(undeletion, objects)}
+        unread = tuple(convert_remarks(recreation.unread))
+        return plan_undelete(request, manifest, undeletion, untouched, missing_rights=missing, unread=unread)
+
+    @activity.defn(name="undelete.wait", no_thread_cancel_exception=True)
+    def wait_for_deletion(self, task: UndeleteStepInput) -> Receipt:
+        """Wait until no object that is to be created is still terminating. Quorate removes no finalizer."""
+        return self._run_step(lambda tick: self._wait_for_deletion(task, tick))
+
+    @activity.defn(name="undelete.create", no_thread_cancel_exception=True)
+    def create_objects(self, task: UndeleteStepInput) -> Receipt:
+        ticket = Ticket(task.operation, task.turn, activity.info().attempt, task.step, task.actor)
+        return self._run_step(lambda tick: self._create_objects(task, ticket, tick))
+
+    def _run_step(self, work: Callable[[Heartbeat], dict[str, str]]) -> Receipt:
+        clock = self.services.clock
+        started, began = clock.time(), clock.monotonic()
+        facts = run_with_heartbeat(work, self.services.tick)
+        return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts)
+
+    def _wait_for_deletion(self, task: UndeleteStepInput, tick: Heartbeat) -> dict[str, str]:
+        clock, names = self.services.clock, task.undeletion.creates
+        deadline = clock.monotonic() + task.patience_s
+        with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
+            for name in names:
+                while (found := live.read_object(name)) and is_terminating(found):
+                    if clock.monotonic() > deadline:
+                        raise build_stuck_error(name, task.patience_s)
+                    tick(f"{name} is terminating")
+                    clock.sleep(POLL_S)
+        return {}
+
+    def _create_objects(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
+        recreation = self.deleted.read(task.request, tick)
+        with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
+            audit = AuditWriter(self.services.journals(task.operation), ticket, live.url, self.services.clock)
+            is_repeated = task.is_repeated or ticket.attempt > 1
+            done = ObjectCreation(task.undeletion, recreation, live, audit, tick, is_repeated).run()
+        self.deleted.forget(task.request)
+        return encode_undeleted_objects(done)
+
+
+def build_stuck_error(name: ObjectName, waited_s: float) -> DidNotConverge:
+    scope = ("--namespace", name.namespace) if name.namespace else ()
+    return DidNotConverge(
+        f"{name} is still terminating after {waited_s:.0f} s, and nothing was created",
+        next=Advice("kubectl describe", (str(name), *scope), "shows what the deletion waits for"),
+    )

@@ -1,0 +1,194 @@
+"""Compare the objects of a backup with those of the cluster, and decide which of them are created."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from quorate.engine.undeletion import ObjectName, Omission, UndeleteChoice, Undeletion, Untouched, VolumeBinding
+from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.namespace_contents import ObjectRemark
+from quorate.kubernetes.recreation import RecreatedObject, Recreation
+
+# The field manager of a new object until it has its owners and its former managers. It marks unfinished work.
+CREATING_MANAGER = "quorate-undelete"
+DEFINITION_KIND = "CustomResourceDefinition"
+CONTAINER_KINDS = frozenset({"Namespace", DEFINITION_KIND})  # other objects cannot be created before them
+CLAIM_KIND = "PersistentVolumeClaim"
+
+LiveState = Mapping[ObjectName, KubeObject]  # the objects that the cluster has, among those that were asked for
+
+
+@dataclass(frozen=True, slots=True)
+class Resource:
+    """The place of a kind in the API."""
+
+    api_version: str
+    plural: str
+    is_namespaced: bool
+
+    def format_collection(self, namespace: str) -> str:
+        root = "apis" if "/" in self.api_version else "api"
+        scope = f"/namespaces/{namespace}" if self.is_namespaced else ""
+        return f"/{root}/{self.api_version}{scope}/{self.plural}"
+
+
+def name_object(manifest: KubeObject) -> ObjectName:
+    metadata = manifest["metadata"]
+    return ObjectName(manifest["apiVersion"], manifest["kind"], metadata.get("namespace", ""), metadata["name"])
+
+
+def name_namespace(namespace: str) -> ObjectName:
+    return ObjectName("v1", "Namespace", "", namespace)
+
+
+def name_volume(volume: str) -> ObjectName:
+    return ObjectName("v1", "PersistentVolume", "", volume)
+
+
+def name_owners(each: RecreatedObject) -> dict[str, ObjectName]:
+    """Name the owners of an object by their former uids. The namespace is ignored for a kind that has none."""
+    namespace = name_object(each.manifest).namespace
+    return {
+        owner["uid"]: ObjectName(owner["apiVersion"], owner["kind"], namespace, owner["name"])
+        for owner in each.owners
+    }
+
+
+def index_objects(recreation: Recreation) -> dict[ObjectName, RecreatedObject]:
+    """Return the objects by name in the order of their creation, in which each comes before its owners.
+
+    A controller that sees its object at once creates what belongs to it, such as a Secret with a new password.
+    """
+    objects = (*recreation.definitions, *recreation.objects)
+    dependents = dict[str, list[RecreatedObject]]()
+    for each in objects:
+        if each.kind not in CONTAINER_KINDS:
+            for owner in each.owners:
+                dependents.setdefault(owner["uid"], []).append(each)
+    ordered, visited = dict[ObjectName, RecreatedObject](), set[str]()
+
+    def add_object(each: RecreatedObject) -> None:
+        if each.old_uid in visited:
+            return
+        visited.add(each.old_uid)
+        for dependent in dependents.get(each.old_uid, ()) if each.kind not in CONTAINER_KINDS else ():
+            add_object(dependent)
+        ordered[name_object(each.manifest)] = each
+
+    for each in objects:
+        add_object(each)
+    return ordered
+
+
+def list_retained_volumes(recreation: Recreation) -> dict[ObjectName, str]:
+    """Return the name of each retained volume by its claim."""
+    return {ObjectName("v1", CLAIM_KIND, each.namespace, each.claim): each.name for each in recreation.volumes}
+
+
+def list_compared_names(recreation: Recreation) -> tuple[ObjectName, ...]:
+    """List what `compare_objects` has to know of the cluster: the objects, their namespaces and their volumes."""
+    names = tuple(index_objects(recreation))
+    namespaces = (name_namespace(name.namespace) for name in names if name.namespace)
+    return tuple(dict.fromkeys((*names, *namespaces, *(name_volume(each.name) for each in recreation.volumes))))
+
+
+def list_defined_resources(definition: KubeObject) -> dict[tuple[str, str], Resource]:
+    """Return the resources of a CustomResourceDefinition by API version and kind."""
+    spec = definition["spec"]
+    versions = (f"{spec['group']}/{each['name']}" for each in spec["versions"] if each["served"])
+    names, is_namespaced = spec["names"], spec["scope"] == "Namespaced"
+    return {(each, names["kind"]): Resource(each, names["plural"], is_namespaced) for each in versions}
+
+
+def is_terminating(live: KubeObject) -> bool:
+    return bool(live["metadata"].get("deletionTimestamp"))
+
+
+def is_unfinished(live: KubeObject) -> bool:
+    """Tell whether an undelete has created the object, and has not yet given it its owners."""
+    return any(each.get("manager") == CREATING_MANAGER for each in live["metadata"].get("managedFields") or ())
+
+
+def is_untouched_account(live: KubeObject) -> bool:
+    """Tell whether a service account is as its controller has created it."""
+    written = (*map(live["metadata"].get, ("labels", "annotations")), live.get("imagePullSecrets"))
+    return not any(written) and "automountServiceAccountToken" not in live
+
+
+def select_lasting(live: LiveState) -> LiveState:
+    """Leave out what is being deleted, by itself or with its namespace or its definition."""
+    going = {name for name, each in live.items() if is_terminating(each)}
+    kinds = {kind for name in going if name.kind == DEFINITION_KIND for kind in list_defined_resources(live[name])}
+    return {
+        name: each
+        for name, each in live.items()
+        if not ({name, name_namespace(name.namespace)} & going or (name.api_version, name.kind) in kinds)
+    }
+
+
+def find_volume_obstacle(claim: ObjectName, name: str, volume: KubeObject) -> str:
+    """Return why a claim that does not exist may not get this volume again; "" if it may."""
+    holder = volume["spec"].get("claimRef") or {}
+    if holder and (holder.get("namespace"), holder.get("name")) != (claim.namespace, claim.name):
+        return f"its volume {name} now belongs to the claim {holder.get('name')} in {holder.get('namespace')}"
+    if is_terminating(volume) or volume["spec"].get("persistentVolumeReclaimPolicy") != "Retain":
+        return f"its volume {name} is no longer retained"
+    return ""
+
+
+def build_reservation_patch(claim: ObjectName, volume: KubeObject) -> KubeObject:
+    """Reserve the volume for the next claim of this name. The patch fails if the volume has changed meanwhile."""
+    holder = {"namespace": claim.namespace, "name": claim.name, "uid": None, "resourceVersion": None}
+    return {"metadata": {"resourceVersion": volume["metadata"]["resourceVersion"]}, "spec": {"claimRef": holder}}
+
+
+def compare_objects(
+    choice: UndeleteChoice, recreation: Recreation, live: LiveState, unserved: Iterable[ObjectName]
+) -> tuple[Undeletion, Untouched]:
+    """Decide what is created. `unserved` are the objects whose kind the cluster does not have in their version."""
+    objects, lasting = index_objects(recreation), select_lasting(live)
+    missing = [name for name in objects if name not in lasting]
+    reasons = {name: f"the cluster does not serve {name.kind} in {name.api_version}" for name in unserved}
+    for name in missing:
+        home = name_namespace(name.namespace)
+        if name.namespace and home not in lasting and home not in objects:
+            reasons[name] = f"the namespace {name.namespace} is deleted too; undelete the namespace"
+    creates = tuple(name for name in missing if name not in reasons)
+    binds, volume_losses = choose_volumes(recreation, creates, live, lasting)
+    existing = tuple(name for name in objects if name in lasting)
+    completes = tuple(name for name in existing if is_unfinished(lasting[name]))
+    created = {(name.kind, name.name) for name in creates}
+    lost = (
+        *(Omission(name.format_outside(choice.namespace), reasons[name]) for name in missing if name in reasons),
+        *volume_losses,
+        *convert_remarks(each for each in recreation.changed if (each.kind, each.name) in created),
+        *convert_remarks(recreation.unread),
+    )
+    return (
+        Undeletion(choice.namespace, choice.selectors, choice.moment, creates, binds, completes),
+        Untouched(existing, tuple(convert_remarks(recreation.left_out)), lost),
+    )
+
+
+def choose_volumes(
+    recreation: Recreation, creates: tuple[ObjectName, ...], live: LiveState, lasting: LiveState
+) -> tuple[tuple[VolumeBinding, ...], tuple[Omission, ...]]:
+    """Return the claims that get their volumes again, and why the others do not."""
+    binds, lost = list[VolumeBinding](), list[Omission]()
+    for claim, name in list_retained_volumes(recreation).items():
+        subject, volume = f"the data of {claim}", live.get(name_volume(name))
+        if claim in lasting and lasting[claim]["spec"].get("volumeName") != name:
+            lost.append(Omission(subject, f"a new claim has this name; the former one had the volume {name}"))
+        elif claim not in creates:
+            continue
+        elif volume and (obstacle := find_volume_obstacle(claim, name, volume)):
+            lost.append(Omission(subject, f"{obstacle}, so the claim comes back empty"))
+        else:
+            binds.append(VolumeBinding(claim, name))
+            if volume is None:  # another volume may name the same disk by now, so a person has to decide
+                advice = f"if its disk is still there and unused, undelete it with `--cluster-scoped pv/{name}`"
+                lost.append(Omission(subject, f"the claim waits for its volume {name}, which is deleted; {advice}"))
+    return tuple(binds), tuple(lost)
+
+
+def convert_remarks(remarks: Iterable[ObjectRemark]) -> Iterator[Omission]:
+    return (Omission("/".join(filter(None, (each.kind.lower(), each.name))), each.reason) for each in remarks)

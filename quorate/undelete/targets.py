@@ -1,0 +1,28 @@
+"""What an undelete looks for in the change log and in backups."""
+
+from collections.abc import Iterable
+
+from quorate.continuous.deletions import DeletionTarget
+from quorate.continuous.object_keys import parse_object_key
+from quorate.engine.undeletion import UndeleteChoice
+from quorate.kubernetes.recreation import Recreation
+from quorate.kubernetes.skipped_objects import DELETED_REASON
+
+
+def list_targets(choice: UndeleteChoice) -> tuple[DeletionTarget, ...]:
+    """List the objects that are named one by one; else the namespace."""
+    parts = (word.partition("/") for word in choice.selectors)
+    named = tuple(DeletionTarget(choice.namespace, kind, name) for kind, _, name in parts if name)
+    return named or ((DeletionTarget(choice.namespace),) if choice.namespace else ())
+
+
+def has_targets(keys: Iterable[bytes], targets: tuple[DeletionTarget, ...]) -> bool:
+    """Tell whether the keys of a backup name all targets."""
+    suffixes = tuple(f"/{each.name or each.namespace}".encode() for each in targets)
+    found = [parsed for key in keys if key.endswith(suffixes) and (parsed := parse_object_key(key))]
+    return all(any(map(target.is_object, found)) for target in targets)
+
+
+def was_terminating(recreation: Recreation) -> bool:
+    """Tell whether the namespace was being deleted in this state, so that some of its objects may be gone."""
+    return any(each.kind == "Namespace" and DELETED_REASON in each.reason for each in recreation.changed)

@@ -1,0 +1,52 @@
+"""Create deleted objects again. Its steps read them from the backup themselves, so no object is in a payload."""
+
+from dataclasses import fields, replace
+
+from temporalio import workflow
+
+with workflow.unsafe.imports_passed_through():
+    from quorate.engine.approved_plan import Step
+    from quorate.engine.operation import OperationRequest, OperationResult
+    from quorate.engine.plan import Plan
+    from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+    from quorate.runbooks.undelete import CREATE_STEP, READING_S, RUNBOOK, UndeleteStepInput, add_undeleted_objects
+    from workflows import timeouts
+    from workflows.plan_execution import StepAnswer
+    from workflows.planned_operation import PlannedOperation
+
+
+@workflow.defn(name=RUNBOOK.name)
+class Undelete(PlannedOperation):
+    runbook = RUNBOOK
+
+    @workflow.run
+    async def run(self, request: OperationRequest) -> OperationResult:
+        return await super().run(request)
+
+    async def make_plan(self) -> Plan:
+        """Plan with the time that the sandbox needs, and without a look at the nodes."""
+        self.title = "Read the objects from the backup"
+        options = timeouts.build_step_options(READING_S)
+        plan: Plan = await workflow.execute_activity("plan.undelete", self.request, result_type=Plan, **options)
+        return plan
+
+    async def add_comparison(self, plan: Plan, result: OperationResult) -> OperationResult:  # noqa: ARG002
+        """Compare nothing: no node is changed, and the pods of the deletion would count as lost."""
+        return result
+
+    async def run_at_place(
+        self, step_input: NodeStepInput | ClusterStepInput, verb: str, key: str, step: Step
+    ) -> StepAnswer:
+        assert self.plan
+        assert self.plan.chosen.undeletion
+        task = UndeleteStepInput(
+            **{each.name: getattr(step_input, each.name) for each in fields(step_input)},
+            request=replace(self.request, shown=None),
+            undeletion=self.plan.chosen.undeletion,
+            is_repeated=self.hold_count > 0,
+        )
+        return await super().run_at_place(task, verb, key, step)
+
+    def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
+        result = super().build_result(plan, outcome, started_at)
+        return add_undeleted_objects(result, plan, self.list_receipts(CREATE_STEP.key))
