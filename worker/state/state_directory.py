@@ -16,7 +16,18 @@ from quorate.errors import Denied
 
 PRIVATE_MODE = 0o700
 # Files that Quorate writes there. A directory with any other file keeps its mode: it may be /tmp.
-OWN_FILES = ("operations", "uploads", "signing.key", "*.db*", "*.json", "*.part", "daemon.*", "temporal*", ".*")
+OWN_FILES = (
+    "operations",
+    "uploads",
+    "spool",
+    "signing.key",
+    "*.db*",
+    "*.json",
+    "*.part",
+    "daemon.*",
+    "temporal*",
+    ".*",
+)
 PR_SET_SECUREBITS, NO_SETUID_FIXUP = 28, 4  # prctl.h, securebits.h
 
 
