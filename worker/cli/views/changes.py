@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.log_index import Gap
-from quorate.continuous.moment_text import EXACT_INTERVAL_S
+from quorate.continuous.log_moments import EXACT_S
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds
 from worker.cli.views.format import ViewStyle, wrap_text
@@ -42,7 +42,7 @@ def render_burst(burst: Burst, changes: ChangeList, style: ViewStyle) -> str:
     first, last = burst.first_revision, burst.last_revision
     revisions = f"revision {first}" if first == last else f"revisions {first} to {last}"
     details = [f"{revisions}: {describe_keys(burst)}" if burst.total else revisions]
-    if burst.began_at - burst.not_before > EXACT_INTERVAL_S:
+    if burst.began_at - burst.not_before > EXACT_S:
         details.append(f"the daemon was catching up, so this began as early as {format_local_time(burst.not_before)}")
     title = show_on_one_line(describe_burst(burst))
     lines = [style.paint(title, "bold") if advice else title]
