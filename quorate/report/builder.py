@@ -7,6 +7,7 @@ from itertools import pairwise
 from quorate.advice import advise
 from quorate.audit import GENESIS_HASH
 from quorate.backup.catalogue import Manifest
+from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.recovery_times import (
     TIME_DEFINITIONS,
     Check,
@@ -256,6 +257,10 @@ def list_step_bars(told: ReportInput) -> Iterator[TimelineBar]:
 
 def list_provenance(told: ReportInput) -> Iterator[ReportFact]:
     found = told.provenance.manifest
+    if told.plan and told.plan.chosen.moment:
+        moment = told.plan.chosen.moment.moment
+        yield ReportFact("Moment", f"{describe_moment_in_utc(moment)}; made from the backup below and the change log")
+        yield ReportFact("Chain hash", moment.chain_hash or "none: the moment is the backup itself")
     if found:
         yield from list_manifest_facts(found)
         yield ReportFact("Manifest", told.provenance.signature or "its signature was not checked")

@@ -79,7 +79,8 @@ def render_sound_snapshot(manifest: "Manifest", moment: "Moment | None" = None) 
 
         return (
             f"The moment is {describe_moment(moment)}.\n"
-            f"Its snapshot is made from {manifest.id} and the change log, and is sound: {size}, sha256 {manifest.sha256}"
+            f"Its snapshot is made from {manifest.id} and the change log.\n"
+            f"It is sound: {size}, sha256 {manifest.sha256}"
         )
     return f"{manifest.id} is sound: {size}, revision {manifest.revision}, sha256 {manifest.sha256}"
 
