@@ -130,7 +130,7 @@ def format_source(plan: Plan) -> str:
         return (
             f"moment   {describe_moment(moment)}\n"
             f"         from the backup {moment.backup} and the change log, etcd {plan.chosen.snapshot.etcd_version}\n"
-            f"         chain hash {moment.chain_hash}"
+            f"         chain hash {moment.chain_hash or 'none: the moment is the backup itself'}"
         )
     if source is None:
         return format_snapshot(plan)
