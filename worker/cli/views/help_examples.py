@@ -87,7 +87,10 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
         ("Verify the newest backup.", "quorate snapshots verify prod/latest"),
         ("Prove that it can be restored, in the sandbox.", "quorate snapshots verify prod --restore"),
     ),
-    "snapshots pull": (("Write the newest snapshot into a file.", "quorate snapshots pull prod/latest snapshot.db"),),
+    "snapshots pull": (
+        ("Write the newest snapshot into a file.", "quorate snapshots pull prod/latest snapshot.db"),
+        ("Write the snapshot of a moment.", "quorate snapshots pull prod --at 14:03:11 snapshot.db"),
+    ),
     "snapshots prune": (
         ("Show which backups would be removed.", "quorate snapshots prune prod --dry-run"),
         ("Remove them.", "quorate snapshots prune prod --confirm prod"),
@@ -162,6 +165,7 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
     "restore": (
         ("Show the plan, and change nothing.", "quorate restore prod --dry-run"),
         ("Restore the newest backup. Quorate shows the plan and asks first.", "quorate restore prod"),
+        ("Restore the newest write that continuous backup has stored.", "quorate restore prod --at latest"),
         (
             "Restore the data of a surviving member while one node is switched off.",
             'quorate restore prod --from-member etcd-1 --powered-off etcd-3="switched off in the console"',
