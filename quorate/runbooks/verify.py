@@ -202,7 +202,7 @@ RUNBOOK = Runbook(
             "unsound",
             3,
             Judgement.FAILED,
-            "A backup does not match its manifest, or the change log does not match the backups.",
+            "A backup, or the change log, is not as it should be.",
         ),
         FAILED_ENDING,
     ),

@@ -45,9 +45,12 @@ class ChangeList:
     def advise_undoing(self, burst: Burst) -> Advice:
         """Advise a command. `undelete` finds the last deletion of a namespace by itself."""
         store = ("--store", self.query.store) if self.query.store else ()
-        if burst.place.action is BurstAction.NAMESPACE_DELETED and self.query.until == math.inf:
-            if burst is next(each for each in reversed(self.bursts) if each.place == burst.place):
-                return advise("undelete", self.query.cluster, "--namespace", burst.place.namespace, *store)
+        if (
+            burst.place.action is BurstAction.NAMESPACE_DELETED
+            and self.query.until == math.inf
+            and burst is next(each for each in reversed(self.bursts) if each.place == burst.place)
+        ):
+            return advise("undelete", self.query.cluster, "--namespace", burst.place.namespace, *store)
         advice = burst.advise_undoing(self.query.cluster)
         return advice and advice.with_arguments(*store)
 
