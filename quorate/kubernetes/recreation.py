@@ -87,7 +87,7 @@ class RecreatedObject:
         return (get_group_kind(self.manifest), self.name) == (("", "ServiceAccount"), "default")
 
     def build_metadata_patch(self, new_uid_by_old_uid: Mapping[str, str]) -> dict[str, Any]:
-        """Build the merge patch that gives the new object its field managers, and those owners that have a new uid."""
+        """Build the merge patch that gives the new object its field managers, and the owners that have a new uid."""
         # An empty list would leave the field managers as they are. One empty entry clears them.
         metadata: dict[str, Any] = {"managedFields": list(self.field_managers) or [{}]}
         known_owners = (owner for owner in self.owners if owner["uid"] in new_uid_by_old_uid)

@@ -22,6 +22,7 @@ from quorate.runbooks.prove import ProveRequest, build_prove_request
 from quorate.sandbox.wording import name_sandbox
 
 EXTRACT_VERB = "extract"
+NAMESPACE_FILE = "1-namespace.yaml"
 SECRETS_FILE = "2-secrets.yaml"
 METADATA_SCRIPT = "4-metadata.sh"
 DEFINITIONS_FOLDER = "definitions"
@@ -33,10 +34,11 @@ GO_ESCAPES = str.maketrans({character: f"\\u{ord(character):04x}" for character 
 
 @dataclass(frozen=True, slots=True)
 class ApplyCommands:
-    """The commands that bring the objects back. Each of `first` has a comment that says when it is needed."""
+    """The commands that bring the objects back. Each of `first` has a comment that says why it is needed."""
 
     first: tuple[Advice, ...] = ()
     apply: Advice = NO_ADVICE
+    then: Advice = NO_ADVICE  # runs the script of the metadata
 
 
 def build_extract_request(
@@ -66,7 +68,7 @@ def build_files(recreation: Recreation) -> dict[str, str]:
     """
     manifests, secret_rank = [each.manifest for each in recreation.objects], KIND_RANKS[SECRET]
     manifests_by_path = {
-        "1-namespace.yaml": [each for each in manifests if get_creation_rank(each)[0] < secret_rank],
+        NAMESPACE_FILE: [each for each in manifests if get_creation_rank(each)[0] < secret_rank],
         SECRETS_FILE: [each for each in manifests if get_creation_rank(each)[0] == secret_rank],
         "3-objects.yaml": [each for each in manifests if get_creation_rank(each)[0] > secret_rank],
     }
@@ -92,9 +94,13 @@ def advise_apply(recreation: Recreation, directory: Path) -> ApplyCommands:
         arguments = (volume.name, "--type=json", "-p", json.dumps(volume.release_patch, separators=(",", ":")))
         comment = f"reserves the volume for the claim {volume.claim}; skip it if that claim still exists"
         first.append(Advice("kubectl patch pv", arguments, comment))
+    if any(each.is_default_account for each in recreation.objects):
+        # A client-side apply looks first and creates then. It fails if Kubernetes creates the account in between.
+        comment = "sets the service account default, which Kubernetes creates at the same time"
+        first.append(Advice(f"kubectl {SERVER_SIDE_APPLY} -f", (str(directory / NAMESPACE_FILE),), comment))
     verb = SERVER_SIDE_APPLY if needs_server_side_apply(each.manifest for each in recreation.objects) else "apply"
-    apply = f"kubectl {verb} -f {shlex.quote(str(directory))} && sh {shlex.quote(str(directory / METADATA_SCRIPT))}"
-    return ApplyCommands(tuple(first), Advice(apply))
+    apply = Advice(f"kubectl {verb} -f", (str(directory),))
+    return ApplyCommands(tuple(first), apply, Advice("sh", (str(directory / METADATA_SCRIPT),)))
 
 
 def needs_server_side_apply(manifests: Iterable[KubeObject]) -> bool:

@@ -34,7 +34,7 @@ def render_extract_result(result: ExtractResult) -> str:
     commands = result.commands
     lines += [f"first: {each}" for each in commands.first]
     if commands.apply:
-        lines.append(f"next: {commands.apply}")
+        lines.append(f"next: {commands.apply} && {commands.then}")
     return "\n".join(lines)
 
 

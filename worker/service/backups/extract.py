@@ -129,6 +129,7 @@ def extract_objects(
             findings=list(findings),
             first=[str(each) for each in result.commands.first],
             next=str(result.commands.apply),
+            then=str(result.commands.then),
         )
     return result
 
