@@ -24,7 +24,7 @@ from quorate.backup.manifest_signature import find_manifest_problem
 from quorate.backup.signers import TrustedSigners, sign_line
 from quorate.continuous.changes import Moment, Transaction, TransactionReader
 from quorate.continuous.log_index import Chain, LogIndex, build_log_index, select_cover
-from quorate.continuous.log_moments import MomentFinder, ResolvedMoment, WantedMoment
+from quorate.continuous.log_moments import MomentFinder, ResolvedMoment
 from quorate.continuous.log_records import (
     RECORD_KEY,
     RECORD_NAMESPACE,
@@ -35,6 +35,7 @@ from quorate.continuous.log_records import (
     get_chain_number,
     parse_log_record,
 )
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.segment import (
     EncodedSegment,
     LogPosition,
@@ -47,13 +48,15 @@ from quorate.continuous.segment import (
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing
 from quorate.inventory.backup_policy import Lock
 from quorate.inventory.stores import Store
-from quorate.ports import Cipher, KeySigner, ObjectStore
+from quorate.ports import Cipher, KeySigner, ObjectStore, StoredObject
 from quorate.remote.command import Ticket
 
 READERS = 16  # the S3 adapter has a connection for each
 AHEAD_SEGMENTS, AHEAD_BYTES = 64, 32 << 20  # fetched before the reader needs them
 SEGMENT_BYTES_MAX = 256 << 20
 UNUSABLE = (Corrupt, Missing, Archived)  # errors of one object, after which another object may do
+
+KnownRecords = dict[str, tuple[object, LogRecord]]  # by key: the version that was checked, and its content
 
 
 @dataclass(frozen=True)
@@ -73,7 +76,7 @@ class ChangeLog:
     lock: Lock | None = None
     read_backup_index: Callable[[ObjectStore, str], BackupIndex] = load_backup_index
     strict: bool = False
-    _records: dict[tuple[str, int, str], LogRecord] = field(default_factory=dict, init=False, repr=False)
+    known_records: KnownRecords = field(default_factory=dict, repr=False)
 
     def begin_chain(
         self, *, cluster_id: str, revision: int, now: float, reason: str = "", backup: str = ""
@@ -146,18 +149,22 @@ class ChangeLog:
 
     def read_index(self) -> LogIndex:
         """List the log, and read its small records. No segment is fetched."""
-        segments, records, problems = [], [], {}
-        for each in self.store.ls(format_log_prefix(self.cluster)):
-            if name := parse_segment_key(each.key, each.size_bytes):
-                segments.append(name)
-            elif RECORD_KEY.fullmatch(each.key):
-                try:
-                    records.append(self._read_record((each.key, each.size_bytes, each.etag)))
-                except Missing:
-                    continue  # removed since it was listed
-                except (Corrupt, Archived) as error:
-                    problems[each.key] = str(error)
-                    records += filter(None, [build_unread_quarantine(each.key, str(error))])
+        listing = self.store.ls(format_log_prefix(self.cluster))
+        segments = [name for each in listing if (name := parse_segment_key(each.key, each.size_bytes))]
+        stored_records = {each.key: each for each in listing if RECORD_KEY.fullmatch(each.key)}
+        for key in set(self.known_records).difference(stored_records):
+            self.known_records.pop(key, None)
+        with ThreadPoolExecutor(READERS, "log-records") as pool:
+            readings = {key: pool.submit(self._read_record, each) for key, each in stored_records.items()}
+        records, problems = [], {}
+        for key, reading in readings.items():
+            try:
+                records.append(reading.result())
+            except Missing:
+                continue  # removed since it was listed
+            except (Corrupt, Archived) as error:
+                problems[key] = str(error)
+                records += filter(None, [build_unread_quarantine(key, str(error))])
         return build_log_index(self.cluster, segments, records, problems)
 
     def read_backups(self) -> tuple[Manifest, ...]:
@@ -168,7 +175,7 @@ class ChangeLog:
 
     def resolve_moment(
         self,
-        wanted: WantedMoment,
+        choice: MomentChoice,
         backups: Collection[Manifest] | None = None,
         lineage: Collection[str] = (),
         index: LogIndex | None = None,
@@ -191,7 +198,7 @@ class ChangeLog:
         while True:
             try:
                 finder = MomentFinder(index.drop_segments(unusable), backups, lineage, read_segment)
-                found = finder.choose_moment(wanted)
+                found = finder.choose_moment(choice)
             except Missing:  # it may have been merged since it was listed
                 index = self.read_index()
             except (Corrupt, Archived):
@@ -297,12 +304,16 @@ class ChangeLog:
         finally:
             pool.shutdown(wait=False, cancel_futures=True)
 
-    def _read_record(self, version: tuple[str, int, str]) -> LogRecord:
-        """Read a record once; `version` is its key, size and etag."""
-        if version not in self._records:
-            document = read_small_object(self.store, version[0])
-            self._records[version] = parse_log_record(document, version[0], self.signers, strict=self.strict)
-        return self._records[version]
+    def _read_record(self, stored: StoredObject) -> LogRecord:
+        """Read a record, unless it was already checked with the same keys."""
+        version = (stored.size_bytes, stored.etag, self.signers, self.strict)
+        known = self.known_records.get(stored.key)
+        if known and known[0] == version:
+            return known[1]
+        document = read_small_object(self.store, stored.key)
+        record = parse_log_record(document, stored.key, self.signers, strict=self.strict)
+        self.known_records[stored.key] = version, record
+        return record
 
     def _write_record(
         self,

@@ -6,7 +6,7 @@ from contextlib import suppress
 from activities.continuous.change_log import ChangeLog
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Moment, Transaction
-from quorate.continuous.log_moments import ResolvedMoment, WantedMoment
+from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey, survey_moment
 from quorate.errors import QuorateError
@@ -16,7 +16,7 @@ def find_moment(
     log: ChangeLog, choice: MomentChoice, backups: Collection[Manifest], lineage: Collection[str] = ()
 ) -> ResolvedMoment:
     """Find the moment, and the one of `backups` that it is folded from. BadInput names the nearest moments."""
-    return log.resolve_moment(WantedMoment(choice.time or None, choice.revision or None), backups, lineage)
+    return log.resolve_moment(choice, backups, lineage)
 
 
 def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: int) -> MomentSurvey:

@@ -77,7 +77,7 @@ class Chain:
 
     @property
     def records(self) -> tuple[LogRecord, ...]:
-        return (self.beginning, *self.quarantines, *filter(None, (self.end,)))
+        return (self.beginning, *self.quarantines, *self.proofs, *filter(None, (self.end,)))
 
     @property
     def last_revision(self) -> int:
@@ -112,15 +112,14 @@ class Chain:
         earlier = (each.not_after for each in reversed(self.cover) if each.first <= revision)
         return next(earlier, self.beginning.at)
 
-    def list_gaps(self) -> Iterator[Gap]:
-        """List the holes and the quarantined parts inside the chain."""
-        after = self.cover[0].first - 1 if self.cover else self.base_revision  # `keep` removes the first segments
+    def list_gaps(self, after: int) -> Iterator[Gap]:
+        """List the quarantined parts of the chain, and its holes from a revision on."""
         for each in self.cover:
             if each.first > after + 1:
                 reason = f"no segment has the revisions {after + 1} to {each.first - 1}"
                 yield Gap(self.id, after, each.first, self.estimate_time(after), each.not_before, reason)
-            after = each.last
-        if self.end and self.cover and self.end.last > after:
+            after = max(after, each.last)
+        if self.end and self.end.last > after:
             reason = f"no segment has the revisions {after + 1} to {self.end.last}"
             yield Gap(self.id, after, self.end.last + 1, self.estimate_time(after), self.end.at, reason)
         for mark in self.quarantines:
@@ -207,11 +206,17 @@ class LogIndex:
             if earlier.revision < later.revision
         )
 
-    def list_gaps(self) -> tuple[Gap, ...]:
-        """List the gaps inside and between the chains, oldest first."""
+    def list_gaps(self, *, with_start: bool = False) -> tuple[Gap, ...]:
+        """List the gaps inside and between the chains, oldest first.
+
+        `keep` removes the first segments of a chain, so a hole at its start is listed only on request.
+        """
         gaps: list[Gap] = []
         for chain, following in zip(self.chains, (*self.chains[1:], None), strict=False):
-            gaps += sorted(chain.list_gaps(), key=lambda each: each.after_revision)
+            start = chain.cover[0].first - 1 if chain.cover else (chain.end or chain.beginning).last
+            gaps += sorted(
+                chain.list_gaps(chain.base_revision if with_start else start), key=lambda each: each.after_revision
+            )
             last, since = chain.last_revision, chain.estimate_time(chain.last_revision)
             if following:
                 reason = chain.end_reason or following.beginning.reason or "a new chain was begun"

@@ -7,19 +7,12 @@ from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.continuous.changes import Moment, Transaction
 from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange, format_log_time
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.segment import SegmentName
 from quorate.errors import BadInput
 
 EXACT_S = 5.0  # a revision whose two times are further apart has an interval and no time
 CLOSE_S = 300.0  # if a time occurs twice in the log, a place this close to it beats one that a jump has passed over
-
-
-@dataclass(frozen=True, slots=True)
-class WantedMoment:
-    """A time in seconds since 1970, or a revision. With neither it is the latest moment."""
-
-    at: float | None = None
-    revision: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,27 +42,22 @@ class MomentFinder:
     lineage: Collection[str]
     read_segment: Callable[[SegmentName], Iterator[tuple[Transaction, bytes]]]
 
-    def choose_moment(self, wanted: WantedMoment) -> ResolvedMoment:
+    def choose_moment(self, choice: MomentChoice) -> ResolvedMoment:
         ranges = [each for each in self.index.list_ranges(self.backups) if self._is_related(each.cluster_id)]
-        if wanted.revision is not None:
-            return self._choose_revision(wanted.revision, ranges)
+        if choice.revision:
+            return self._choose_revision(choice.revision, ranges)
         if not ranges:
             raise self._explain_empty_log()
-        return self._choose_latest(ranges) if wanted.at is None else self._choose_time(wanted.at, ranges)
+        return self._choose_latest(ranges) if choice.is_latest else self._choose_time(choice.time, ranges)
 
     def _choose_latest(self, ranges: list[RestorableRange]) -> ResolvedMoment:
         last = ranges[-1]
         if backup := self._find_backup_after(last):
             note = f"The backup {backup.id} is newer than the change log, so it is the latest moment."
             return replace(build_backup_moment(backup), notes=(note,))
-        later = {each.id for each in self.index.chains[self.index.chains.index(self._get_chain(last)) + 1 :]}
-        gaps = (
-            each
-            for each in self.index.list_gaps()
-            if each.chain in later or (each.chain == last.chain and each.after_revision >= last.last)
-        )
-        notes = [f"Later writes cannot be restored, because {each.describe()}." for each in gaps]
-        return self._build_moment(last, last.last, tuple(notes[:1]))
+        gap = self._find_gap_after(last)
+        notes = (f"Later writes cannot be restored, because {gap.describe()}.",) if gap else ()
+        return self._build_moment(last, last.last, notes)
 
     def _choose_revision(self, revision: int, ranges: list[RestorableRange]) -> ResolvedMoment:
         if found := [each for each in ranges if each.first <= revision <= each.last]:
@@ -123,7 +111,7 @@ class MomentFinder:
             return None
         note = ""
         if match.segment is None:
-            if self._find_backup_after(found) or (match.chain.end and at > match.chain.end.at):
+            if self._find_backup_after(found) or self._find_gap_after(found):
                 return None
             note = (
                 f"The change log ends at {format_log_time(found.until)} with revision {revision}. "
@@ -181,7 +169,7 @@ class MomentFinder:
         )
 
     def _find_gap_after(self, found: RestorableRange) -> Gap | None:
-        gaps = (each for each in self.index.list_gaps() if each.chain == found.chain)
+        gaps = (each for each in self.index.list_gaps(with_start=True) if each.chain == found.chain)
         return next((each for each in gaps if each.after_revision >= found.last), None)
 
     def _explain_empty_log(self) -> BadInput:

@@ -113,7 +113,9 @@ def list_expired_segments(
 
 
 def list_expired_records(index: LogIndex, limit: float) -> Iterator[LogRecord]:
-    """List the records of old chains that have no segment left. The beginning of a chain is its last one."""
-    for chain in index.chains[:-1]:
-        if not chain.segments and all(each.at < limit for each in chain.records):
+    """List the proofs of removed segments, and all records of old chains that have no segment left."""
+    for chain in index.chains:
+        if chain.segments:
+            yield from (each for each in chain.proofs if each.last < chain.segments[0].first)
+        elif chain is not index.chains[-1] and all(each.at < limit for each in chain.records):
             yield from reversed(chain.records)

@@ -66,7 +66,7 @@ if TYPE_CHECKING:
     from activities.cluster.host_key_trust import HostKeyTrust
     from activities.cluster.plan_activities import PlanActivities
     from activities.cluster.revision_sampler import RevisionSampler
-    from activities.continuous.change_log import ChangeLog
+    from activities.continuous.change_log import ChangeLog, KnownRecords
     from activities.continuous.log_upkeep import LogUpkeep, UpkeepResult
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
@@ -221,7 +221,12 @@ class Wiring:
             identities=policy.identities,
             lock=policy.lock if settings.s3 else None,
             read_backup_index=lambda objects, name: self.read_backup_index(objects, settings, name),
+            known_records=self.known_log_records.setdefault((settings.place, cluster), {}),
         )
+
+    @cached_property
+    def known_log_records(self) -> "dict[tuple[str, str], KnownRecords]":
+        return {}
 
     def maintain_change_log(self, cluster: str) -> "UpkeepResult":
         """Copy, merge and shorten the change log of a cluster, as far as that is due. A failure is a finding."""

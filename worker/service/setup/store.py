@@ -10,6 +10,7 @@ from activities.adapters.directory_store import DirectoryStore
 from activities.adapters.local_secrets import LocalSecrets
 from activities.cluster.cached_backup_index import read_manifests
 from quorate.backup.catalogue import BackupIndex, build_backup_index, select_manifests
+from quorate.continuous.segment import LOG_FOLDER
 from quorate.discovery.earlier_backups import list_cluster_names
 from quorate.discovery.store_address import (
     choose_store_name,
@@ -69,7 +70,7 @@ class ChosenStore:
     def listing(self) -> tuple[StoredObject, ...]:
         if self.settings.s3:
             self.objects.check()  # names a missing bucket more clearly than a listing does
-        return self.objects.ls("")
+        return self.objects.ls("", skip=LOG_FOLDER)
 
     def list_cluster_names(self) -> tuple[str, ...]:
         return list_cluster_names(each.key for each in self.listing)
