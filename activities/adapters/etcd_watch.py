@@ -11,7 +11,7 @@ import grpc
 from google.protobuf.message import Message
 
 from activities.adapters import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd_client import RANGE_END_ALL, STALE_TOKEN_MESSAGES, GrpcEtcds, format_hex
+from activities.adapters.etcd_client import RANGE_END_ALL, STALE_TOKEN_MESSAGES, GrpcEtcds, build_member, format_hex
 from activities.adapters.etcd_connection import CALL_S, map_grpc_error, map_grpc_errors
 from activities.cluster.tunnels import Tunnels, tunnel_to_member
 from quorate.continuous.changes import Change
@@ -42,7 +42,7 @@ class GrpcWatchedMembers:
                 yield GrpcWatchedMember(target, channel, password)
 
     async def _open_tunnel(self, target: EtcdTarget, stack: ExitStack) -> EtcdTarget:
-        """Log in to the node in a thread. If the caller is cancelled meanwhile, the tunnel is closed when it opens."""
+        """Log in to the node in a thread. After a cancellation, the tunnel is closed as soon as it is open."""
         assert target.through
         tunnel, opened = tunnel_to_member(self.tunnels, target.through, target), ExitStack()
         opening = asyncio.create_task(asyncio.to_thread(opened.enter_context, tunnel))
@@ -62,11 +62,20 @@ class GrpcWatchedMember:
         header = (await self._call("KV/Range", request, rpc.RangeResponse, HEAD_S)).header
         return ClusterHead(format_hex(header.cluster_id), header.revision)
 
+    async def has_revision(self, revision: int) -> bool:
+        request = rpc.RangeRequest(key=RANGE_END_ALL, count_only=True, revision=revision)
+        try:
+            await self._call("KV/Range", request, rpc.RangeResponse)
+        except Failed as error:
+            if "required revision" not in str(error):
+                raise
+            return False
+        return True
+
     async def read_setup(self) -> ClusterSetup:
         status = await self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
         listed = await self._call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse)
-        members = sorted(f"{format_hex(each.ID)} {sorted(each.peerURLs)} {each.isLearner}" for each in listed.members)
-        return ClusterSetup(", ".join(members), await self._read_auth(), status.dbSizeInUse)
+        return ClusterSetup(tuple(map(build_member, listed.members)), await self._read_auth(), status.dbSizeInUse)
 
     async def _read_auth(self) -> str:
         """Read the auth revision. etcd 3.4 does not tell it, so there the names of users and roles stand for it."""

@@ -36,6 +36,7 @@ class FollowerState:
     complete_at: float = 0.0  # the store has every write before this time, heartbeats aside: the recovery point
     spooled_bytes: int = 0  # on the state disk, and not offsite
     stuck_reason: str = ""  # why the log does not advance; "" if it does
+    auth: str = ""  # etcd's users and roles as of the last full backup; only compared
     gaps: tuple[ChainEnd, ...] = ()  # the last ones, the oldest first
 
     @property

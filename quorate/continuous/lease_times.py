@@ -1,4 +1,4 @@
-"""The granted times of leases, which a watch does not show. The follower asks for each lease when it first sees it."""
+"""The granted times of leases, which a watch does not show. The follower asks when it first sees a lease."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from quorate.continuous.changes import Change
-from quorate.etcd.members import EtcdTarget
+from quorate.etcd.members import EtcdTarget, ListedMember
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,9 +19,9 @@ class ClusterHead:
 
 @dataclass(frozen=True, slots=True)
 class ClusterSetup:
-    """What a watch does not show. `members` and `auth` are only compared; "" is unknown."""
+    """What a watch does not show. `auth` is only compared with an earlier one; "" is unknown."""
 
-    members: str
+    members: tuple[ListedMember, ...]
     auth: str
     db_in_use_bytes: int
 
@@ -41,6 +41,9 @@ class WatchedMember(Protocol):
     """One member, asked from an event loop. Every call but `watch` has a deadline."""
 
     async def read_head(self) -> ClusterHead: ...
+
+    async def has_revision(self, revision: int) -> bool:
+        """Tell whether the keys can be read at this revision: it is neither compacted nor in the future."""
 
     async def read_setup(self) -> ClusterSetup: ...
 

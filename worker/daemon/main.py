@@ -16,7 +16,9 @@ from activities.private_directory import make_private_directory
 from quorate.errors import Busy, Unreachable
 from quorate.inventory.daemon_settings import Metrics
 from worker.daemon import monitor
+from worker.daemon.chain_backups import ChainBackups
 from worker.daemon.first_backup import FirstBackups
+from worker.daemon.followers import run_followers
 from worker.daemon.health import DaemonReadiness, watch_health
 from worker.daemon.inventory_reload import InventoryInForce, InventoryWatch
 from worker.daemon.leadership import DaemonLeadership, DaemonLease, run_candidate
@@ -27,6 +29,7 @@ from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.replay_check import refuse_incompatible_operations
 from worker.daemon.schedules import ScheduleKeeper
 from worker.daemon.server_connection import connect_to_server
+from worker.daemon.shared_followers import SharedFollowers
 from worker.daemon.systemd_notify import notify_systemd
 from worker.daemon.task_queues import GRACE, build_workers
 from worker.daemon.task_threads import ThreadPerTask
@@ -73,12 +76,24 @@ async def serve_inventory(inventory_watch: InventoryWatch, *, standby: bool) -> 
         if is_shared(settings):
             identity = build_worker_identity(settings, ownership)
             leadership = await stack.enter_async_context(run_candidate(client, ownership.names, identity))
+            followers = await stack.enter_async_context(
+                SharedFollowers(inventory_watch.inventory, operations, Wiring(settings, make_chain_name()), identity)
+            )
             await work_while_active(
-                inventory_watch, operations, ownership, leadership, stop, readiness=readiness, standby=standby
+                inventory_watch,
+                operations,
+                ownership,
+                leadership,
+                stop,
+                followers=followers,
+                readiness=readiness,
+                standby=standby,
             )
         else:
-            async with run_active_daemon(
-                Wiring(settings, make_chain_name()), inventory_watch, operations, ownership, readiness
+            wiring = Wiring(settings, make_chain_name())
+            async with (
+                run_followers(wiring, ChainBackups(operations).take_backup),
+                run_active_daemon(wiring, inventory_watch, operations, ownership, readiness),
             ):
                 await stop.wait()
                 announce_stop(settings)
@@ -109,6 +124,7 @@ async def work_while_active(
     leadership: DaemonLeadership,
     stop: asyncio.Event,
     *,
+    followers: SharedFollowers,
     readiness: DaemonReadiness,
     standby: bool,
 ) -> None:
@@ -125,6 +141,7 @@ async def work_while_active(
             async with exchange.run_in_background(), AsyncExitStack() as stack:
                 http = stack.enter_context(HttpEndpoint(operations, MetricBoard(), readiness))
                 await stack.enter_async_context(inventory_watch.keep_applied(http.follow_inventory))
+                await stack.enter_async_context(followers.stop_after_takeover(leadership))
                 lease = await wait_as_standby(settings, leadership, stop)
             continue
         await refuse_incompatible_operations(operations)
@@ -134,7 +151,9 @@ async def work_while_active(
             require_active_daemon=lease.require_valid,
             active_since=time.time(),
             read_remote_heads=make_heads_reader(operations.client),
+            follower_states=followers.wiring.follower_states,
         )
+        await followers.start()
         async with (
             run_active_daemon(wiring, inventory_watch, operations, ownership, readiness),
             exchange.run_in_background(),

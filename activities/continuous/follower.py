@@ -1,0 +1,224 @@
+"""The follower of one cluster: it continues the chain in the store, and begins a new one where that ends."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import cycle
+from typing import Any
+
+from activities.continuous.backup_keeper import BackupKeeper
+from activities.continuous.chain_recorder import ChainRecorder
+from activities.continuous.member_watch import MemberWatch
+from activities.continuous.outbox import Outbox
+from activities.continuous.tasks import run_until_first_ends
+from quorate.continuous.continuation import Contradiction, choose_new_history
+from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.continuous.head_readings import HeadReading
+from quorate.continuous.segment import LogPosition
+from quorate.continuous.watch import ClusterHead, WatchedMembers
+from quorate.converge import Clock
+from quorate.errors import QuorateError, Unreachable
+from quorate.etcd.members import EtcdTarget
+
+NEXT_MEMBER_S = 0.05
+ROUND_S_MIN, ROUND_S_MAX = 0.25, 5.0  # the pause after all members have failed
+RETRY_S = 5.0
+SHUTDOWN_S = 5.0  # for the store; what it has not taken by then goes to the spool
+GAPS_KEPT = 10
+
+
+@dataclass(frozen=True, slots=True)
+class NewHistory:
+    """The member on which the next chain begins, and why the last one has ended, if there was one."""
+
+    target: EtcdTarget
+    contradiction: Contradiction | None
+
+
+@dataclass(slots=True)
+class Follower:
+    """`state` begins as the last published one, which has the earlier gaps."""
+
+    targets: tuple[EtcdTarget, ...]
+    members: WatchedMembers
+    outbox: Outbox
+    every_s: float
+    take_backup: Callable[[str], Awaitable[None]]
+    clock: Clock
+    state: FollowerState
+    keeper: BackupKeeper | None = None  # of the present chain
+    watched_member: str = ""
+    problem: str = "the follower is starting"
+
+    async def follow(self) -> None:
+        """Follow until cancelled, then store or spool all that was received."""
+        await asyncio.to_thread(self.outbox.load_spool)
+        storing = asyncio.create_task(self.outbox.store_forever())
+        try:
+            await run_until_first_ends(self._follow_chains(), wait_for_task(storing))
+        finally:
+            try:
+                if self.keeper:
+                    await self.keeper.recorder.seal()
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self.outbox.wait_until_stored(), SHUTDOWN_S)
+                await self.outbox.spool_segments()
+            finally:
+                storing.cancel()
+
+    def read_state(self) -> FollowerState:
+        now, state, keeper, stored = self.clock.time(), self.state, self.keeper, self.outbox.stored
+        if keeper:
+            recorder = keeper.recorder
+            state = replace(
+                state,
+                chain=recorder.sealed.chain,
+                has_backup=keeper.base.backup is not None if keeper.has_looked else state.has_backup,
+                cluster_revision=max(recorder.revision, recorder.readings.newest_revision),
+                received_revision=recorder.revision,
+                complete_at=recorder.find_complete_time() or state.complete_at,
+                auth=keeper.auth,
+            )
+        if stored:
+            state = replace(state, stored_revision=stored.revision, stored_at=stored.not_after)
+        if keeper and keeper.base.backup and state.gaps and not state.gaps[-1].closed_at:
+            state = replace(state, gaps=tuple(replace(gap, closed_at=gap.closed_at or now) for gap in state.gaps))
+        self.state = replace(
+            state,
+            published_at=now,
+            member=self.watched_member,
+            spooled_bytes=self.outbox.spooled_bytes,
+            stuck_reason=self.outbox.problem
+            or self.problem
+            or (keeper.problem if keeper and not state.has_backup else ""),
+        )
+        return self.state
+
+    async def _follow_chains(self) -> None:
+        while True:
+            try:
+                keeper = self.keeper or await self._resume_chain()
+                history = await self._record_chain(keeper) if keeper else await self._watch_members(None)
+                if history:
+                    await self._begin_chain(history)
+                else:
+                    await self._leave_chain()
+            except (QuorateError, OSError) as error:
+                self.problem = str(error)
+                await asyncio.sleep(RETRY_S)
+
+    async def _resume_chain(self) -> BackupKeeper | None:
+        """Continue after the spool, or else after the newest chain of the store; None if that has ended."""
+        if self.outbox.waiting:
+            return self._enter_chain(self.outbox.waiting[-1].position, known_at=self.state.complete_at)
+        position, known_at = await asyncio.to_thread(self._read_store_end)
+        self.outbox.stored = position
+        keeper = self._enter_chain(position, known_at=known_at) if position else None
+        if keeper:
+            self.state = replace(self.state, complete_at=max(self.state.complete_at, known_at))
+        return keeper
+
+    def _read_store_end(self) -> tuple[LogPosition | None, float]:
+        """Return the end of the log, and a time before which no later revision was written."""
+        log = self.outbox.open_log()
+        position = log.find_position()
+        if not position or not position.last_digest:
+            return position, position.not_after if position else 0.0
+        newest = log.read_index().newest
+        return position, newest.not_before if newest else 0.0
+
+    def _enter_chain(self, position: LogPosition, *, known_at: float) -> BackupKeeper:
+        if position.chain != self.state.chain:
+            self.state = FollowerState(self.state.cluster, chain=position.chain, gaps=self.state.gaps)
+        recorder = ChainRecorder(self.outbox, position, known_at, self.every_s, self.clock)
+        self.keeper = BackupKeeper(recorder, self.take_backup, self.state.auth)
+        return self.keeper
+
+    async def _record_chain(self, keeper: BackupKeeper) -> NewHistory | None:
+        """Record until the chain ends. None if the store has another chain by now."""
+        work: tuple[Coroutine[Any, Any, NewHistory | None], ...] = (
+            self._watch_members(keeper),
+            keeper.recorder.seal_forever(),
+            keeper.keep_restorable(),
+        )
+        return await run_until_first_ends(*work)
+
+    async def _leave_chain(self) -> None:
+        if self.keeper:
+            await self.keeper.recorder.flush()
+        self.keeper = None
+
+    async def _watch_members(self, keeper: BackupKeeper | None) -> NewHistory:
+        """Watch one member after another, until the members agree on a history that the chain does not have."""
+        dissent: dict[str, tuple[ClusterHead, NewHistory]] = {}
+        dissent_since, failures = 0.0, 0
+        for target in cycle(self.targets):
+            began = self.clock.monotonic()
+            try:
+                head, history = await self._watch_member(target, keeper)
+            except QuorateError as error:
+                self.problem, head, history = str(error), None, None
+            finally:
+                was_watched, self.watched_member = bool(self.watched_member), ""
+            now = self.clock.monotonic()
+            if keeper:
+                keeper.recorder.hasten()  # these may be the last writes of the cluster
+            if was_watched:
+                dissent, failures = {}, 0 if now - began > ROUND_S_MAX else failures
+            if not head or not history:
+                dissent.pop(target.name, None)
+            else:
+                if history.contradiction and history.contradiction.cause == "missing-revision":
+                    return history
+                dissent_since = dissent_since if dissent else now
+                dissent[target.name] = head, history
+                self.problem = history.contradiction.reason if history.contradiction else self.problem
+            heads = {name: each for name, (each, _) in dissent.items()}
+            if chosen := choose_new_history(heads, members=len(self.targets), waited_s=now - dissent_since):
+                return dissent[chosen][1]
+            failures += 1
+            rounds, remainder = divmod(failures, len(self.targets))
+            await asyncio.sleep(NEXT_MEMBER_S if remainder else min(ROUND_S_MIN * rounds, ROUND_S_MAX))
+        raise Unreachable("the inventory lists no member")
+
+    async def _watch_member(self, target: EtcdTarget, keeper: BackupKeeper | None) -> tuple[ClusterHead, NewHistory]:
+        """Record the member's writes. Return only if it does not continue the chain."""
+        async with self.members.connect(target) as member:
+            head = await member.read_head()
+            if keeper is None:
+                return head, NewHistory(target, None)
+            watch = MemberWatch(member, keeper.recorder, keeper)
+            if contradiction := await watch.find_contradiction(head):
+                return head, NewHistory(target, contradiction)
+            self.watched_member, self.problem = target.name, ""
+            return head, NewHistory(target, await watch.record_writes())
+
+    async def _begin_chain(self, history: NewHistory) -> None:
+        """End the present chain and begin the next, unless another daemon has gone on meanwhile."""
+        reason = history.contradiction.reason if history.contradiction else ""
+        log = await asyncio.to_thread(self.outbox.open_log)
+        if self.keeper and history.contradiction:
+            await self.keeper.recorder.flush()
+            own, stored = self.keeper.recorder.sealed, await asyncio.to_thread(log.find_position)
+            if stored and (stored.chain != own.chain or stored.revision > own.revision):
+                self.keeper = None
+                return
+            if stored:
+                await asyncio.to_thread(log.end_chain, own, now=self.clock.time(), reason=reason)
+            gap = ChainEnd(own.chain, own.revision, history.contradiction.cause, reason, self.clock.time())
+            self.state, self.keeper = replace(self.read_state(), gaps=(*self.state.gaps, gap)[-GAPS_KEPT:]), None
+        async with self.members.connect(history.target) as member:
+            asked, now = self.clock.monotonic(), self.clock.time()
+            head = await member.read_head()
+            reading = HeadReading(asked, self.clock.monotonic(), head.revision)
+        position = await asyncio.to_thread(
+            log.begin_chain, cluster_id=head.cluster_id, revision=head.revision, now=now, reason=reason
+        )
+        self.outbox.stored = position
+        self._enter_chain(position, known_at=now).recorder.readings.add_reading(reading)
+
+
+async def wait_for_task(task: "asyncio.Task[None]") -> None:
+    """Wait for a task, which goes on if the wait is cancelled."""
+    await asyncio.shield(task)

@@ -1,0 +1,154 @@
+"""One connection of a follower: check that the member continues the chain, then record its writes."""
+
+import asyncio
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, field
+
+from activities.continuous.backup_keeper import BackupKeeper
+from activities.continuous.chain_recorder import ChainRecorder
+from activities.continuous.tasks import run_until_first_ends
+from quorate.backup.catalogue import Manifest
+from quorate.continuous.changes import Change
+from quorate.continuous.continuation import Contradiction, KeyComparison, compare_head
+from quorate.continuous.head_readings import HeadReading
+from quorate.continuous.watch import ClusterHead, WatchedMember
+from quorate.errors import Corrupt, Denied, QuorateError, Unreachable
+
+BUSY_READ_S, IDLE_READ_S = 1.0, 2.0
+SETUP_S = 30.0
+SILENT_S = 10.0  # for a watch that is behind a reading
+COMPACTED_WAIT_S = 2.0  # for the changes of a compacted revision, which may never come
+LEASES_AT_ONCE = 64
+
+
+@dataclass(slots=True)
+class MemberWatch:
+    member: WatchedMember
+    recorder: ChainRecorder
+    keeper: BackupKeeper
+    new_leases: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def find_contradiction(self, head: ClusterHead) -> Contradiction | None:
+        """Compare the member with the end of the chain. If the next revision has to be read for that, record it."""
+        last = self.recorder.revision
+        if contradiction := compare_head(head, cluster_id=self.recorder.sealed.cluster_id, revision=last):
+            return contradiction
+        if await self.member.has_revision(last):
+            return await self._compare_last_revision(last)
+        changes = await self._read_changes(last + 1, COMPACTED_WAIT_S)
+        if not changes or not await self._compare_keys(last + 1, changes):
+            return Contradiction("compacted", f"etcd has compacted revisions after {last} before they were read")
+        self.recorder.add_revision(last + 1, changes)
+        return None
+
+    async def _compare_last_revision(self, last: int) -> Contradiction | None:
+        replaced = Contradiction(
+            "other-content", f"revision {last} has other content than before: the data was wiped or replaced"
+        )
+        if not self.recorder.has_changes:
+            return replaced if await self._compare_keys(last) is False else None
+        is_whole = await self.member.has_revision(last - 1)
+        changes = await self._read_changes(last, SILENT_S if is_whole else COMPACTED_WAIT_S)
+        if self.recorder.is_last_revision(changes):
+            return None
+        if not is_whole:
+            reason = f"etcd has compacted revision {last}, and the log cannot be shown to have the same keys"
+            return None if await self._compare_keys(last) else Contradiction("compacted", reason)
+        if not changes:
+            raise Unreachable(f"the watch has not delivered revision {last}")
+        return replaced
+
+    async def record_writes(self) -> Contradiction:
+        """Record until the member contradicts the chain. Unreachable if the connection has to be given up."""
+        await self._read_head()  # so that what was written meanwhile has an upper bound
+        return await run_until_first_ends(
+            self._receive(), self._read_heads(), self._ask_leases(), self._read_setups()
+        )
+
+    async def _read_changes(self, revision: int, wait_s: float) -> tuple[Change, ...]:
+        """Read the changes of one revision; none if the member does not deliver them."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(wait_s), aclosing(self.member.watch(revision)) as answers:
+                async for answer in answers:
+                    if answer.revisions:
+                        return dict(answer.revisions[:1]).get(revision, ())
+        return ()
+
+    async def _compare_keys(self, revision: int, next_changes: tuple[Change, ...] = ()) -> bool | None:
+        """Tell whether the live keys at a revision are those of backup and log; None if the log cannot tell."""
+        backup = self.keeper.base.backup
+        if not backup or backup.revision != self.recorder.revision:
+            await self.keeper.read_base()
+            backup = self.keeper.base.backup
+        if not backup or "" not in backup.keys:
+            return None
+        try:
+            comparison = await asyncio.to_thread(self._read_log, backup)
+        except (Corrupt, Denied):  # no identity opens the log, or a segment is damaged
+            return None
+        comparison.add_changes(revision, next_changes)
+        async for page in self.member.read_live_keys(revision):
+            comparison.add_live_keys(page)
+        return comparison.is_equal
+
+    def _read_log(self, backup: Manifest) -> KeyComparison:
+        comparison, end = KeyComparison(backup.revision, backup.keys[""]), self.recorder.sealed
+        if backup.revision < end.revision:
+            log = self.recorder.outbox.open_log()
+            for each in log.read_transactions(end.chain, after=backup.revision, until=end.revision):
+                comparison.add_changes(each.revision, each.changes)
+        return comparison
+
+    async def _receive(self) -> Contradiction:
+        recorder = self.recorder
+        async with aclosing(self.member.watch(recorder.revision + 1)) as answers:
+            async for answer in answers:
+                for revision, changes in answer.revisions:
+                    if revision != recorder.revision + 1:
+                        reason = f"etcd delivered revision {revision} after revision {recorder.revision}"
+                        return Contradiction("missing-revision", reason)
+                    recorder.add_revision(revision, changes)
+                    if recorder.leases.unasked:
+                        self.new_leases.set()
+                    await recorder.has_room.wait()
+        raise Unreachable("the watch has fallen behind a compaction")  # the next connection decides about the chain
+
+    async def _read_head(self) -> Contradiction | None:
+        recorder = self.recorder
+        asked, received = recorder.clock.monotonic(), recorder.revision
+        head = await self.member.read_head()
+        contradiction = compare_head(head, cluster_id=recorder.sealed.cluster_id, revision=received)
+        if not contradiction:
+            recorder.readings.add_reading(HeadReading(asked, recorder.clock.monotonic(), head.revision))
+        return contradiction
+
+    async def _read_heads(self) -> Contradiction:
+        recorder, silent_s = self.recorder, 0.0
+        while silent_s < SILENT_S:
+            received, expected = recorder.revision, recorder.readings.newest_revision
+            pause_s = BUSY_READ_S if recorder.buffer.first_write else IDLE_READ_S
+            await asyncio.sleep(pause_s)
+            is_silent = recorder.revision == received < expected and recorder.has_room.is_set()
+            silent_s = silent_s + pause_s if is_silent else 0.0
+            if contradiction := await self._read_head():
+                return contradiction
+        raise Unreachable(f"the watch has been silent for {SILENT_S:.0f} s, although the cluster has newer revisions")
+
+    async def _ask_leases(self) -> Contradiction:
+        leases = self.recorder.leases
+        while True:
+            while batch := list(leases.unasked)[:LEASES_AT_ONCE]:
+                answers = await asyncio.gather(*map(self.member.read_granted_s, batch), return_exceptions=True)
+                for lease, answer in zip(batch, answers, strict=True):
+                    if isinstance(answer, int):
+                        leases.note_answer(lease, answer)
+                if not leases.unasked.isdisjoint(batch):
+                    await asyncio.sleep(BUSY_READ_S)
+            self.new_leases.clear()
+            await self.new_leases.wait()
+
+    async def _read_setups(self) -> Contradiction:
+        while True:
+            with suppress(QuorateError):  # only the readings of the revision decide whether the member is left
+                self.keeper.note_setup(await self.member.read_setup())
+            await asyncio.sleep(SETUP_S)

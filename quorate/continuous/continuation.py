@@ -1,0 +1,68 @@
+"""Whether a member continues a chain, and when the chain ends."""
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from quorate.continuous.changes import Change
+from quorate.continuous.follower_state import GapCause
+from quorate.continuous.watch import ClusterHead
+
+MINORITY_WAIT_S = 20.0
+
+
+@dataclass(frozen=True, slots=True)
+class Contradiction:
+    """Why a member does not continue the chain."""
+
+    cause: GapCause
+    reason: str
+
+
+def compare_head(head: ClusterHead, *, cluster_id: str, revision: int) -> Contradiction | None:
+    """Compare a linearizable reading with what the chain had before that reading began."""
+    if head.cluster_id != cluster_id:
+        reason = f"the cluster id has changed from {cluster_id} to {head.cluster_id}, as it does in a restore"
+        return Contradiction("other-cluster", reason)
+    if head.revision < revision:
+        reason = f"the cluster is back at revision {head.revision} after {revision}: its data was wiped or replaced"
+        return Contradiction("lower-revision", reason)
+    return None
+
+
+def choose_new_history(heads: Mapping[str, ClusterHead], *, members: int, waited_s: float) -> str:
+    """Choose the member on which a new chain begins; "" if it is too early.
+
+    `heads` are those of the members that continue no chain. One of them may have been wiped and started alone.
+    """
+    votes = Counter(each.cluster_id for each in heads.values())
+    if not votes or (max(votes.values()) <= members // 2 and waited_s < MINORITY_WAIT_S):
+        return ""
+    return max(heads, key=lambda name: (votes[heads[name].cluster_id], heads[name].revision))
+
+
+@dataclass(slots=True)
+class KeyComparison:
+    """Compares the live keys of a cluster with a backup's number of keys, and with the log after that backup."""
+
+    backup_revision: int
+    expected_count: int
+    written: dict[bytes, int] = field(default_factory=dict)  # the revision of each key's last put; 0 if deleted
+    live_count: int = 0
+    differing_count: int = 0
+
+    def add_changes(self, revision: int, changes: tuple[Change, ...]) -> None:
+        for change in changes:
+            self.written[change.key] = 0 if change.is_deletion else revision
+            self.expected_count += (change.version == 1) - change.is_deletion
+
+    def add_live_keys(self, page: Mapping[bytes, int]) -> None:
+        """Add keys of the cluster, after all changes."""
+        self.live_count += len(page)
+        for key, revision in page.items():
+            logged = self.written.pop(key, None)
+            self.differing_count += revision > self.backup_revision if logged is None else revision != logged
+
+    @property
+    def is_equal(self) -> bool:
+        return self.live_count == self.expected_count and not self.differing_count and not any(self.written.values())
