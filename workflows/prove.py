@@ -9,6 +9,7 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError
 
 with workflow.unsafe.imports_passed_through():
+    from quorate.continuous.changes import Moment
     from quorate.engine.operation import OperationProgress, StepRecord
     from quorate.errors import Busy, Corrupt, Failed, Refusal
     from quorate.runbooks.prove import (
@@ -25,6 +26,7 @@ with workflow.unsafe.imports_passed_through():
         ProveStepInput,
         RestoredBackup,
         build_not_due_result,
+        describe_moment_problem,
         describe_sandbox_leftover,
     )
     from workflows import timeouts
@@ -83,11 +85,44 @@ class Prove(LinearOperation):
         )
 
     async def try_backup(self) -> str:
+        self.task = replace(self.task, request=replace(self.task.request, moment=None))
         await self.claim_sandbox()
         difference = await self.compare_up_to_twice()
         if not difference and self.task.request.api_server:
             await self.try_api_server()
+        if self.task.chosen.note:
+            self.task = replace(self.task, moment_problem=self.task.chosen.note)
+        if not difference and (moment := self.task.chosen.moment):
+            await self.try_moment(moment)
         return difference
+
+    async def try_moment(self, moment: Moment) -> None:
+        """Restore a moment too. Its errors are findings, so that a damaged log never quarantines a sound backup."""
+        proved = self.task
+        try:
+            problem = await self.restore_moment(moment)
+        except ActivityError as error:
+            problem = format_error(error)
+            self.raise_if_cancelled()
+        self.task = replace(proved, turn=self.task.turn)
+        if problem:
+            self.task = replace(self.task, moment_problem=describe_moment_problem(moment, problem))
+        else:
+            self.task = replace(self.task, facts={**proved.facts, "moment": str(moment.revision)})
+
+    async def restore_moment(self, moment: Moment) -> str:
+        """Start etcd on the moment, and an API server if one has served the backup. Return what is wrong."""
+        await self.run_cancellable_step("remove", type(None), CLEAR_ACTIVITY)
+        self.task = replace(self.task, request=replace(self.task.request, snapshot=moment.backup, moment=moment))
+        backup = await self.run_cancellable_step("choose", ProofBackup)
+        self.task = replace(self.task, chosen=backup)
+        restored = await self.run_cancellable_step("restore", RestoredBackup)
+        self.task = replace(self.task, restored=restored)
+        difference = (await self.run_cancellable_step("start", BackupComparison)).differs
+        if difference or self.task.unserved != "":
+            return difference
+        await self.try_api_server()
+        return self.task.unserved or ""
 
     async def claim_sandbox(self) -> None:
         """Claim the sandbox, and wait while another operation has it."""

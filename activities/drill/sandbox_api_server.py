@@ -215,6 +215,8 @@ class ApiServerActivities:
             except CommandFailed as error:
                 return ApiServerResult(f"its {kind} cannot be read: {error}", tuple(notes), facts)
             facts[kind] = str(found)
+            if task.request.moment:
+                continue  # the manifest has counted the objects of the backup
             expected = get_manifest_count(manifest.live, kind, task.facts.get(PREFIX_FLAG, DEFAULT_PREFIX))
             if why := compare_object_count(kind, found, expected):
                 return ApiServerResult(why, tuple(notes), facts)

@@ -8,7 +8,9 @@ from typing import TypeVar
 
 from temporalio import activity
 
+from activities.continuous.moment_snapshot import open_snapshot
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
+from activities.drill.sandbox_moment import draw_moment
 from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs
 from activities.engine.audited import AuditedStores
 from activities.engine.services import Services
@@ -17,7 +19,6 @@ from activities.streams.checksums import drain_stream
 from activities.streams.node_upload import send_restore_tool, send_to_node
 from activities.streams.page_walk import PageWalk
 from activities.streams.pipeline import RateLimit, run_with_heartbeat
-from activities.streams.snapshot_reader import read_snapshot
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestContent, parse_manifest, read_small_object
 from quorate.backup.image_programs import ETCD, RESTORE_TOOL
@@ -27,7 +28,7 @@ from quorate.backup.restore_tools import choose_stored_tool
 from quorate.converge import Decide, Heartbeat, converge, require_success
 from quorate.database.content_digest import DatabaseContent
 from quorate.database.snapshot_check import SnapshotCheck, join_blobs
-from quorate.errors import Busy, CommandFailed, Corrupt, DidNotConverge, Refusal
+from quorate.errors import BadInput, Busy, CommandFailed, Corrupt, DidNotConverge, Refusal
 from quorate.etcd.members import get_minor_version
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import UploadedTool
@@ -141,12 +142,19 @@ class SandboxActivities:
         if why := doubts.get(found.id):
             raise Refusal(f"{found.id}: {why}", next=advise("snapshots ls", request.cluster))
         members = SandboxMembers(self.services, request, ticket)
-        return ProofBackup(
+        chosen = ProofBackup(
             found.id,
             found.manifest_key,
             hashlib.sha256(found.encode()).hexdigest(),
             placement=members.choose_placement(found.size_bytes) if request.on_member else None,
+            moment=request.moment,
         )
+        if request.moment or not request.within_s:
+            return chosen
+        try:
+            return replace(chosen, moment=draw_moment(self.services, request, ticket))
+        except (BadInput, Corrupt) as error:
+            return replace(chosen, note=f"the moment that was drawn from the change log cannot be read: {error}")
 
     def _prepare_member(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:
         """On a member's node, check the gates, start the watch that cleans up, and set the limits."""
@@ -167,19 +175,41 @@ class SandboxActivities:
             etcd_version = self._provide_etcd(SandboxPrograms(self.services, request, manifest, ticket, tick), host)
             require_success(host.do(trial.prepare(), tick))
             tool = self._provide_tool(task, manifest, seen, etcd_version, ticket, tick)
-        if trial.needs_snapshot(seen, manifest.size_bytes):
-            arriving = trial.arriving(ticket.turn, ticket.attempt)
-            chunks = read_snapshot(
-                self.services.stores.at(request.store, ticket), self.services.cipher, manifest, request.identities
-            )
-            chunks = RateLimit(trial.limits.write_bytes_s if trial.limits else 0, self.services.clock).of(chunks)
-            send_to_node(host, trial.receive(arriving, manifest.size_bytes), chunks, manifest.key, tick)
-            require_success(host.do((trial.arrived(arriving),), tick))
+        if request.moment or trial.needs_snapshot(seen, manifest.size_bytes):
+            manifest = self._send_snapshot(task, manifest, host, ticket, tick)
         self._converge(
             task, ticket, tick, self._look(task), lambda now, _: trial.restore(tool, manifest.sha256, now), 1800
         )
         is_newer = not self.etcd_version and not opens_version(manifest.version, etcd_version)
         return RestoredBackup(tool, manifest.size_bytes, etcd_version if is_newer else "")
+
+    def _send_snapshot(
+        self, task: ProveStepInput, backup: Manifest, host: RemoteNode, ticket: Ticket, tick: Heartbeat
+    ) -> Manifest:
+        """Send the snapshot of the backup or of the moment, unless it is there. Return its manifest."""
+        services, request, trial = self.services, task.request, task.request.trial
+        with open_snapshot(
+            services.stores.at(request.store, ticket),
+            services.cipher,
+            backup,
+            request.identities,
+            request.moment,
+            signers=services.find_signers(request.cluster),
+            directory=services.fold_directory,
+            tick=tick,
+        ) as snapshot:
+            size_bytes = snapshot.manifest.size_bytes
+            if trial.needs_snapshot(host.look(), size_bytes):
+                if request.placement and size_bytes > request.placement.snapshot_bytes:
+                    larger = replace(request.placement, snapshot_bytes=size_bytes)
+                    SandboxMembers(services, request, ticket).check_gates(larger)
+                arriving = trial.arriving(ticket.turn, ticket.attempt)
+                pace = RateLimit(trial.limits.write_bytes_s if trial.limits else 0, services.clock)
+                send_to_node(
+                    host, trial.receive(arriving, size_bytes), pace.of(snapshot.read_chunks()), backup.key, tick
+                )
+                require_success(host.do((trial.arrived(arriving),), tick))
+            return snapshot.manifest
 
     def _provide_etcd(self, programs: SandboxPrograms, host: RemoteNode) -> str:
         """Check the machine's own etcd, and return its version. If it is too old, send the one from an image."""
@@ -278,14 +308,15 @@ class SandboxActivities:
     def _start(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> BackupComparison:
         manifest, trial = self._manifest(task, ticket), task.request.trial
         host = self._host(task, ticket, trial.look())
+        revision = task.request.moment.revision if task.request.moment else manifest.revision
         flags = (format_quota_flag(max(manifest.size_bytes, task.restored.size_bytes)), *self.etcd_flags)
         try:
             converge(host, replace(trial, flags=flags).start, START_S, self.services.clock, tick)
-            (answer,) = require_success(host.do((trial.ask(manifest.revision),), tick)).ran
+            (answer,) = require_success(host.do((trial.ask(revision),), tick)).ran
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((build_journal_command(trial.unit),), tick).ran[0].tail
             raise type(error)(f"{error}; its journal ends: {said}") from error
-        found, wanted = parse_hash_answer(answer.tail, manifest.revision), manifest.hash_kv
+        found, wanted = parse_hash_answer(answer.tail, revision), manifest.hash_kv
         facts = {"hash": str(found.hash), "revision": str(found.revision)}
         if placement := task.request.placement:
             facts["member"] = describe_placement(placement)

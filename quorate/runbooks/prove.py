@@ -60,7 +60,7 @@ class ProveRequest:
     images: tuple[PodSource, ...] = ()  # pods whose images have the programs that the sandbox lacks
     on_member: MemberSandbox | None = None  # if the sandbox is a follower's node; `node` has no host until then
     placement: MemberPlacement | None = None  # once that follower is chosen
-    moment: Moment | None = None  # it is restored in place of the backup itself
+    moment: Moment | None = None  # a session serves it in place of the backup; a proof restores it afterwards
 
     @property
     def trial(self) -> SandboxTrial:
@@ -91,7 +91,7 @@ class ProofBackup:
     manifest_sha256: str = ""
     note: str = ""
     placement: MemberPlacement | None = None  # only for a sandbox on a member
-    moment: Moment | None = None  # of the change log after the backup; a scheduled proof restores it too
+    moment: Moment | None = None  # of the change log; the proof restores it after the backup
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +141,7 @@ class ProveStepInput:
     unserved: str | None = None  # why no API server serves the data; None: none was requested or reached
     duration_s: float = 0.0
     times: dict[str, float] = field(default_factory=dict)  # by step, when it was done
+    moment_problem: str = ""  # why the moment could not be restored; it says nothing about the backup
 
     def with_backup(self, chosen: ProofBackup) -> "ProveStepInput":
         """Return the input for the steps after `choose`."""
@@ -311,6 +312,7 @@ def build_prove_result(task: ProveStepInput, good: str) -> ProveResult:
     instead = f"the newest that counts is {good}" if good else "none counts"
     found = (
         *([f"{task.chosen.snapshot} is quarantined: {task.differs}; {instead}"] if task.differs else []),
+        *([task.moment_problem] if task.moment_problem else []),
         *([task.left] if task.left else []),
         *([describe_unserved(task.unserved)] if task.unserved else []),
     )
@@ -327,6 +329,11 @@ def build_prove_result(task: ProveStepInput, good: str) -> ProveResult:
         times=task.times,
         unserved=task.unserved,
     )
+
+
+def describe_moment_problem(moment: Moment, why: str) -> str:
+    """Describe it as a finding."""
+    return f"revision {moment.revision} of the change log could not be restored from {moment.backup}: {why}"
 
 
 def describe_unserved(why: str) -> str:

@@ -20,14 +20,16 @@ ALIVE_SIGN_S = 20.0  # between two signs of life
 
 # The watch ends within a second once the directory is gone: then everything was removed in order.
 _WATCH = r"""
-home=$1 unit=$2 claim=$3 released=$4 operation=$5 minutes=$6
+home=$1 unit=$2 claim=$3 released=$4 operation=$5 minutes=$6 slice=$7 rules=$8
 while [ -e "$home/alive" ]; do
   sleep 1
   [ -z "$(find "$home/alive" -mmin "+$minutes" 2>/dev/null)" ] || break
 done
-[ -z "$7" ] || { systemctl stop "$7"; systemctl revert "$7"; }
-[ -e "$home/alive" ] || { rm -f "$8"; exit 0; }
-systemctl stop "$unit"; systemctl reset-failed "quorate-sandbox-$operation*"; rm -rf "$home" "$8"
+if [ -n "$slice" ]; then
+  systemctl stop "$slice"; systemctl revert "$slice"; systemctl reset-failed "quorate-sandbox-$operation*"
+fi
+[ -e "$home/alive" ] || { rm -f "$rules"; exit 0; }
+systemctl stop "$unit"; rm -rf "$home" "$rules"
 read -r holder _ <"$claim" && [ "$holder" = "$operation" ] && mv -T "$claim" "$released"
 """
 # A boot ends the watch. systemd then removes what this file names. If /etc is read-only, the sandbox runs without it.

@@ -7,7 +7,7 @@ OWN_KEYS = "its own"  # the value of the fact `keys` if the backup's bundle had 
 NODE_KEYS = "its node's"  # the value if they are those of the member's node
 KEY_SOURCES = {OWN_KEYS: "new keys", NODE_KEYS: "the keys of the member's node"}
 DESCRIBED_FACTS = frozenset(
-    ("revision", "hash", "content", "api_server", "readyz_s", "namespaces", "secrets", "keys", "way_out")
+    ("revision", "hash", "content", "api_server", "readyz_s", "namespaces", "secrets", "keys", "way_out", "moment")
 )
 
 
@@ -31,6 +31,8 @@ def describe_proof_facts(facts: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     if "keys" in facts:
         source = KEY_SOURCES.get(facts["keys"], f"the keys of {facts['keys']} from the backup")
         yield "key files", f"the API server used {source}"
+    if "moment" in facts:
+        yield "moment", f"etcd also started at revision {facts['moment']} of the change log"
     if "way_out" in facts:  # recorded only after a connection to the outside has failed
         yield "isolated", "yes, the restored copy cannot reach the network"
     yield from sorted((name, value) for name, value in facts.items() if name not in DESCRIBED_FACTS)

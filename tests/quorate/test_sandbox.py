@@ -46,7 +46,7 @@ class TestInventory:
         ("line", "message"),
         [
             ("sandbox: {host: 127.0.0.2}", "clusters.demo.sandbox.host: 127.0.0.2 belongs to a member of demo"),
-            ("sandbox: {name: attic}", "clusters.demo.sandbox.host"),
+            ("sandbox: {name: attic}", "clusters.demo.sandbox: expected either `host`"),
             ("sandbox: {host: h, data_dir: /a/../b}", "clusters.demo.sandbox.data_dir"),
             ("sandbox: {host: h, colour: red}", "clusters.demo.sandbox.colour"),
         ],
