@@ -11,13 +11,15 @@ from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SESSION_TITLES
 from quorate.advice import NO_ADVICE, Advice
 from quorate.backup.catalogue import BackupIndex
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
 from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.kubernetes.recreation import Recreation, plan_recreation
 from quorate.runbooks.extract import EXTRACT_VERB, ApplyCommands, advise_apply, build_files
 from quorate.runbooks.prove import ProveRequest, build_reading_request
 from worker.runtime.wiring import Wiring
-from worker.service.backups.lookup import find_snapshot, read_backup_index
+from worker.service.backups.lookup import read_backup_index
+from worker.service.backups.moment_lookup import find_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.backups.pull import map_write_errors
 from worker.service.inputs import make_operation_id
@@ -63,6 +65,7 @@ def prepare_sandbox_session(
     kind: str,
     store: str,
     on_member: bool = False,
+    choice: MomentChoice | None = None,
     warn: Callable[[str], None],
 ) -> ProveRequest:
     """Find the snapshot, and prepare a session in which the sandbox serves it. `kind` begins the operation's id."""
@@ -71,7 +74,8 @@ def prepare_sandbox_session(
     request = build_reading_request(
         settings.inventory, cluster, operation, actor, store=settings.get_store(cluster, store), on_member=on_member
     )
-    return replace(request, snapshot=find_snapshot(wiring, snapshot, store, warn=warn).id)
+    backup, moment = find_snapshot_at(wiring, snapshot, choice, store, warn=warn)
+    return replace(request, snapshot=backup.id, moment=moment)
 
 
 def prepare_extraction(
