@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from activities.backup.image_program_upload import SURVEY_S, survey_images
+from activities.drill.sandbox_member import SandboxMembers
 from quorate.backup.image_programs import (
     API_SERVER,
     ETCD,
@@ -17,12 +18,14 @@ from quorate.backup.image_programs import (
 )
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.errors import CommandFailed, QuorateError, Refusal
-from quorate.etcd.members import get_minor_version
+from quorate.etcd.members import EtcdStatus, get_minor_version
 from quorate.inventory.machines import Sandbox
 from quorate.node.probe import NodeState, Probe
-from quorate.remote.command import Command, Node
+from quorate.remote.command import Command, Node, Ticket
+from quorate.runbooks.prove import build_prove_request
 from quorate.sandbox.api_server import parse_kubernetes_version
 from quorate.sandbox.etcd_server import build_sandbox_node, build_version_command, check_etcd_version
+from quorate.sandbox.member_choice import describe_placement
 from quorate.sandbox.wording import name_sandbox
 from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
@@ -31,6 +34,8 @@ from worker.service.doctor.check import WarningText
 
 def check_sandbox(wiring: Wiring, name: str, sandbox: Sandbox, version: str) -> str:
     """Log in, and say where each program for the running etcd `version` comes from."""
+    if sandbox.on_member:
+        return check_member_sandbox(wiring, name)
     node = build_sandbox_node(wiring.settings.get_cluster(name), sandbox)
     paths = tuple(filter(None, (sandbox.etcd, sandbox.api_server)))
     node_state = wiring.hosts.survey(
@@ -43,6 +48,17 @@ def check_sandbox(wiring: Wiring, name: str, sandbox: Sandbox, version: str) -> 
         parts.append(programs.check_api_server(sandbox.api_server))
     description = f"{', '.join(parts)}; {format_size(node_state.spaces.get(sandbox.data_dir, 0))} free"
     return WarningText(description) if any(isinstance(each, WarningText) for each in parts) else description
+
+
+def check_member_sandbox(wiring: Wiring, name: str) -> str:
+    """Name the follower that would be chosen for a backup of the present size, or warn with the gates."""
+    request = build_prove_request(wiring.settings.inventory, name, "doctor", "")
+    members = SandboxMembers(wiring.services, request, Ticket(request.operation, 0, 0, "sandbox"))
+    sizes = (each.db_bytes for each in members.read_statuses().values() if isinstance(each, EtcdStatus))
+    try:
+        return f"the node of the follower {describe_placement(members.choose_placement(max(sizes, default=0)))}"
+    except Refusal as error:
+        return WarningText(str(error))
 
 
 @dataclass
