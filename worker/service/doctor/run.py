@@ -159,5 +159,8 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
         yield run_check("api-server", f"{name} {server.name}", check, remedy)
     if sandbox := cluster.sandbox:
         version = get_running_version(survey)
-        subject, remedy = f"{name} {sandbox.host}", advise_editing_inventory(f"correct `sandbox` of {name}")
+        subject, remedy = (
+            f"{name} {sandbox.host or 'member'}",
+            advise_editing_inventory(f"correct `sandbox` of {name}"),
+        )
         yield run_check("sandbox", subject, lambda: check_sandbox(wiring, name, sandbox, version), remedy)
