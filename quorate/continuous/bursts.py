@@ -1,5 +1,6 @@
 """Group the changes of a log into bursts: what was written or deleted in one place without a pause."""
 
+import re
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ PAUSE_S = 10.0  # a longer pause ends a burst
 BULK_KEYS = 10  # a revision that deletes so many keys is a burst of its own: Kubernetes deletes one key at a time
 NAMES_MAX = 5
 GROUPS_MAX = 1000  # the keys of further prefixes are counted together
+PLAIN_NAME = re.compile(r"\w[\w.:@/-]*", re.ASCII)  # it can neither add a line to a command nor pass for a flag
 DERIVED_RESOURCES = frozenset({*DERIVED_KINDS, "endpoints"})
 
 
@@ -75,23 +77,25 @@ class Burst:
         if len(self.names) < NAMES_MAX:
             self.names.append(f"{object_key.resource}/{object_key.name}" if object_key else decode_key(key))
 
-    def advise_undoing(self, cluster: str) -> Advice:
-        """Advise how to get back what was deleted. Nothing is advised for writes and for derived objects."""
+    def advise_undoing(self, cluster: str, *, is_last: bool = False) -> Advice:
+        """Advise how to get back what was deleted. Nothing is advised for writes and for derived objects.
+
+        If the burst is the last deletion of its namespace, `undelete` finds the revision by itself.
+        """
         place, moment = self.place, ("--revision", str(self.revision_before))
         if place.action is BurstAction.WRITTEN or place.is_derived:
             return NO_ADVICE
-        if place.prefix is not None:
-            return advise("restore", cluster, *moment, comment="this also takes back every later write")
+        restore = advise("restore", cluster, *moment, comment="this also takes back every later write")
+        if place.prefix is not None or not PLAIN_NAME.fullmatch(place.namespace or cluster):
+            return restore
         if place.action is BurstAction.NAMESPACE_DELETED:
-            return advise("undelete", cluster, "--namespace", place.namespace, *moment)
-        names = self.names if self.total == len(self.names) else []
+            return advise("undelete", cluster, "--namespace", place.namespace, *(() if is_last else moment))
+        is_named = self.total == len(self.names) and all(map(PLAIN_NAME.fullmatch, self.names))
+        names = self.names if is_named else []
         if place.namespace:
             return advise("undelete", cluster, "--namespace", place.namespace, *names, *moment)
-        if names:
-            return advise(
-                "undelete", cluster, *(word for each in names for word in ("--cluster-scoped", each)), *moment
-            )
-        return advise("restore", cluster, *moment, comment="this also takes back every later write")
+        flags = [word for each in names for word in ("--cluster-scoped", each)]
+        return advise("undelete", cluster, *flags, *moment) if flags else restore
 
 
 @dataclass(slots=True)

@@ -1,6 +1,7 @@
 """A daemon's figures as a scrape sees them: a store and records on disk, etcd of memory."""
 
 import asyncio
+import time
 import urllib.request
 from datetime import timedelta
 from pathlib import Path
@@ -15,6 +16,7 @@ from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
 from quorate.audit import GENESIS_HASH, canonical_json, chain_record
 from quorate.backup.catalogue import SNAPSHOT_FILE, Manifest, format_snapshot_directory, get_snapshot_id, join_key
+from quorate.continuous.follower_state import FollowerState
 from quorate.errors import Unreachable
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.monitoring.metrics import sample_active_operations
@@ -53,7 +55,7 @@ DRILL_OUTCOME = {"scenario": "restore-sandbox", "outcome": "passed", "clock": {"
 class MonitoredCluster:
     """A machine with an inventory, its state directory, two stores that are directories, and a cluster."""
 
-    def __init__(self, root: Path, more: str = "") -> None:
+    def __init__(self, root: Path, more: str = "", *, has_change_log: bool = False) -> None:
         self.root, self.cluster = root, FakeCluster(id="c1", revision=100)
         (root / "state").mkdir()
         (root / "store").mkdir()
@@ -69,6 +71,7 @@ class MonitoredCluster:
         (root / "age.key").write_text(f"{key}\n")
         sealed = f"recipients: [{key.to_public()}], identities: ['file:{root}/age.key']"
         policy = f"{{store: here, copies: [far], schedule: on, retention: {{last: 9}}, {sealed}}}"
+        policy = policy.replace("schedule: on", "schedule: on, continuous: on") if has_change_log else policy
         copied = text.replace("{store: here}", policy)
         copied = copied.replace("stores:\n", f"stores:\n  far: {{directory: {root / 'far'}}}\n")
         (root / "quorate.yaml").write_text(copied + more)
@@ -119,6 +122,7 @@ class MonitoredCluster:
         """As one daemon has it, from its start to its end; Temporal is not asked."""
         wiring = Wiring(self.settings, "cli")
         vars(wiring)["etcds"] = self.cluster
+        wiring.follower_states["demo"] = FollowerState("demo", time.time())
         monitor = DaemonMonitor(wiring, OperationsClient(self.settings, None), asyncio.new_event_loop())  # type: ignore[arg-type]
         monitor.build_watches()
         monitor.check_records()

@@ -86,7 +86,7 @@ class TestPages:
 
 class TestSeries:
     def test_quorate_alerts_use_only_exported_series(self, tmp_path: Path) -> None:
-        site = MonitoredCluster(tmp_path, OBJECTIVES_AND_WEBHOOK)
+        site = MonitoredCluster(tmp_path, OBJECTIVES_AND_WEBHOOK, has_change_log=True)
         site.keep(backup_manifest())
         exporter = site.exporter()
         exporter.look()

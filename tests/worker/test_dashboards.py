@@ -38,7 +38,7 @@ def test_dashboards_for_recoverability_and_etcd_exist() -> None:
 
 
 def test_recoverability_dashboard_uses_only_exported_series(tmp_path: Path) -> None:
-    site = MonitoredCluster(tmp_path, OBJECTIVES_AND_WEBHOOK)
+    site = MonitoredCluster(tmp_path, OBJECTIVES_AND_WEBHOOK, has_change_log=True)
     site.keep(backup_manifest())
     site.record(make_operation_id("drill"), DRILL_OUTCOME)
     exporter = site.exporter()
@@ -95,7 +95,7 @@ SEEN_S = 60
 def test_real_prometheus_answers_dashboard_queries_without_alerts(
     tmp_path: Path,
 ) -> None:
-    site = MonitoredCluster(tmp_path, OBJECTIVES_AND_WEBHOOK)
+    site = MonitoredCluster(tmp_path, OBJECTIVES_AND_WEBHOOK, has_change_log=True)
     now = datetime.now(UTC).replace(microsecond=0)
     for where in ("store", "far"):
         kept = site.keep(backup_manifest((now - BACKUP_TIME).total_seconds()), where)

@@ -355,7 +355,8 @@ class TestRestart:
         assert exporter.figure("quorate_store_reachable", cluster="demo", store="here") == 0
         assert exporter.figure("quorate_rpo_current_seconds", cluster="demo", bound="most") is not None
 
-    def test_every_metric_has_labels_and_help(self, site: MonitoredCluster) -> None:
+    def test_every_metric_has_labels_and_help(self, tmp_path: Path) -> None:
+        site = MonitoredCluster(tmp_path, OBJECTIVES_AND_WEBHOOK, has_change_log=True)
         site.keep(backup_manifest())
         site.record(make_operation_id("drill"), DRILL_OUTCOME)
         exporter = site.exporter()

@@ -4,12 +4,13 @@ import math
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import groupby
 from operator import itemgetter
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog
 from quorate.advice import Advice, advise
-from quorate.continuous.bursts import Burst, BurstAction, list_bursts
+from quorate.continuous.bursts import Burst, BurstPlace, list_bursts
 from quorate.continuous.changes import Transaction
 from quorate.continuous.deletions import Deletion, DeletionTarget, find_last_deletion
 from quorate.continuous.log_index import Chain, Gap, LogIndex
@@ -31,7 +32,7 @@ class ChangesQuery:
     store: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ChangeList:
     """The bursts and gaps of a time span, oldest first. The log has nothing outside `log_since` to `log_until`."""
 
@@ -42,17 +43,14 @@ class ChangeList:
     log_since: float
     log_until: float
 
+    @cached_property
+    def last_bursts(self) -> dict[BurstPlace, Burst]:
+        return {each.place: each for each in self.bursts}
+
     def advise_undoing(self, burst: Burst) -> Advice:
-        """Advise a command. `undelete` finds the last deletion of a namespace by itself."""
-        store = ("--store", self.query.store) if self.query.store else ()
-        if (
-            burst.place.action is BurstAction.NAMESPACE_DELETED
-            and self.query.until == math.inf
-            and burst is next(each for each in reversed(self.bursts) if each.place == burst.place)
-        ):
-            return advise("undelete", self.query.cluster, "--namespace", burst.place.namespace, *store)
-        advice = burst.advise_undoing(self.query.cluster)
-        return advice and advice.with_arguments(*store)
+        is_last = self.query.until == math.inf and self.last_bursts[burst.place] is burst
+        advice = burst.advise_undoing(self.query.cluster, is_last=is_last)
+        return advice.with_arguments("--store", self.query.store) if advice and self.query.store else advice
 
 
 def list_changes(wiring: Wiring, query: ChangesQuery) -> ChangeList:

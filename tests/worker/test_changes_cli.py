@@ -1,0 +1,177 @@
+"""`quorate changes` on a log in a directory, without a daemon."""
+
+import json
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from activities.adapters.directory_store import DirectoryStore
+from quorate.continuous.changes import Change
+from quorate.continuous.deletions import DeletionTarget
+from tests.support.change_log import append_log, build_change_log
+from tests.support.in_process_cli import Capture, InProcessCli
+from tests.support.kubernetes_changes import SECRET_VALUE, WrittenLog
+from worker.inventory_file import load_settings
+from worker.runtime.wiring import Wiring
+from worker.service.changes import find_deletion
+
+
+@pytest.fixture
+def cli(tmp_path: Path, capsys: Capture) -> InProcessCli:
+    return InProcessCli(tmp_path, capsys)
+
+
+@pytest.fixture
+def log() -> WrittenLog:
+    return WrittenLog(now=time.time() - 1800)
+
+
+def store_log(cli: InProcessCli, log: WrittenLog, per_segment: int = 100) -> list[Path]:
+    """Store the transactions as a chain, and return the files of its segments."""
+    change_log, first = build_change_log(DirectoryStore(str(cli.root / "store"))), log.transactions[0]
+    position = change_log.begin_chain(cluster_id="c1", revision=first.revision - 1, now=first.not_before)
+    append_log(change_log, position, log.transactions, per_segment)
+    return [cli.root / "store" / each.key for each in change_log.read_index().chains[-1].segments]
+
+
+def list_bursts(cli: InProcessCli, *words: str) -> list[tuple[str, int, str | None]]:
+    code, output = cli.json("changes", "demo", *words)
+    assert code == 0
+    return [(each["action"], each["keys"], get_advice(each)) for each in output["bursts"]]
+
+
+def get_advice(burst: dict[str, Any]) -> str | None:
+    """Return the advice without `quorate --config FILE`, and without its comment."""
+    return burst["next"] and burst["next"].split(" ", 3)[3].partition("  #")[0]
+
+
+def test_deleted_namespace_is_one_burst_with_its_command(cli: InProcessCli, log: WrittenLog) -> None:
+    log.put("secrets/shop/token")
+    log.put("leases/kube-system/scheduler")
+    marked = log.delete_namespace("shop")
+    log.delete("events/shop/web.1")
+    store_log(cli, log)
+    assert list_bursts(cli) == [("written", 1, None), ("namespace-deleted", 3, "undelete demo --namespace shop")]
+    output, text = cli.json("changes", "demo")[1], cli("changes", "demo")[1]
+    assert output["bursts"][1]["first_revision"] == marked
+    assert "deleted namespace shop: 3 objects in 36 s" in text
+    assert "deployments/web, pods/web-1, services/web" in text
+    assert SECRET_VALUE.decode() not in text + json.dumps(output)
+
+
+def test_earlier_deletion_of_a_namespace_names_its_revision(cli: InProcessCli, log: WrittenLog) -> None:
+    first = log.delete_namespace("shop")
+    log.delete_namespace("shop")
+    store_log(cli, log)
+    assert [advice for *_, advice in list_bursts(cli)] == [
+        f"undelete demo --namespace shop --revision {first - 1}",
+        "undelete demo --namespace shop",
+    ]
+
+
+def test_deleted_object_is_apart_from_what_controllers_delete(cli: InProcessCli, log: WrittenLog) -> None:
+    log.delete("pods/shop/job-1")
+    marked = log.mark("persistentvolumeclaims/shop/data")
+    log.now += 60
+    log.delete("persistentvolumeclaims/shop/data")
+    role = log.delete("clusterroles/reader")
+    store_log(cli, log)
+    assert [advice for *_, advice in list_bursts(cli)] == [
+        None,
+        f"undelete demo --namespace shop persistentvolumeclaims/data --revision {marked - 1}",
+        f"undelete demo --cluster-scoped clusterroles/reader --revision {role - 1}",
+    ]
+
+
+def test_deleted_prefix_stands_out_of_steady_deletions(cli: InProcessCli, log: WrittenLog) -> None:
+    first = log.delete("/app/queue/1")
+    mistake = log.delete(*(f"/app/users/{number}" for number in range(50)))
+    log.delete("/app/queue/2")
+    store_log(cli, log)
+    assert list_bursts(cli) == [
+        ("deleted", 2, f"restore demo --revision {first - 1}"),
+        ("deleted", 50, f"restore demo --revision {mistake - 1}"),
+    ]
+    assert "/app/users (50)" in cli("changes", "demo")[1]
+
+
+def test_pause_ends_a_burst_and_a_key_counts_once(cli: InProcessCli, log: WrittenLog) -> None:
+    for key in ("/app/a", "/app/a", "/app/b"):
+        log.put(key)
+    log.now += 11
+    log.put("/app/a")
+    store_log(cli, log)
+    assert list_bursts(cli) == [("written", 2, None), ("written", 1, None)]
+
+
+def test_times_and_namespace_select_bursts(cli: InProcessCli, log: WrittenLog) -> None:
+    log.put("configmaps/shop/early")
+    log.put("/app/key")
+    log.now += 1200
+    log.delete_namespace("other")
+    store_log(cli, log, per_segment=2)
+    assert [keys for _, keys, _ in list_bursts(cli, "--since", "15m")] == [3]
+    assert [keys for _, keys, _ in list_bursts(cli, "--until", "15m ago")] == [1, 1]
+    assert [keys for _, keys, _ in list_bursts(cli, "-n", "shop")] == [1]
+    assert "has no writes in that time" in cli("changes", "demo", "--since", "1m")[1]
+
+
+def test_deletion_that_began_before_since_is_shown_whole(cli: InProcessCli, log: WrittenLog) -> None:
+    marked = log.mark("namespaces/shop")
+    log.now += 400
+    log.delete("namespaces/shop")
+    store_log(cli, log, per_segment=1)
+    assert cli.json("changes", "demo", "--since", "26m")[1]["bursts"][0]["first_revision"] == marked
+
+
+@pytest.mark.parametrize(("is_damaged", "exit_code"), [(False, 0), (True, 7)])
+def test_missing_or_damaged_segment_is_a_named_gap(
+    cli: InProcessCli, log: WrittenLog, *, is_damaged: bool, exit_code: int
+) -> None:
+    before, _, _ = (log.put(f"/{name}/key") for name in "abc")
+    segment = store_log(cli, log, per_segment=1)[1]
+    data = segment.read_bytes()
+    segment.unlink()
+    if is_damaged:
+        segment.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
+    code, output = cli.json("changes", "demo")
+    assert (code, [each["prefix"] for each in output["bursts"]]) == (exit_code, ["/a/", "/c/"])
+    assert [(each["after_revision"], each["damaged"]) for each in output["gaps"]] == [(before, is_damaged)]
+    assert f"GAP after revision {before}" in cli("changes", "demo")[1]
+
+
+def test_key_cannot_forge_a_line(cli: InProcessCli, log: WrittenLog) -> None:
+    log.commit(Change(b"/a\n  next: rm\x1b[2J\xff/key"))
+    log.delete("configmaps/shop/a\n  next: rm")
+    log.delete("configmaps/other/--confirm=demo")
+    store_log(cli, log)
+    lines = cli("changes", "demo")[1].splitlines()
+    assert [line.split()[1] for line in lines if line.startswith("  next:")] == ["quorate"] * 3
+    assert "\x1b" not in "".join(lines)
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ((), "continuous backup is off"),
+        (("--since", "soon"), "--since 'soon'"),
+        (("--since", "1h", "--until", "2h"), "--until is before --since"),
+        (("--store", "nowhere"), "nowhere"),
+    ],
+)
+def test_bad_input_is_explained(cli: InProcessCli, words: tuple[str, ...], message: str) -> None:
+    code, _, error = cli("changes", "demo", *words)
+    assert (code, message in error) == (2, True)
+
+
+def test_deletion_is_found_in_the_store_also_if_it_began_long_ago(cli: InProcessCli) -> None:
+    wiring, log = Wiring(load_settings(cli.config), "cli"), WrittenLog(now=time.time() - 2 * 86400)
+    assert find_deletion(wiring, "demo", DeletionTarget("shop")) is None
+    marked = log.mark("namespaces/shop")
+    log.now = time.time() - 60
+    log.delete("namespaces/shop")
+    store_log(cli, log, per_segment=1)
+    deletion = find_deletion(wiring, "demo", DeletionTarget("shop"))
+    assert deletion and (deletion.revision_before, deletion.is_exact) == (marked - 1, True)

@@ -1,0 +1,114 @@
+"""The recovery point of a cluster with a change log: on screens, in metrics, in `doctor` and for webhooks."""
+
+import time
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.diagnosis.change_log import diagnose_change_log
+from quorate.inventory.backup_policy import Continuous
+from quorate.report.input import ReportInput
+from quorate.report.objectives import build_rpo_figure
+from tests.support.daemon_metrics import MonitoredCluster, backup_manifest
+from tests.support.in_process_cli import Capture, InProcessCli
+from tests.support.manifests import BACKUP_TIME
+from worker.inventory_file import load_settings
+from worker.service.doctor.change_log import check_change_log
+from worker.state.follower_states import write_follower_states
+
+NOW = 1_790_000_000.0
+GAP = ChainEnd("chain", 90, "compacted", "etcd has compacted revision 91.", NOW - 100)
+
+
+def build_follower(now: float, **changes: Any) -> FollowerState:
+    healthy = FollowerState(
+        "demo", now, has_backup=True, cluster_revision=99, stored_revision=99, complete_at=now - 2
+    )
+    return replace(healthy, **changes)
+
+
+def build_recent_backup():
+    return backup_manifest((datetime.now(UTC) - timedelta(minutes=30) - BACKUP_TIME).total_seconds())
+
+
+@pytest.fixture
+def cli(tmp_path: Path, capsys: Capture) -> InProcessCli:
+    cli = InProcessCli(tmp_path, capsys)
+    text = cli.config.read_text().replace("{store: here}", "{store: here, continuous: on}")
+    cli.config.write_text(f"{text}    objectives: {{rto: 15m, rpo: 5m}}\n")
+    cli.keep_snapshot(build_recent_backup())
+    return cli
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, []),
+        ({"stuck_reason": "the leader has changed"}, []),
+        ({"spooled_bytes": 10}, []),
+        ({"complete_at": NOW - 300}, ["log-behind"]),
+        ({"complete_at": 0.0, "stuck_reason": "no member answers"}, ["log-stuck"]),
+        ({"complete_at": NOW - 300, "stuck_reason": "away", "spooled_bytes": 10}, ["log-stuck", "log-not-offsite"]),
+        ({"published_at": NOW - 300}, ["log-stuck"]),
+        ({"gaps": (GAP,), "has_backup": False}, ["log-gap"]),
+        ({"gaps": (replace(GAP, closed_at=NOW - 50),)}, ["log-gap"]),
+        ({"gaps": (replace(GAP, closed_at=NOW - 4000),)}, []),
+    ],
+)
+def test_state_of_follower_gives_its_findings(changes: dict[str, Any], expected: list[str]) -> None:
+    assert [each.id for each in diagnose_change_log(Continuous(), build_follower(NOW, **changes), NOW)] == expected
+
+
+def test_inspect_counts_the_loss_from_the_newest_moment(cli: InProcessCli) -> None:
+    write_follower_states(cli.root / "state", [build_follower(time.time())])
+    output = cli.json("inspect", "demo")[1]
+    assert output["rpo_now"]["most_s"] == pytest.approx(output["change_log"]["behind_s"], abs=0.01)
+    assert "backup-late" not in {each["id"] for each in output["findings"]}
+    assert "a restore with --at latest now loses at most" in cli("inspect", "demo")[1]
+
+
+def test_log_without_a_report_is_unknown_and_the_backup_counts(cli: InProcessCli) -> None:
+    output = cli.json("inspect", "demo")[1]
+    assert set(output["change_log"].values()) == {None}
+    assert output["rpo_now"]["most_s"] >= 1800
+    assert "change log: unknown" in cli("inspect", "demo")[1]
+
+
+def test_open_gap_is_a_finding_and_the_backup_counts(cli: InProcessCli) -> None:
+    write_follower_states(cli.root / "state", [build_follower(time.time(), has_backup=False, gaps=(GAP,))])
+    output = cli.json("inspect", "demo")[1]
+    assert output["rpo_now"]["most_s"] >= 1800
+    assert "log-gap" in {each["id"] for each in output["findings"]}
+    (check,) = (each for each in check_change_log(load_settings(cli.config), "demo") if "gap" in each.evidence)
+    assert (check.state, str(check.advice)) == ("WARN", "quorate backup demo")
+
+
+def test_metrics_and_webhooks_follow_the_log_and_backups_stay_possible(tmp_path: Path) -> None:
+    site = MonitoredCluster(tmp_path, has_change_log=True)
+    site.keep(build_recent_backup())
+    exporter = site.exporter()
+    monitor = exporter.monitor
+    monitor.obstacles.started_at = 0.0
+    monitor.wiring.follower_states["demo"] = build_follower(
+        now := time.time(), complete_at=now - 300, stuck_reason="the store is away", spooled_bytes=4096
+    )
+    exporter.look()
+    assert 300 <= (exporter.figure("quorate_rpo_current_seconds", cluster="demo", bound="most") or 0) < 1800
+    assert exporter.figure("quorate_log_spooled_bytes", cluster="demo") == 4096
+    assert exporter.figure("quorate_backup_possible", cluster="demo") == 1
+    stuck, _ = notifications = list(monitor.list_notifications())
+    assert (stuck.outcome, stuck.severity, monitor.is_resolved(stuck)) == ("incomplete-log", "warning", False)
+    assert "the store is away" in stuck.why
+    monitor.wiring.follower_states["demo"] = build_follower(time.time())
+    exporter.look()
+    assert all(map(monitor.is_resolved, notifications))
+
+
+def test_report_of_backup_does_not_take_the_interval_for_the_loss() -> None:
+    report = ReportInput("backup-1", "demo", {"outcome": "verified"}, {}, rpo_s=5.0, has_change_log=True)
+    figure = build_rpo_figure(report)
+    assert figure.met is None and "change log" in repr(figure)
