@@ -26,8 +26,7 @@ from quorate.inventory.parser import parse_inventory
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.processes import PodManifest
 from quorate.node.tar_archive import PackedFile
-from quorate.runbooks.extract import build_extract_request
-from quorate.runbooks.prove import build_prove_request
+from quorate.runbooks.prove import build_prove_request, build_reading_request
 from tests.fakes.store import MemoryStore
 from tests.support.demo_cluster import INVENTORY, node
 from tests.support.manifests import prod_manifest
@@ -120,10 +119,10 @@ def test_backup_stores_programs_only_for_cluster_with_sandbox(tmp_path: Path) ->
 def test_extract_needs_no_api_server_setting_with_static_pods(tmp_path: Path) -> None:
     sandbox = "\n    sandbox: {host: 127.0.0.9}"
     inventory = build_inventory(tmp_path, STATIC_PODS + sandbox)
-    assert build_extract_request(inventory, "demo", "", "").api_server
+    assert build_reading_request(inventory, "demo", "", "").api_server
     assert not build_prove_request(inventory, "demo", "", "").api_server
     with pytest.raises(BadInput, match="no API server"):
-        build_extract_request(build_inventory(tmp_path, sandbox), "demo", "", "")
+        build_reading_request(build_inventory(tmp_path, sandbox), "demo", "", "")
 
 
 @pytest.mark.parametrize(("value", "path"), [("on", "/usr/local/bin/kube-apiserver"), ("off", ""), ("/a", "/a")])
