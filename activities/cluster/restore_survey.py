@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from activities.cluster.queries import ask_all
 from activities.cluster.survey import ClusterSurveyor
-from activities.continuous.moment_search import find_moment, read_moment_survey
+from activities.continuous.moment_search import read_moment_survey
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
@@ -116,10 +116,10 @@ class RestoreSurveyor(ClusterSurveyor):
         """Find the moment, and check its backup like one that is restored itself."""
         log = self.open_change_log(request.cluster, request.settings, request.store)
         if request.options.snapshot == LATEST:
-            found = find_moment(log, choice, seen.counting, seen.related())
+            found = log.resolve_moment(choice, seen.counting, seen.related())
         else:
-            found = find_moment(
-                log, choice, (find_backup(seen.manifests, request.options.snapshot, request.cluster, ()),)
+            found = log.resolve_moment(
+                choice, (find_backup(seen.manifests, request.options.snapshot, request.cluster, ()),)
             )
         named = replace(request, options=replace(request.options, snapshot=found.manifest.id))
         seen = self._sealed(named, self._afresh(named, seen))

@@ -1,4 +1,4 @@
-"""Find the moment that a person asks for in the change log, and survey it."""
+"""Read what a plan needs from the change log: the survey of one moment, and the newest moment."""
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -7,16 +7,8 @@ from activities.continuous.change_log import ChangeLog
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Moment, Transaction
 from quorate.continuous.log_moments import ResolvedMoment
-from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey, survey_moment
 from quorate.errors import QuorateError
-
-
-def find_moment(
-    log: ChangeLog, choice: MomentChoice, backups: Collection[Manifest], lineage: Collection[str] = ()
-) -> ResolvedMoment:
-    """Find the moment, and the one of `backups` that it is folded from. BadInput names the nearest moments."""
-    return log.resolve_moment(choice, backups, lineage)
 
 
 def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: int) -> MomentSurvey:

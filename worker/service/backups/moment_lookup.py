@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from activities.continuous.moment_search import find_moment, read_moment_survey
+from activities.continuous.moment_search import read_moment_survey
 from activities.continuous.moment_snapshot import FoldedSnapshot, StoredSnapshot, open_snapshot
 from quorate.backup.catalogue import LATEST, Manifest
 from quorate.continuous.changes import Moment
@@ -27,7 +27,7 @@ def find_snapshot_at(
     cluster, slash, name = snapshot.partition("/")
     log = wiring.open_change_log(cluster, store)
     backups = (find_snapshot(wiring, snapshot, store, warn=warn),) if slash and name != LATEST else log.read_backups()
-    found = find_moment(log, choice, backups)
+    found = log.resolve_moment(choice, backups)
     survey = read_moment_survey(log, found, wiring.settings.get_cluster(cluster).backup.shrink_percent)
     for line in filter(None, (*survey.notes, survey.suspicion)):
         warn(f"warning: {show_on_one_line(line)}")
