@@ -3,23 +3,16 @@
 import json
 import shlex
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.backup.image_programs import API_SERVER
-from quorate.errors import BadInput
-from quorate.inventory.machines import DEFAULT_API_SERVER
-from quorate.inventory.models import Inventory
-from quorate.inventory.stores import Store
+from quorate.advice import NO_ADVICE, Advice
 from quorate.kubernetes.kinds import KubeObject, get_annotations
 from quorate.kubernetes.manifest_cleanup import drop_fields
 from quorate.kubernetes.metadata_script import SERVER_SIDE_APPLY, build_metadata_script
 from quorate.kubernetes.recreation import KIND_RANKS, SECRET, Recreation, get_creation_rank
 from quorate.kubernetes.written_fields import LAST_APPLIED
 from quorate.kubernetes.yaml_documents import dump_manifests
-from quorate.runbooks.prove import ProveRequest, build_prove_request
-from quorate.sandbox.wording import name_sandbox
 
 EXTRACT_VERB = "extract"
 NAMESPACE_FILE = "1-namespace.yaml"
@@ -39,25 +32,6 @@ class ApplyCommands:
     first: tuple[Advice, ...] = ()
     apply: Advice = NO_ADVICE
     then: Advice = NO_ADVICE  # runs the script of the metadata
-
-
-def build_extract_request(
-    inventory: Inventory, cluster: str, operation: str, actor: str, *, store: Store | None = None
-) -> ProveRequest:
-    """Build the request of a sandbox session. BadInput names what the inventory lacks."""
-    sandbox = inventory.cluster(cluster).sandbox
-    if sandbox and not sandbox.api_server:
-        request = build_prove_request(inventory, cluster, operation, actor, store=store)
-        if any(each.supplies(API_SERVER) for each in request.images):
-            return replace(request, api_server=DEFAULT_API_SERVER)
-    if sandbox is None or not sandbox.api_server:
-        lacks = "no sandbox" if sandbox is None else f"no API server in {name_sandbox(sandbox.name)}"
-        add = "{host: ADDRESS, api_server: /usr/local/bin/kube-apiserver}" if sandbox is None else "{api_server: …}"
-        raise BadInput(
-            f"{cluster} has {lacks}, which is needed to read objects from a backup",
-            next=advise("page", "extract", comment=f"add `sandbox: {add}` to clusters.{cluster} in the inventory"),
-        )
-    return build_prove_request(inventory, cluster, operation, actor, store=store)
 
 
 def build_files(recreation: Recreation) -> dict[str, str]:
