@@ -15,6 +15,7 @@ EXTRACT_FIELDS = (
     "cluster",
     "outcome",
     "snapshot",
+    "moment",
     "namespace",
     "directory",
     "files",
@@ -25,6 +26,7 @@ EXTRACT_FIELDS = (
     "findings",
     "first",
     "next",
+    "then",
 )
 
 
