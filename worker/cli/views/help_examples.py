@@ -101,6 +101,10 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
             "Write the objects of the namespace shop into a directory.",
             "quorate snapshots extract prod/latest --namespace shop",
         ),
+        (
+            "Write one Deployment as it was ten minutes ago.",
+            "quorate snapshots extract prod/latest --at '10m ago' --namespace shop deployment/web",
+        ),
     ),
     "snapshots browse": (
         (
