@@ -164,7 +164,7 @@ def diagnose_restore_proofs(case: DiagnosisContext) -> Iterator[Finding]:
         advice = advise("snapshots verify", case.name, "--restore")
         if case.settings.sandbox is None:
             evidence = f"{evidence}; the inventory has no sandbox to restore one in"
-            advice = advise("config schema", comment="clusters.*.sandbox: a machine that belongs to no cluster")
+            advice = advice.with_arguments("--on-member")
         yield Finding("restore-unproved", "WARN", message, evidence, advice)
 
 
