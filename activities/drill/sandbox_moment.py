@@ -3,7 +3,7 @@
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
 from quorate.continuous.changes import Moment
-from quorate.continuous.log_moments import WantedMoment
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.remote.command import Ticket
 from quorate.runbooks.prove import ProveRequest
 from quorate.sandbox.random_moment import draw_revision
@@ -17,4 +17,4 @@ def draw_moment(services: Services, request: ProveRequest, ticket: Ticket) -> Mo
     if drawn is None:
         return None
     found, revision = drawn
-    return log.resolve_moment(WantedMoment(revision=revision), found.backups, index=index).moment
+    return log.resolve_moment(MomentChoice(revision=revision), found.backups, index=index).moment

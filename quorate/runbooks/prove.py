@@ -246,7 +246,8 @@ def build_sandbox_request(
     has_api_server = (
         not sandbox.on_member
         or sandbox.api_server != DEFAULT_API_SERVER
-        or any(each.role == API_SERVER for each in (*settings.control_plane, *images))
+        or any(each.role == API_SERVER for each in settings.control_plane)
+        or any(each.supplies(API_SERVER) for each in images)
     )
     return ProveRequest(
         operation=operation,

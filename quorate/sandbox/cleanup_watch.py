@@ -59,12 +59,11 @@ class CleanupWatch:
         trial, claim = self.trial, self.trial.claim
         words = (trial.home, trial.unit, claim.file, claim.released, trial.operation, str(SILENT_MINUTES))
         run = ("systemd-run", "--quiet", "--collect", f"--unit={self.unit}", "sh", "-c", _WATCH, "watch", *words)
-        if trial.limits:
-            run += (SLICE, BOOT_RULES)
+        on_member = (SLICE, BOOT_RULES) if trial.limits else ()
         return (
             *trial.prepare(),
             Command(("install", "-m", "0600", "/dev/null", self.alive)),
-            Command(run, given=(self.alive,)),
+            Command((*run, *on_member), given=(self.alive,)),
             *((self._write_boot_rules(),) if trial.limits else ()),
         )
 

@@ -12,6 +12,7 @@ from quorate.advice import advise
 from quorate.errors import BadInput
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.interrupts import cleanup_on_interrupt, ctrl_c_for_child
+from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import (
     ActorOption,
     SnapshotId,
@@ -41,6 +42,8 @@ def browse(
     snapshot: SnapshotId,
     command: CommandWords = None,
     *,
+    at: AtOption = None,
+    revision: RevisionOption = None,
     store: StoreName = "",
     on_member: OnMemberOption = False,
     actor_option: ActorOption = "",
@@ -49,16 +52,26 @@ def browse(
 
     Quorate starts an API server on the backup in the sandbox. That server accepts no writes. The command needs no
     daemon, and its exit code is that of your command.
+
+    With --at or --revision, name a cluster in place of the snapshot, and read that moment of its change log.
     """
     from worker.service.backups.browse import browse_backup
     from worker.service.backups.extract import prepare_sandbox_session
 
+    choice = read_moment_choice(at, revision)
     words = command or find_shell()
     if shutil.which(words[0]) is None:
         raise BadInput(f"{words[0]} is not installed here; nothing was started")
     wiring = get_cli_context(ctx).build_wiring()
     request = prepare_sandbox_session(
-        wiring, snapshot, get_actor(actor_option), kind="browse", store=store, on_member=on_member, warn=print_warning
+        wiring,
+        snapshot,
+        get_actor(actor_option),
+        kind="browse",
+        store=store,
+        on_member=on_member,
+        choice=choice,
+        warn=print_warning,
     )
 
     def read_backup(backup: "ServedBackup") -> int:

@@ -8,6 +8,7 @@ from pathlib import Path
 import yaml
 
 from activities.drill.sandbox_session import SESSION_TITLES, ServedBackup, ignore_progress
+from quorate.continuous.moment_text import describe_moment
 from quorate.runbooks.prove import ProveRequest
 from quorate.sandbox.api_server import ApiAnswer
 from worker.runtime.wiring import Wiring
@@ -29,6 +30,9 @@ def browse_backup(
         yield
 
     fields = dict[str, str | int](operation=request.operation, cluster=request.cluster, snapshot=request.snapshot)
+    if request.moment:
+        fields["revision"] = request.moment.revision
+        report(f"moment   {describe_moment(request.moment)}")
     session = wiring.open_sandbox_session(warn=report, track_step=announce_step, tick=ignore_progress)
     with record_outcome(wiring, request.operation, "browsed", fields), session.served(request) as backup:
         fields["exit"] = exit_code = read_backup(backup)
