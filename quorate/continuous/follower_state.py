@@ -38,6 +38,7 @@ class FollowerState:
     stuck_reason: str = ""  # why the log does not advance; "" if it does
     auth: str = ""  # etcd's users and roles as of the last full backup; only compared
     gaps: tuple[ChainEnd, ...] = ()  # the last ones, the oldest first
+    upkeep_findings: tuple[str, ...] = ()  # of the last merging, copying and removal of segments
 
     @property
     def behind_revisions(self) -> int:

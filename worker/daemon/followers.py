@@ -113,13 +113,13 @@ class Followers:
 
     async def _run_follower(self, name: str, follower: Follower) -> None:
         try:
-            await run_until_first_ends(follower.follow(), self._maintain_log(name))
+            await run_until_first_ends(follower.follow(), self._maintain_log(name, follower))
         except Exception as error:
             log.exception("the follower has failed, and is started again", cluster=name)
             follower.problem = f"the follower has failed: {type(error).__name__}; the daemon's log has the details"
             await asyncio.sleep(RESTART_S)
 
-    async def _maintain_log(self, name: str) -> None:
+    async def _maintain_log(self, name: str, follower: Follower) -> None:
         await asyncio.sleep(UPKEEP_S * random.random())  # noqa: S311 - only spreads the clusters
         reported: tuple[str, ...] = ()
         while True:
@@ -132,6 +132,7 @@ class Followers:
                 for finding in set(findings) - set(reported):
                     log.warning("change log", cluster=name, warning=finding)
                 reported = findings
+                follower.state = replace(follower.state, upkeep_findings=findings)
             await asyncio.sleep(UPKEEP_S)
 
     def _publish_states(self) -> None:
