@@ -61,7 +61,7 @@ class SkipRules:
         metadata = each["metadata"]
         is_api_service = (metadata.get("namespace"), metadata["name"]) == ("default", "kubernetes")
         slice_manager = (metadata.get("labels") or {}).get(MANAGED_BY_LABEL)
-        return {
+        is_made_by_kind: dict[tuple[str, str], bool] = {
             ("", "ConfigMap"): metadata["name"] == "kube-root-ca.crt",  # Kubernetes overwrites any of this name
             ("", "Endpoints"): is_api_service or metadata["name"] in self._selecting_services,
             ("", "Service"): is_api_service,
@@ -69,7 +69,8 @@ class SkipRules:
             ("", "ServiceAccount"): is_plain_default_account(each) and "default" not in self._accounts_with_token,
             ("discovery.k8s.io", "EndpointSlice"): is_api_service or slice_manager in SLICE_CONTROLLERS,
             ("storage.k8s.io", "CSIStorageCapacity"): True,
-        }.get(get_group_kind(each), False)
+        }
+        return is_made_by_kind.get(get_group_kind(each), False)
 
 
 def is_plain_default_account(account: KubeObject) -> bool:

@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from deploy.lab.lab import Lab
+from tests.support.e2e.backup_policy import change_backup_policy
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.e2e.shop_namespace import KUBECTL, PASSWORD, create_shop
+from tests.support.e2e.shop_namespace import KUBECTL, PASSWORD, create_shop, get_object, kubectl
 from tests.support.fast_command import QUORATE
 from tests.support.sandbox import left_in_sandbox
 from tests.support.waiting import wait_until
@@ -28,6 +29,7 @@ def shop_lab() -> Iterator[Lab]:
 @pytest.fixture(scope="module")
 def shop(shop_lab: Lab) -> Iterator[QuorateCli]:
     """With a namespace in which something runs, and a backup of it."""
+    change_backup_policy(shop_lab, continuous={"every": "1s"})
     for quorate in run_daemon(shop_lab):
         create_shop(quorate)
         quorate.backup()
@@ -48,7 +50,7 @@ def serving(quorate: QuorateCli) -> bool:
 def test_extract_records_who_read_which_secret_without_value(shop: QuorateCli, tmp_path: Path) -> None:
     words = ("snapshots", "extract", f"{shop.cluster}/latest", "-n", "shop", "secret/db", "--as", "ann")
     result = shop.json(*words, "--to", str(tmp_path / "shop"))
-    assert [path.name for path in (tmp_path / "shop").iterdir()] == ["2-secrets.yaml"]
+    assert sorted(path.name for path in (tmp_path / "shop").iterdir()) == ["2-secrets.yaml", "4-metadata.sh"]
     taken = [each for each in shop.trail(result["operation"]) if "secret/shop/db" in each.get("argv", ())]
     assert [each["actor"] for each in taken] == ["ann"]
     assert shop.run("audit", "verify", result["operation"]).returncode == 0
@@ -56,6 +58,25 @@ def test_extract_records_who_read_which_secret_without_value(shop: QuorateCli, t
     value = written.partition("password: ")[2].splitlines()[0].strip('"')
     record = b"".join(path.read_bytes() for path in shop.state.rglob("*") if path.is_file())
     assert [each for each in (value, PASSWORD) if each.encode() in record] == []
+
+
+def test_extract_gets_an_object_that_only_the_change_log_has(
+    shop: QuorateCli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kubectl(shop, "create", "configmap", "brief", "-n", "shop", "--from-literal=word=kept")
+    revision = get_object(shop, "configmap/brief")["metadata"]["resourceVersion"]
+    kubectl(shop, "delete", "configmap", "brief", "-n", "shop")
+    verify = ("snapshots", "verify", shop.cluster, "--revision", str(int(revision) + 1))
+    wait_until(lambda: shop.run(*verify).returncode == 0, poll_s=1)
+    words = ("snapshots", "extract", f"{shop.cluster}/latest", "-n", "shop", "configmap/brief")
+    done = shop.run(*words, "--revision", revision, "--to", str(tmp_path / "brief"))
+    assert done.returncode == 0, done.stderr
+    assert f"at revision {revision}" in done.stdout + done.stderr
+
+    monkeypatch.setenv("PATH", f"{KUBECTL.parent}:{os.environ['PATH']}")
+    monkeypatch.setenv("KUBECONFIG", str(shop.lab.kubeconfig))
+    subprocess.run(["sh", "-c", done.stdout.splitlines()[-1].removeprefix("next: ")], check=True)
+    assert get_object(shop, "configmap/brief")["data"] == {"word": "kept"}
 
 
 def test_kubectl_reads_backup_and_cannot_write(shop: QuorateCli, monkeypatch: pytest.MonkeyPatch) -> None:

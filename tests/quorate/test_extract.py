@@ -27,7 +27,8 @@ from quorate.kubernetes.skipped_objects import (
 )
 from quorate.kubernetes.written_fields import LAST_APPLIED
 from quorate.kubernetes.yaml_documents import dump_manifests
-from quorate.runbooks.extract import advise_apply, build_extract_request, build_files
+from quorate.runbooks.extract import advise_apply, build_files
+from quorate.runbooks.prove import build_reading_request
 from tests.support.demo_cluster import inventory
 from tests.support.resource_definitions import resource_definition
 
@@ -457,5 +458,5 @@ def test_extract_without_sandbox_names_missing_setting(tmp_path: Path) -> None:
     made = inventory(tmp_path)
     (cluster,) = made.clusters
     with pytest.raises(BadInput, match="no sandbox") as refused:
-        build_extract_request(made, cluster, "extract-1", "ann")
-    assert "api_server: /usr/local/bin/kube-apiserver" in refused.value.next
+        build_reading_request(made, cluster, "extract-1", "ann")
+    assert "--on-member" in refused.value.next

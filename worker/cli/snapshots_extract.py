@@ -9,8 +9,10 @@ import typer
 from quorate.advice import Advice
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.interrupts import cleanup_on_interrupt
+from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import ActorOption, OutputOption, SnapshotId, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.backups import REMOVING_NOTICE
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
@@ -44,21 +46,25 @@ def extract(
     *,
     namespace: NamespaceOption,
     to: DirectoryOption = None,
+    at: AtOption = None,
+    revision: RevisionOption = None,
     store: StoreName = "",
+    on_member: OnMemberOption = False,
     actor_option: ActorOption = "",
     output: OutputOption = OutputForm.TABLE,
 ) -> int:
-    """Get the objects of one namespace out of a backup.
+    """Get the objects of one namespace out of a backup or a moment.
 
     An API server in the sandbox reads the objects, and Quorate writes them as files for `kubectl apply`. The command
     changes nothing in the cluster and needs no daemon. The exit code is 3 if some objects could not be read.
     """
     from worker.cli.common.local_progress import open_local_progress
-    from worker.cli.views.extract import render_extract_result
+    from worker.cli.views.extract import format_extract_heading, render_extract_result
     from worker.service.backups.extract import EXTRACT_TITLES, extract_objects, prepare_extraction
 
     cli = get_cli_context(ctx)
     with json_errors(cli, output, dict.fromkeys(EXTRACT_FIELDS)) as fields:
+        choice = read_moment_choice(at, revision)
         wiring = cli.build_wiring()
         extraction = prepare_extraction(
             wiring,
@@ -68,9 +74,11 @@ def extract(
             selectors=tuple(objects or ()),
             directory=to,
             store=store,
+            on_member=on_member,
+            choice=choice,
             warn=print_warning,
         )
-        heading, sandbox = f"EXTRACT {namespace} from {extraction.request.snapshot}", extraction.request.node.name
+        heading, sandbox = format_extract_heading(extraction), extraction.request.place
         with (
             cleanup_on_interrupt(REMOVING_NOTICE),
             open_local_progress(output, heading=heading, titles=EXTRACT_TITLES, place=sandbox) as progress,

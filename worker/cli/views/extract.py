@@ -4,11 +4,18 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 
+from quorate.continuous.moment_text import describe_moment
 from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.runbooks.extract import SECRETS_FILE, VOLUMES_FOLDER
-from worker.service.backups.extract import ExtractResult, format_remarks
+from worker.service.backups.extract import Extraction, ExtractResult, format_remarks
 
 NAMED_FINISHED_MAX = 10
+
+
+def format_extract_heading(extraction: Extraction) -> str:
+    request = extraction.request
+    source = f"{request.cluster} at {describe_moment(request.moment)}" if request.moment else request.snapshot
+    return f"EXTRACT {extraction.namespace} from {source}"
 
 
 def render_extract_result(result: ExtractResult) -> str:

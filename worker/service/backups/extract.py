@@ -9,7 +9,7 @@ from typing import Any
 
 from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SESSION_TITLES
-from quorate.advice import NO_ADVICE, Advice
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import BackupIndex
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
@@ -23,6 +23,7 @@ from worker.service.backups.moment_lookup import find_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.backups.pull import map_write_errors
 from worker.service.inputs import make_operation_id
+from worker.service.json.moments import moment_json
 from worker.service.record_lookup import record_outcome
 
 EXTRACTED = "extracted"
@@ -87,11 +88,16 @@ def prepare_extraction(
     selectors: tuple[str, ...],
     directory: Path | None,
     store: str,
+    on_member: bool,
+    choice: MomentChoice | None,
     warn: Callable[[str], None],
 ) -> Extraction:
-    """Find the snapshot. BadInput if the directory exists; its default is ./NAMESPACE-TIME."""
-    request = prepare_sandbox_session(wiring, snapshot, actor, kind=EXTRACT_VERB, store=store, warn=warn)
-    directory = (directory or Path(f"{namespace}-{request.snapshot.partition('/')[2]}")).absolute()
+    """Find the snapshot. BadInput if the directory exists; its default is ./NAMESPACE-TIME or -REVISION."""
+    request = prepare_sandbox_session(
+        wiring, snapshot, actor, kind=EXTRACT_VERB, store=store, on_member=on_member, choice=choice, warn=warn
+    )
+    suffix = f"revision-{request.moment.revision}" if request.moment else request.snapshot.partition("/")[2]
+    directory = (directory or Path(f"{namespace}-{suffix}")).absolute()
     if directory.exists():
         raise BadInput(f"{directory} already exists; nothing was read")
     return Extraction(request, store, namespace, selectors, directory)
@@ -108,14 +114,13 @@ def extract_objects(
     """Run the steps of `EXTRACT_TITLES`. `advise_other_backup` repeats the extraction for the id that it gets."""
     request, namespace, directory = extraction.request, extraction.namespace, extraction.directory
     fields.update(operation=request.operation, cluster=request.cluster, snapshot=request.snapshot)
-    fields.update(namespace=namespace)
+    fields.update(namespace=namespace, moment=moment_json(request.moment))
     with record_outcome(wiring, request.operation, EXTRACTED, fields):
         session = wiring.open_sandbox_session(
             warn=progress.show_note, track_step=progress.track_step, tick=progress.report_activity
         )
         with session.served(request) as backup, progress.track_step("read"):
-            index = read_backup_index(wiring, request.cluster, extraction.store)
-            reader = NamespaceObjects(backup, advise_older_backup(index, request.snapshot, advise_other_backup))
+            reader = NamespaceObjects(backup, advise_earlier_data(wiring, extraction, advise_other_backup))
             objects = plan_recreation(*reader.read(namespace, extraction.selectors))
             files = build_files(objects)
             secrets = (f"secret/{namespace}/{name}" for name in objects.secrets)
@@ -136,6 +141,17 @@ def extract_objects(
             then=str(result.commands.then),
         )
     return result
+
+
+def advise_earlier_data(
+    wiring: Wiring, extraction: Extraction, advise_other_backup: Callable[[str], Advice]
+) -> Advice:
+    """Advise where to look for an object that this backup or moment does not have."""
+    request = extraction.request
+    if request.moment:
+        return advise("changes", request.cluster, comment="find the deletion, and choose a moment before it")
+    index = read_backup_index(wiring, request.cluster, extraction.store)
+    return advise_older_backup(index, request.snapshot, advise_other_backup)
 
 
 def advise_older_backup(index: BackupIndex, snapshot: str, advise_other_backup: Callable[[str], Advice]) -> Advice:
