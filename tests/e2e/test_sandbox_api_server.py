@@ -1,6 +1,8 @@
 """An API server is started on the etcd in the sandbox: it reads what the cluster encrypted, and reaches nobody."""
 
 import json
+import os
+import subprocess
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -24,7 +26,15 @@ from tests.support.e2e.backup_policy import find_stored_objects
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.proofs import get_listed_snapshot, has_begun_act, list_proof_operations, start_proof
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.e2e.shop_namespace import OBJECT_NAMES, create_shop, get_object, kubectl, select_written_fields
+from tests.support.e2e.shop_namespace import (
+    KUBECTL,
+    OBJECT_NAMES,
+    PASSWORD,
+    create_shop,
+    get_object,
+    kubectl,
+    select_written_fields,
+)
 from tests.support.e2e.shop_namespace import list_objects as in_shop
 from tests.support.sandbox import left_in_sandbox
 from tests.support.waiting import wait_until
@@ -133,8 +143,13 @@ def test_deleted_namespace_is_recreated_from_extracted_files(shop: QuorateCli, t
     assert {each["kind"] for each in result["changed"]} == {"PersistentVolumeClaim", "Service"}
     files = [path for path in (tmp_path / "shop").rglob("*") if path.is_file()]
     assert {path.stat().st_mode & 0o777 for path in files} == {0o600}
-    assert [path.name for path in files if "password" in path.read_text()] == ["2-secrets.yaml"]
-    kubectl(shop, *result["next"].split()[1:])
+    assert [path.name for path in files if PASSWORD in path.read_text()] == ["2-secrets.yaml"]
+    _definitions, release = result["first"]
+    environment = {"PATH": f"{KUBECTL.parent}:{os.environ['PATH']}", "KUBECONFIG": str(shop.lab.kubeconfig)}
+    wait_until(lambda: get_object(shop, "pv/disk-1")["status"]["phase"] == "Released", poll_s=0.5)
+    for line in (release, result["next"], result["then"]):
+        subprocess.run(["sh", "-c", line], env={**os.environ, **environment}, check=True)
+    wait_until(lambda: get_object(shop, "pvc/data")["status"]["phase"] == "Bound", poll_s=0.5)
     assert {name: select_written_fields(get_object(shop, name)) for name in OBJECT_NAMES} == wanted
     wait_until(lambda: len(in_shop(shop, "pods")) == 2, poll_s=0.5)
 
