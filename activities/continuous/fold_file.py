@@ -13,6 +13,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from activities.private_directory import make_private_directory
+from activities.streams.pipeline import prefetch_chunks
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.database.bbolt import read_meta_page
@@ -23,6 +24,7 @@ from quorate.text.quantities import format_size
 BLOCK_BYTES = 16 << 10  # each block is encrypted by itself; the pieces of `join_blobs` are whole blocks
 TAG_BYTES, NONCE_BYTES = 16, 12
 STORED_BLOCK_BYTES = BLOCK_BYTES + TAG_BYTES
+PREFETCHED_PIECES = 4
 RESERVE_BYTES = 256 << 20  # the audit trail and the embedded Temporal server may write to the same disk
 
 
@@ -102,15 +104,16 @@ def open_backup_copy(backup: Iterable[bytes], directory: Path, tick: Heartbeat) 
     with file:
         copy = EncryptedFile(file.fileno(), directory)
         try:
-            _copy_snapshot(backup, copy, directory, tick)
+            with prefetch_chunks(join_blobs(backup), PREFETCHED_PIECES, tick) as pieces:
+                _copy_snapshot(pieces, copy, directory)
             yield copy
         finally:
             copy.close()
 
 
-def _copy_snapshot(backup: Iterable[bytes], copy: EncryptedFile, directory: Path, tick: Heartbeat) -> None:
+def _copy_snapshot(pieces: Iterable[bytes], copy: EncryptedFile, directory: Path) -> None:
     digest, db_bytes, copied_bytes = sha256(), 0, 0
-    for piece in join_blobs(backup):
+    for piece in pieces:
         if not copied_bytes:
             db_bytes = read_meta_page(piece).db_bytes
             check_fold_room(directory, db_bytes + TRAILER_BYTES)
@@ -119,7 +122,6 @@ def _copy_snapshot(backup: Iterable[bytes], copy: EncryptedFile, directory: Path
         if copied_bytes > db_bytes + TRAILER_BYTES:
             break
         copy.append(piece)
-        tick(f"{copied_bytes >> 20} of {db_bytes >> 20} MiB of the backup read")
     if not copied_bytes:
         raise Corrupt("the snapshot is empty")
     if copied_bytes != db_bytes + TRAILER_BYTES:

@@ -28,15 +28,19 @@ class SnapshotProperties:
 
 def join_blobs(blobs: Iterable[bytes], size: int = PIECE_BYTES) -> Iterator[bytes]:
     """Join etcd's blobs of 32 KiB: hashing and compression let other threads run only on larger pieces."""
-    held: list[bytes] = []
+    held: list[bytes | memoryview] = []
     length = 0
     for blob in blobs:
         held.append(blob)
         length += len(blob)
         while length >= size:
-            whole = b"".join(held)
-            yield whole[:size]
-            held, length = [whole[size:]], len(whole) - size
+            length -= size
+            if length:  # the last blob is cut before the join, so that no byte is copied twice
+                last = memoryview(held.pop())
+                piece, held = b"".join((*held, last[:-length])), [last[-length:]]
+            else:
+                piece, held = b"".join(held), []
+            yield piece
     if length:
         yield b"".join(held)
 

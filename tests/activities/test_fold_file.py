@@ -53,7 +53,7 @@ def test_fold_can_be_read_twice_and_reports_progress(tmp_path) -> None:
     progress = []
     with open_fold([BACKUP], lambda: iter(LOG), 4, directory=tmp_path, tick=progress.append) as fold:
         assert b"".join(fold.read_chunks()) == b"".join(fold.read_chunks()) == fold_in_memory(BACKUP, LOG, 4)
-    assert {"2 of 2 MiB of the backup read", "reading the change log: revision 4 of 4", "2 of 2 MiB folded"} <= {
+    assert {"2 MiB read", "reading the change log: revision 4 of 4", "2 of 2 MiB folded"} <= {
         *progress
     }
 
