@@ -146,7 +146,7 @@ def test_late_backup_limit_follows_longest_schedule_gap(cron: str, late_hours: i
             "quorate snapshots verify demo --restore",
         ),
         (49, True, "the last proof was 49 hours ago", "quorate snapshots verify demo --restore"),
-        (None, False, "the inventory has no sandbox", "quorate config schema"),
+        (None, False, "the inventory has no sandbox", "quorate snapshots verify"),
         (47, True, "", ""),
     ],
 )
