@@ -52,10 +52,12 @@ class SandboxMembers:
     def choose_placement(self, snapshot_bytes: int) -> MemberPlacement:
         """Choose the member and the limits. Refusal if no member passes the gates."""
         limits = self.build_limits(snapshot_bytes)
-        name = choose_sandbox_member(self.survey_members(), limits, snapshot_bytes)
+        survey = self.survey_members()
+        name = choose_sandbox_member(survey, limits, snapshot_bytes)
+        room = survey.rooms[name]
         disk = self.read_disk_stats(name)
         usual_s = compute_mean_fsync_s(NO_FSYNCS, disk) if disk and has_enough_fsyncs(NO_FSYNCS, disk) else None
-        return MemberPlacement(name, limits, snapshot_bytes, usual_s)
+        return MemberPlacement(name, limits, snapshot_bytes, usual_s, isinstance(room, NodeRoom) and room.has_cgroups)
 
     def find_own_placement(self) -> MemberPlacement | None:
         """Find the node whose sandbox this operation has claimed. One that does not answer cleans up by itself."""

@@ -165,7 +165,7 @@ class SandboxActivities:
         if watch.over(host.look()):
             SandboxMembers(self.services, request, ticket).check_gates(request.placement)
             require_success(host.do(watch.begin(), tick))
-        require_success(host.do(request.placement.limits.build_commands(request.trial.home), tick))
+        require_success(host.do((request.placement.limits.build_command(request.trial.home),), tick))
 
     def _restore(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> RestoredBackup:
         request, manifest = task.request, self._manifest(task, ticket)

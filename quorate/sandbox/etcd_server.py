@@ -14,7 +14,7 @@ from quorate.node.data_directory import NodeClaim
 from quorate.node.free_space import build_receive_command, compute_staging_bytes
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command, Node, build_rename_command, format_root_ssh, quote_script
-from quorate.sandbox.member_limits import IN_SLICE, UNIT_PROPERTIES, MemberLimits
+from quorate.sandbox.member_limits import IN_SLICE, MemberLimits
 from quorate.sandbox.wording import name_sandbox
 
 SANDBOX_CLAIM = "sandbox"  # cluster name of its claim: one proof at a time, whatever cluster it is for
@@ -212,7 +212,7 @@ class SandboxTrial:
 
     def transient(self, unit: str, *more: str) -> tuple[str, ...]:
         """Build the prefix of a command that runs it as a transient unit."""
-        limited = UNIT_PROPERTIES if self.limits else ()
+        limited = self.limits.unit_properties if self.limits else ()
         properties = (*SANDBOX_UNIT_PROPERTIES, *limited, f"ReadWritePaths={self.home}", *more)
         return (
             "systemd-run",

@@ -21,6 +21,7 @@ STALLED_S = 1.0  # a few fsyncs that take so long together are enough to call a 
 _READ_ROOM = r"""
 p=$1; while [ ! -d "$p" ]; do p=$(dirname "$p"); done
 stat -f -c 'disk %a %b %S' -- "$p"; sed -n 's/^MemAvailable: *\([0-9]*\).*/memory \1/p' /proc/meminfo
+[ -e /sys/fs/cgroup/system.slice/memory.max ] || [ -e /sys/fs/cgroup/memory/system.slice ] || echo cgroups missing
 pidof -s kubelet >/dev/null && echo kubelet runs
 [ -f "$2" ] && read -r holder _ <"$2" && echo "member $holder"
 [ -f "$3" ] && read -r holder _ <"$3" && echo "sandbox $holder"
@@ -60,6 +61,7 @@ class MemberPlacement:
     limits: MemberLimits
     snapshot_bytes: int
     usual_fsync_s: float | None = None  # of the member's etcd before the sandbox; None if it is unknown
+    has_cgroups: bool = True  # without its controllers systemd accepts the limits of a slice, but cannot enforce them
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +74,7 @@ class NodeRoom:
     has_kubelet: bool = False
     member_holder: str = ""
     sandbox_holder: str = ""
+    has_cgroups: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +88,13 @@ class MemberSurvey:
 
 def describe_placement(placement: MemberPlacement) -> str:
     unwatched = "; the latency of its disk is unknown" if placement.usual_fsync_s is None else ""
-    return f"{placement.member}, with at most {placement.limits}{unwatched}"
+    limits = f"at most {placement.limits}"
+    if not placement.has_cgroups:
+        limits = (
+            f"a low priority and at most {format_mib(placement.limits.memory_bytes)} of memory for each process, "
+            "because systemd has no cgroup controllers there"
+        )
+    return f"{placement.member}, with {limits}{unwatched}"
 
 
 def build_room_query(directory: str, *, member_claim: str, sandbox_claim: str) -> Command:
@@ -101,6 +110,7 @@ def parse_node_room(output: str) -> NodeRoom:
         disk_bytes=blocks * block_bytes,
         memory_bytes=int(rows.get("memory", "0")[0]) * 1024,
         has_kubelet="kubelet" in rows,
+        has_cgroups="cgroups" not in rows,
         member_holder=rows.get("member", [""])[0],
         sandbox_holder=rows.get("sandbox", [""])[0],
     )

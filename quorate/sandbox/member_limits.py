@@ -6,18 +6,11 @@ from quorate.node.free_space import MIB
 from quorate.remote.command import Command
 
 SLICE = "quorate_sandbox.slice"  # a dash would make it the child of another slice
+NICE = 10
 # The command keeps its input and the lock of the node. It must have no `$`, which systemd may replace.
-IN_SLICE = ("systemd-run", "--quiet", "--scope", "--collect", f"--slice={SLICE}")
-# If the whole node runs out of memory, the kernel kills these processes first.
-UNIT_PROPERTIES = (f"Slice={SLICE}", "OOMScoreAdjust=1000")
+IN_SLICE = ("systemd-run", "--quiet", "--scope", "--collect", f"--slice={SLICE}", f"--nice={NICE}")
 WEIGHT = 25  # for processor and disk, when they are scarce; other slices have 100
 ETCD_MEMORY_BYTES, API_SERVER_MEMORY_BYTES = 512 * MIB, 1024 * MIB
-
-# systemd accepts a limit without the kernel's controller for it, so look for the file of cgroup v2 or v1.
-_HAS_MEMORY_LIMIT = (
-    f"test -e /sys/fs/cgroup/{SLICE}/memory.max || test -e /sys/fs/cgroup/memory/{SLICE}/memory.limit_in_bytes || "
-    '{ echo "systemd cannot limit memory on this node"; exit 1; }'
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +21,16 @@ class MemberLimits:
     cpu_percent: int
     write_bytes_s: int
 
-    def build_commands(self, directory: str) -> tuple[Command, ...]:
-        """Set the limits until the next boot, and check them. The limit on writes is for the disk of `directory`."""
+    @property
+    def unit_properties(self) -> tuple[str, ...]:
+        """The properties of each unit. All but the slice also work on a node without cgroup controllers.
+
+        If the whole node runs out of memory, the kernel kills these processes first.
+        """
+        return f"Slice={SLICE}", f"LimitDATA={self.memory_bytes}", f"Nice={NICE}", "OOMScoreAdjust=1000"
+
+    def build_command(self, directory: str) -> Command:
+        """Set the limits of the slice until the next boot. The limit on writes is for the disk of `directory`."""
         properties = (
             f"MemoryMax={self.memory_bytes}",
             "MemorySwapMax=0",
@@ -38,10 +39,7 @@ class MemberLimits:
             f"IOWeight={WEIGHT}",
             f"IOWriteBandwidthMax={directory} {self.write_bytes_s}",
         )
-        return (
-            Command(("systemctl", "set-property", "--runtime", SLICE, *properties), given=(directory,)),
-            Command((*IN_SLICE, "sh", "-c", _HAS_MEMORY_LIMIT)),
-        )
+        return Command(("systemctl", "set-property", "--runtime", SLICE, *properties), given=(directory,))
 
     def __str__(self) -> str:
         return (
