@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from quorate.advice import advise
-from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.diagnosis.finding import Finding
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.inventory.backup_policy import Continuous
@@ -11,6 +11,7 @@ from quorate.text.quantities import format_seconds, format_size
 
 LATE_S = 60.0  # beyond `continuous.every`; a change of leader or a restart of the daemon takes less
 CLOSED_GAP_SHOWN_S = 3600.0
+RESTORE_GAP_S = 600.0  # for a restore to end, and for the full backup after it
 
 
 def estimate_loss_with_log(backup_loss: LossEstimate, follower: FollowerState | None, now: float) -> LossEstimate:
@@ -24,7 +25,7 @@ def estimate_loss_with_log(backup_loss: LossEstimate, follower: FollowerState | 
 
 
 def diagnose_change_log(policy: Continuous, follower: FollowerState, now: float) -> Iterator[Finding]:
-    """Report a gap, a log that does not keep up, and segments that are not offsite."""
+    """Report a gap, a log that does not keep up, segments that are not offsite, and a failed upkeep."""
     yield from diagnose_gap(follower, now)
     name, behind_s = follower.cluster, follower.compute_behind_s(now)
     is_late = now - follower.complete_at > policy.every + LATE_S
@@ -49,11 +50,23 @@ def diagnose_change_log(policy: Continuous, follower: FollowerState, now: float)
             "If that machine is lost, they are lost too"
         )
         yield Finding("log-not-offsite", "WARN", message, evidence, advise("doctor", name))
+    if follower.upkeep_findings and not (follower.stuck_reason or follower.is_stale(now)):
+        message = "segments of the change log cannot be merged, copied or removed"
+        yield Finding("log-upkeep", "WARN", message, "; ".join(follower.upkeep_findings), advise("doctor", name))
+
+
+def find_last_gap(follower: FollowerState, now: float) -> ChainEnd | None:
+    """Find the last gap. Every restore changes the cluster id, so that counts only while no backup follows."""
+
+    def is_of_restore(gap: ChainEnd) -> bool:
+        return gap.cause == "other-cluster" and (bool(gap.closed_at) or now - gap.found_at < RESTORE_GAP_S)
+
+    return next((each for each in reversed(follower.gaps) if not is_of_restore(each)), None)
 
 
 def diagnose_gap(follower: FollowerState, now: float) -> Iterator[Finding]:
     """Report the last gap until a full backup has closed it, and for an hour after that."""
-    for gap in follower.gaps[-1:]:
+    if gap := find_last_gap(follower, now):
         message, reason = f"the change log has a gap after revision {gap.revision}", gap.reason.rstrip(".")
         if not gap.closed_at:
             evidence = f"{reason}. No later moment can be restored until a full backup is taken"

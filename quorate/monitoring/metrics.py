@@ -8,6 +8,7 @@ from typing import Literal
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.continuous.follower_state import FollowerState
+from quorate.diagnosis.change_log import find_last_gap
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.revision_clock import LossEstimate, RevisionSample, estimate_loss
@@ -331,14 +332,16 @@ def sample_loss(name: str, lost: LossEstimate) -> Iterator[MetricSample]:
     yield MetricSample("quorate_rpo_current_seconds", (name, "most"), lost.most_s)
 
 
-def sample_change_log(name: str, every_s: float, follower: FollowerState | None) -> Iterator[MetricSample]:
+def sample_change_log(
+    name: str, every_s: float, follower: FollowerState | None, now: float
+) -> Iterator[MetricSample]:
     """Sample the change log. Before the follower has reported, it has no known moment, and the rest is absent."""
     complete_at = follower.complete_at if follower and follower.has_backup else 0.0
     yield MetricSample("quorate_log_expected_interval_seconds", (name,), every_s)
     yield MetricSample("quorate_log_complete_timestamp_seconds", (name,), complete_at)
     if follower is None:
         return
-    gap = follower.gaps[-1] if follower.gaps else None
+    gap = find_last_gap(follower, now)
     yield MetricSample("quorate_log_behind_revisions", (name,), follower.behind_revisions)
     yield MetricSample("quorate_log_stuck", (name,), float(bool(follower.stuck_reason)))
     yield MetricSample("quorate_log_spooled_bytes", (name,), follower.spooled_bytes)

@@ -57,6 +57,9 @@ def cli(tmp_path: Path, capsys: Capture) -> InProcessCli:
         ({"gaps": (GAP,), "has_backup": False}, ["log-gap"]),
         ({"gaps": (replace(GAP, closed_at=NOW - 50),)}, ["log-gap"]),
         ({"gaps": (replace(GAP, closed_at=NOW - 4000),)}, []),
+        ({"gaps": (replace(GAP, cause="other-cluster"),)}, []),
+        ({"gaps": (replace(GAP, cause="other-cluster", found_at=NOW - 900),)}, ["log-gap"]),
+        ({"upkeep_findings": ("the copy far does not answer",)}, ["log-upkeep"]),
     ],
 )
 def test_state_of_follower_gives_its_findings(changes: dict[str, Any], expected: list[str]) -> None:

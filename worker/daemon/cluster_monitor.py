@@ -171,7 +171,7 @@ class ClusterMonitor:
         samples = [*sample_revision_clock(self.name, self.wiring.revision_samples.last(self.name))]
         follower, now = self.follower, time.time()
         if policy := self.cluster.backup.continuous:
-            samples += sample_change_log(self.name, policy.every, follower)
+            samples += sample_change_log(self.name, policy.every, follower, now)
         if latest := self.primary_store.newest_backup:
             ticks = self.wiring.revision_samples.since(self.name, latest.created_at.timestamp())
             samples += sample_loss(
