@@ -1,4 +1,4 @@
-"""Draft the part of an inventory that protects a cluster: store, schedule, encryption, retention and trust."""
+"""Draft what protects a cluster in an inventory: store, schedule, change log, encryption, retention and trust."""
 
 from dataclasses import dataclass
 
@@ -10,8 +10,8 @@ RETENTION_RULES = (InventoryEntry("hourly", 24), InventoryEntry("daily", 14), In
 RETENTION_TEXT = "one backup of each of the last 24 hours, 14 days and 8 weeks"
 SANDBOX_ENTRY = InventoryEntry(
     "sandbox",
-    fields=(InventoryEntry("host", "sandbox.example.com"),),
-    source="A spare machine on which Quorate restores backups to prove them. See `quorate page prove`.",
+    "member",
+    source="Open backups on a follower's node. For a spare machine, write {host: ADDRESS}. See `quorate page prove`.",
     commented_out=True,
 )
 RESTORE_WITHIN_ENTRY = InventoryEntry(
@@ -59,6 +59,12 @@ def build_backup_entries(protection: Protection | None) -> tuple[InventoryEntry,
         else InventoryEntry("schedule", "on", "The daemon takes the backups by itself."),
         InventoryEntry(
             "first_at_once", value=True, source="If the store has no backup, the daemon takes one at once."
+        ),
+        InventoryEntry(
+            "continuous",
+            "on",
+            "The daemon also stores every write, so that any moment of 7 days can be restored.",
+            commented_out=bool(why),
         ),
         InventoryEntry("recipients", (protection.recipient,), "Backups are encrypted for these public keys."),
         InventoryEntry("identities", protection.identities, "The private keys. Keep a copy on another machine."),

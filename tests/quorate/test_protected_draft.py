@@ -40,6 +40,7 @@ def test_protected_draft_needs_no_edit() -> None:
     cluster = read_cluster(text)
     assert "DECIDE" not in text
     assert cluster.backup.schedule and cluster.backup.first_at_once and cluster.backup.retention
+    assert cluster.backup.continuous
     assert (cluster.backup.recipients, cluster.trust) == (("age1abc",), PROTECTION.trust)
 
 
@@ -47,6 +48,7 @@ def test_draft_for_store_with_backups_removes_and_displaces_none() -> None:
     careful = replace(PROTECTION, has_backups=True, checks_signatures=False, why_unscheduled="It is empty")
     cluster = read_cluster(format_draft(careful))
     assert (cluster.backup.retention, cluster.backup.schedule, cluster.trust) == (None, None, ())
+    assert cluster.backup.continuous is None
 
 
 @pytest.mark.parametrize("protection", [None, replace(PROTECTION, has_backups=True)])

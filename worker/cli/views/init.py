@@ -42,6 +42,8 @@ def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterato
         plan.store.settings.url + backups_text + (f"; the newest that counts is {newest.id}" if newest else ""),
     )
     yield "backups", ("not scheduled" if protection.why_unscheduled else "every hour") + ", encrypted and signed"
+    if not protection.why_unscheduled:
+        yield "continuous", "on: every write is stored within 1 s, and kept for 7 days"
     if protection.checks_signatures:
         yield "trust", ", ".join(("this machine", *map(format_fingerprint, protection.trust[1:])))
     else:
