@@ -19,6 +19,7 @@ from quorate.rolling.upgrade_gates import UPGRADE_GATES
 from quorate.runbooks.freeze import FREEZE_GATES
 from quorate.runbooks.rolling_plan import SETTINGS_GATE
 from quorate.runbooks.start_member import START_GATES
+from quorate.runbooks.undelete import UNDELETE_GATES
 from tests.support.repository import ROOT
 from worker.service.kit_wheels import PACKAGES
 
@@ -33,6 +34,7 @@ GATE_TABLES = {
     "upgrade": UPGRADE_GATES,
     "rotate-authority": AUTHORITY_GATES,
     "start-member": START_GATES,
+    "undelete": UNDELETE_GATES,
     "preflight": PREFLIGHT_GATES,
 }
 
