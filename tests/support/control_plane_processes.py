@@ -6,7 +6,7 @@ import os
 import ssl
 import subprocess
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
@@ -26,6 +26,7 @@ START_S = 240
 class ControlPlane:
     folder: Path
     port: int
+    etcd_url: str = ""
 
     @property
     def environment(self) -> dict[str, str]:
@@ -109,7 +110,7 @@ def run_control_plane(folder: Path) -> Iterator[ControlPlane]:
             f"--flex-volume-plugin-dir={folder}/plugins",
             "--pvclaimbinder-sync-period=1s",
         )
-        yield plane
+        yield replace(plane, etcd_url=etcd.first.target.url)
 
 
 def write_credentials(plane: ControlPlane) -> None:
