@@ -56,8 +56,9 @@ class LiveObjects:
 
     def build_right(self, verb: str, name: ObjectName) -> Right | None:
         """Return the right to do this with objects of the kind; None if the cluster does not serve it."""
-        resource = self.find_resource(name)
-        return resource and Right(verb, name.group, resource.plural, name.namespace * resource.is_namespaced)
+        if (resource := self.find_resource(name)) is None:
+            return None
+        return Right(verb, name.group, resource.plural, name.namespace * resource.is_namespaced)
 
     def is_allowed(self, right: Right) -> bool:
         if right not in self.answers:

@@ -31,6 +31,7 @@ def tell_story(teller: Teller) -> None:
     backed_up = fill_cluster(teller, lab)
     workstation = get_workstation(lab)
     protect_cluster(teller, workstation)
+    undelete_namespace(teller, lab, workstation)
     last_revision = wreck_cluster(teller, lab)
     diagnose_cluster(teller, workstation)
     restore_cluster(teller, workstation)
@@ -64,6 +65,19 @@ def protect_cluster(teller: Teller, workstation: Workstation) -> None:
     workstation.create_home()
     workstation.show_command(workstation.init_command)
     workstation.show_command("quorate up --detach")
+
+
+def undelete_namespace(teller: Teller, lab: Lab, workstation: Workstation) -> None:
+    teller.begin_chapter(
+        "A mistake",
+        f"A team creates the namespace {world.BLOG} after the backup, and somebody deletes it. Only the change log "
+        "has it.",
+    )
+    world.create_blog(lab)
+    before = world.read_blog(lab)
+    world.delete_blog(lab)
+    workstation.show_command(f"quorate undelete {NAME} --namespace {world.BLOG} --on-member --confirm {NAME}")
+    teller.check_equal("the Secret, the ConfigMap and the Service are as before", before, world.read_blog(lab))
 
 
 def wreck_cluster(teller: Teller, lab: Lab) -> int:

@@ -22,6 +22,13 @@ LATE_KEYS = 5
 DEPLOYMENTS = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments"
 REPLICA_SETS = f"/apis/apps/v1/namespaces/{NAMESPACE}/replicasets"
 PATIENCE_S = 60
+BLOG = "blog"
+BLOG_PATH = f"/api/v1/namespaces/{BLOG}"
+BLOG_OBJECTS: dict[str, dict[str, Any]] = {
+    "secrets": {"stringData": {"password": "only in this Secret"}},
+    "configmaps": {"data": {"title": "Our blog"}},
+    "services": {"spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}},
+}
 
 
 def connect_etcd(lab: Lab, member: int = 0) -> Caller:
@@ -108,6 +115,30 @@ def awaited_replica_set(lab: Lab, name: str) -> str:
                 return f"{name} has a ReplicaSet with 2 pods"
         time.sleep(0.2)
     raise StoryError(f"the controller manager made no ReplicaSet of the Deployment {name} in {PATIENCE_S} s")
+
+
+def create_blog(lab: Lab) -> None:
+    api = connect_api(lab)
+    api.call("POST", "/api/v1/namespaces", {"metadata": {"name": BLOG}})
+    for plural, content in BLOG_OBJECTS.items():
+        api.call("POST", f"{BLOG_PATH}/{plural}", {"metadata": {"name": BLOG}, **content})
+
+
+def read_blog(lab: Lab) -> str:
+    """Return a hash of the data and the ports of its objects."""
+    items = [connect_api(lab).call("GET", f"{BLOG_PATH}/{plural}/{BLOG}") for plural in BLOG_OBJECTS]
+    content = json.dumps([item.get("data") or item["spec"]["ports"] for item in items], sort_keys=True)
+    return f"{len(items)} objects {hashlib.sha256(content.encode()).hexdigest()[:16]}"
+
+
+def delete_blog(lab: Lab) -> None:
+    """Delete the namespace, and wait until it is gone."""
+    connect_api(lab).call("DELETE", BLOG_PATH)
+    limit = time.monotonic() + PATIENCE_S
+    while connect_api(lab).call("GET", BLOG_PATH, fine=(200, 404))["kind"] == "Namespace":
+        if time.monotonic() > limit:
+            raise StoryError(f"the namespace {BLOG} is still there after {PATIENCE_S} s")
+        time.sleep(0.2)
 
 
 def read_write_refusal(lab: Lab) -> str:

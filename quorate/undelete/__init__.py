@@ -1,1 +1,1 @@
-"""The rules of an undelete: what is missing in a cluster, in which order it is created, and which rights that needs."""
+"""The rules of an undelete: what is missing, in which order it is created, and which rights that needs."""

@@ -156,11 +156,10 @@ def compare_objects(
     binds, volume_losses = choose_volumes(recreation, creates, live, lasting)
     existing = tuple(name for name in objects if name in lasting)
     completes = tuple(name for name in existing if is_unfinished(lasting[name]))
-    created = {(name.kind, name.name) for name in creates}
     lost = (
         *(Omission(name.format_outside(choice.namespace), reasons[name]) for name in missing if name in reasons),
         *volume_losses,
-        *convert_remarks(each for each in recreation.changed if (each.kind, each.name) in created),
+        *convert_remarks(select_changes(recreation, creates)),
         *convert_remarks(recreation.unread),
     )
     return (
@@ -188,6 +187,14 @@ def choose_volumes(
                 advice = f"if its disk is still there and unused, undelete it with `--cluster-scoped pv/{name}`"
                 lost.append(Omission(subject, f"the claim waits for its volume {name}, which is deleted; {advice}"))
     return tuple(binds), tuple(lost)
+
+
+def select_changes(recreation: Recreation, creates: tuple[ObjectName, ...]) -> Iterator[ObjectRemark]:
+    """Select the remarks on objects that are created. `choose_volumes` knows more about retained volumes."""
+    created = {(name.kind, name.name) for name in creates}
+    for each in recreation.changed:
+        if (each.kind, each.name) in created and not (each.kind == CLAIM_KIND and "retained volume" in each.reason):
+            yield each
 
 
 def convert_remarks(remarks: Iterable[ObjectRemark]) -> Iterator[Omission]:

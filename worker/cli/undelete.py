@@ -94,7 +94,7 @@ def undelete(
             request, plan = plan_undelete(wiring, request, moment, progress, store=store)
         undeletion = plan.chosen.undeletion
         assert undeletion
-        fields |= undelete_source_json(plan)
+        fields.update(undelete_source_json(plan))
         if plan.refusals:
             return print_refusal(cli, output, fields, plan)
         if output is OutputForm.TABLE:

@@ -15,7 +15,7 @@ def undelete_plan_json(plan: Plan, format_advice: AdviceFormat) -> dict[str, Any
     undeletion = plan.chosen.undeletion
     assert undeletion
     objects = {key: value for key, value in asdict(undeletion).items() if key in {"creates", "binds", "completes"}}
-    untouched = to_json_value(plan.untouched or Untouched())
+    untouched: dict[str, Any] = to_json_value(plan.untouched or Untouched())
     return dry_run_plan_json(plan, format_advice) | undelete_source_json(plan) | objects | untouched
 
 
