@@ -7,10 +7,11 @@ import pytest
 import typer
 
 from quorate.backup.catalogue import BackupIndex
+from quorate.kubernetes.namespace_contents import ObjectRemark
 from tests.support.manifests import manifest
 from worker.cli.common.context import CliContext
 from worker.cli.snapshots_extract import advise_same_command, extract
-from worker.service.backups.extract import advise_older_backup
+from worker.service.backups.extract import advise_older_backup, format_remarks
 
 OLD, NEW = manifest(800), manifest(900)
 SHELF = BackupIndex((OLD, NEW), {})
@@ -33,6 +34,11 @@ def test_extract_advises_same_command_for_older_backup(output: tuple[str, ...]) 
     assert format_older_backup_command(here, SHELF, NEW.id) == (
         f"quorate snapshots extract {OLD.id} secret/db --namespace shop --to '/tmp/my shop' --as ann"
     )
+
+
+def test_name_of_an_object_cannot_add_a_line_to_the_output() -> None:
+    (line,) = format_remarks([ObjectRemark("Role", "a\nnext: other", "it has changed")])
+    assert len(line.splitlines()) == 1
 
 
 def test_extract_advises_no_backup_older_than_the_first() -> None:

@@ -17,6 +17,7 @@ from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.kubernetes.recreation import Recreation, plan_recreation
 from quorate.runbooks.extract import EXTRACT_VERB, ApplyCommands, advise_apply, build_files
 from quorate.runbooks.prove import ProveRequest, build_reading_request
+from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import read_backup_index
 from worker.service.backups.moment_lookup import find_snapshot_at
@@ -179,4 +180,5 @@ def write_files(directory: Path, files: dict[str, str]) -> int:
 
 
 def format_remarks(remarks: Iterable[ObjectRemark]) -> list[str]:
-    return [f"{'/'.join(filter(None, (each.kind, each.name)))}: {each.reason}" for each in remarks]
+    """Format one line for each remark. The name of a Role or of an owner may have any character."""
+    return [show_on_one_line(f"{'/'.join(filter(None, (each.kind, each.name)))}: {each.reason}") for each in remarks]
