@@ -155,6 +155,20 @@ def test_deleted_namespace_is_recreated_from_extracted_files(shop: QuorateCli, t
 
 
 @pytest.mark.long
+def test_extract_without_the_key_of_secrets_writes_all_other_objects(encrypted: QuorateCli, tmp_path: Path) -> None:
+    write_encryption_keys(encrypted, "another-key")  # the running API server keeps the old one
+    try:
+        snapshot = encrypted.backup()["snapshot"]
+    finally:
+        write_encryption_keys(encrypted, OLD_KEY)
+        encrypted.backup()
+    words = ("snapshots", "extract", snapshot, "--namespace", "default", "--to", str(tmp_path / "default"))
+    result = encrypted.json(*words, exit_code=3)
+    assert (result["objects"]["Namespace"], result["secrets"]) == (1, [])
+    assert [finding.partition(":")[0] for finding in result["findings"]] == ["Secret"]
+
+
+@pytest.mark.long
 def test_sandbox_api_server_is_isolated_from_network(encrypted: QuorateCli) -> None:
     encrypted.backup()
     known, looks = list_proof_operations(encrypted), list[list[str]]()
