@@ -1,5 +1,8 @@
 """The follower in a real daemon, with a real etcd and real full backups."""
 
+import os
+import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,6 +18,7 @@ from tests.support.etcd_processes import run_etcd
 from tests.support.etcd_writer import EtcdWriter
 from tests.support.waiting import wait_until
 from worker.inventory_file import Settings
+from worker.runtime.temporal_server import find_free_port, is_port_open
 from worker.runtime.wiring import Wiring
 from worker.state.follower_states import read_follower_states
 
@@ -78,3 +82,50 @@ def test_daemon_logs_every_write_across_a_kill_a_reload_and_a_stop(tmp_path: Pat
     assert read_logged(product) == writer.journal
     assert not read_state(product).gaps
     assert len(list((product.state / "operations").glob("backup-*"))) == 1
+
+
+@pytest.fixture
+def temporal_server(temporal_binary: Path) -> Iterator[tuple[subprocess.Popen[bytes], dict[str, Any]]]:
+    port = find_free_port()
+    argv = [str(temporal_binary), "server", "start-dev", "--headless", "--port", str(port), "--log-level", "error"]
+    with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as server:
+        try:
+            wait_until(lambda: is_port_open(port), poll_s=0.2)
+            yield server, {"address": f"127.0.0.1:{port}"}
+        finally:
+            server.kill()
+
+
+def test_log_goes_on_after_a_takeover_and_while_temporal_is_away(
+    tmp_path: Path, writer: EtcdWriter, temporal_server: tuple[subprocess.Popen[bytes], dict[str, Any]]
+) -> None:
+    server, temporal = temporal_server
+    first = install(tmp_path, writer, temporal)
+    second = QuorateCli(first.lab, tmp_path / "other" / "quorate.yaml")
+    second.config.parent.mkdir()
+    inventory = yaml.safe_load(first.config.read_text())
+    second.config.write_text(yaml.safe_dump({**inventory, "state_dir": str(second.state)}))
+    try:
+        first.up()
+        second.json("up", "--standby", "--detach")
+        wait_until(lambda: read_state(first).has_backup, poll_s=0.2)
+        writer.write_keys(5)
+        assert not read_follower_states(second.state)
+
+        os.kill(first.pid("daemon"), signal.SIGSTOP)
+        try:
+            revision = writer.write_keys(5)
+            wait_until(lambda: read_state(second).stored_revision == revision, poll_s=0.2)
+        finally:
+            os.kill(first.pid("daemon"), signal.SIGCONT)
+        wait_until(lambda: not read_follower_states(first.state), poll_s=0.2)
+
+        server.send_signal(signal.SIGSTOP)
+        wait_until(lambda: '"stopping"' in (second.state / "daemon.log").read_text(), poll_s=0.2)  # its lease ended
+        revision = writer.write_keys(5)
+        wait_until(lambda: read_state(second).stored_revision == revision, poll_s=0.2)
+    finally:
+        server.send_signal(signal.SIGCONT)
+        first.down()
+        second.down()
+    assert read_logged(second) == writer.journal

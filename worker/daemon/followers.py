@@ -20,7 +20,7 @@ from quorate.continuous.follower_state import FollowerState
 from quorate.inventory.models import Inventory
 from worker.daemon.task_threads import ThreadPerTask
 from worker.runtime.wiring import Wiring
-from worker.state.follower_states import FOLLOWERS_FILE, read_follower_states, write_follower_states
+from worker.state.follower_states import forget_follower_states, read_follower_states, write_follower_states
 
 SPOOL_FOLDER = "spool"
 TICK_S = 0.25  # how soon a stop is noticed
@@ -147,7 +147,7 @@ class Followers:
             if published:
                 write_follower_states(directory, published.values())
             else:
-                (directory / FOLLOWERS_FILE).unlink(missing_ok=True)
+                forget_follower_states(directory)
 
 
 def cancel_once(task: "asyncio.Task[None]") -> None:

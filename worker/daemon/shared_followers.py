@@ -10,6 +10,7 @@ from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.leadership import HEARTBEAT_S, DaemonLeadership
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
+from worker.state.follower_states import forget_follower_states
 
 
 class SharedFollowers(AsyncExitStack):
@@ -39,6 +40,8 @@ class SharedFollowers(AsyncExitStack):
             while self.is_running and not is_over.is_set():
                 if (await leadership.read_holder()).name not in {"", self.own_name}:
                     await self.aclose()
+                    forget_follower_states(self.wiring.settings.state)  # they would look like those of a dead daemon
+                    self.wiring.follower_states.clear()
                     self.is_running = False
                 await asyncio.wait({block_end}, timeout=HEARTBEAT_S)
 

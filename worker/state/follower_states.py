@@ -24,3 +24,7 @@ def write_follower_states(state: Path, states: Iterable[FollowerState]) -> None:
     partial = state / f"{FOLLOWERS_FILE}.part"
     partial.write_bytes(STATES_FORMAT.dump_json(tuple(states)))
     partial.replace(state / FOLLOWERS_FILE)
+
+
+def forget_follower_states(state: Path) -> None:
+    (state / FOLLOWERS_FILE).unlink(missing_ok=True)

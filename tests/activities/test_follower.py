@@ -1,0 +1,319 @@
+"""The follower on real etcd processes: every fault ends with a whole log, or with a gap that is named."""
+
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from activities.continuous import member_watch, outbox
+from activities.continuous.spool import Spool
+from quorate.continuous.backup_triggers import NO_BACKUP
+from quorate.continuous.follower_state import FollowerState
+from tests.support.etcd_processes import EtcdCluster, EtcdProcess, make_programs, run_etcd
+from tests.support.etcd_writer import EtcdWriter
+from tests.support.running_follower import CLUSTER, FollowedCluster
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.server
+long = pytest.mark.long
+EACH_MINOR = pytest.mark.parametrize("minor", ["3.4", "3.5", "3.6", "3.7"])
+LEASE_KEY = b"/registry/leases/kube-node-lease/a"
+
+
+@pytest.fixture
+def minor() -> str:
+    return "3.6"
+
+
+@pytest.fixture
+def names() -> tuple[str, ...]:
+    return ("a",)
+
+
+@pytest.fixture
+def etcd(minor: str, names: tuple[str, ...], tmp_path: Path) -> Iterator[EtcdCluster]:
+    with run_etcd(minor, tmp_path / "etcd", names, tls=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def writer(etcd: EtcdCluster) -> EtcdWriter:
+    return EtcdWriter(etcd.members[-1])
+
+
+@pytest.fixture
+def followed(etcd: EtcdCluster, tmp_path: Path) -> FollowedCluster:
+    return FollowedCluster(etcd, tmp_path)
+
+
+def log_some_writes(followed: FollowedCluster, writer: EtcdWriter) -> int:
+    with followed.follow():
+        followed.wait_for_backup()
+        followed.wait_until_stored(revision := writer.write_keys(5))
+    return revision
+
+
+def assert_log_is_whole(followed: FollowedCluster, writer: EtcdWriter) -> None:
+    assert followed.read_journal() == writer.journal
+    assert (followed.state.gaps, followed.backup_reasons) == ((), [NO_BACKUP])
+
+
+def run_etcdctl(etcd: EtcdCluster, *words: str, stdin: bytes = b"") -> None:
+    target = etcd.first.target
+    files = (each.removeprefix("file:") for each in (target.ca, target.cert, target.key))
+    flags = [f"--{flag}={path}" for flag, path in zip(("cacert", "cert", "key"), files, strict=True)]
+    argv = [str(make_programs(etcd.minor) / "etcdctl"), f"--endpoints={target.url}", *flags, *words]
+    subprocess.run(argv, input=stdin, check=True, capture_output=True)
+
+
+def test_last_heartbeats_are_stored_at_once_when_the_cluster_dies(
+    etcd: EtcdCluster, followed: FollowedCluster, writer: EtcdWriter
+) -> None:
+    with followed.follow(every_s=3600):
+        followed.wait_for_backup()
+        writer.write_keys(3)
+        revision = writer.write({LEASE_KEY: b"last"})
+        wait_until(lambda: followed.state.received_revision == revision, 60)
+        assert followed.state.stored_revision < revision
+        etcd.kill()
+        followed.wait_until_stored(revision)
+    assert_log_is_whole(followed, writer)
+
+
+@long
+@EACH_MINOR
+def test_log_has_large_transactions_large_values_and_lease_times(
+    followed: FollowedCluster, writer: EtcdWriter, etcd: EtcdCluster
+) -> None:
+    etcd.kill()
+    etcd.first.argv += ["--max-txn-ops", "1000"]
+    etcd.start()
+    log_some_writes(followed, writer)
+    writer.grant_lease(7, 3600)
+    writer.write({b"/leased": b""}, lease=7)
+    for _ in range(4):  # etcd sends them in fragments when the follower catches up
+        writer.write({b"/large": os.urandom(1_500_000)})
+        writer.write({b"/many/%d" % number: os.urandom(2500) for number in range(500)})
+    with followed.follow(every_s=1):
+        writer.write({b"/many/%d" % number: None for number in range(500)})
+        followed.wait_until_stored(writer.write({b"/large": os.urandom(1_500_000)}))
+        followed.wait_until_stored(writer.write_keys(1))
+    assert_log_is_whole(followed, writer)
+    assert dict(lease for each in followed.read_transactions() for lease in each.leases) == {7: 3600}
+
+
+@long
+def test_heartbeats_wait_and_do_not_age_the_recovery_point(followed: FollowedCluster, writer: EtcdWriter) -> None:
+    with followed.follow():
+        followed.wait_for_backup()
+        revision, written_at = writer.write({LEASE_KEY: b"beat"}), followed.clock.time()
+        wait_until(lambda: followed.state.complete_at > written_at, 50)
+        assert followed.state.stored_revision < revision
+    assert_log_is_whole(followed, writer)
+
+
+@long
+@EACH_MINOR
+def test_compaction_past_the_log_is_a_gap_that_a_backup_closes(followed: FollowedCluster, writer: EtcdWriter) -> None:
+    last = log_some_writes(followed, writer)
+    writer.compact(writer.write_keys(5))
+    with followed.follow():
+        followed.wait_for_backup(gaps=1)
+        followed.wait_until_stored(revision := writer.write_keys(1))
+    (gap,) = followed.state.gaps
+    assert (gap.cause, gap.revision, bool(gap.closed_at)) == ("compacted", last, True)
+    assert list(followed.read_journal()) == [revision]
+    assert [each.reason for each in followed.log.read_index().list_gaps()] == [gap.reason]
+
+
+@long
+@EACH_MINOR
+@pytest.mark.parametrize("further_writes", [0, 1])
+def test_compaction_at_the_end_of_the_log_is_no_gap(
+    followed: FollowedCluster, writer: EtcdWriter, further_writes: int
+) -> None:
+    with followed.follow():
+        followed.wait_for_backup()
+        writer.write_keys(3)
+        followed.wait_until_stored(revision := writer.write({b"/key/0": None}))
+    writer.compact(writer.write_keys(1) if further_writes else revision)
+    with followed.follow():
+        followed.wait_until_stored(writer.write_keys(2))
+    assert_log_is_whole(followed, writer)
+
+
+@long
+@pytest.mark.parametrize(("new_writes", "cause"), [(4, "lower-revision"), (9, "other-content")])
+def test_wiped_cluster_under_the_old_ids_begins_a_new_chain(
+    etcd: EtcdCluster, followed: FollowedCluster, writer: EtcdWriter, tmp_path: Path, new_writes: int, cause: str
+) -> None:
+    last = log_some_writes(followed, writer)
+    etcd.kill()
+    shutil.rmtree(tmp_path / "etcd" / "a")
+    etcd.start()
+    EtcdWriter(etcd.first).write_keys(new_writes, b"other")
+    with followed.follow():
+        followed.wait_for_backup(gaps=1)
+    assert [(gap.cause, gap.revision) for gap in followed.state.gaps] == [(cause, last)]
+    assert followed.read_journal(0) == writer.journal
+    assert followed.backup_reasons == [NO_BACKUP, NO_BACKUP]
+
+
+@long
+def test_cluster_with_another_id_begins_a_new_chain(
+    etcd: EtcdCluster, followed: FollowedCluster, writer: EtcdWriter, tmp_path: Path
+) -> None:
+    with followed.follow():
+        followed.wait_for_backup()
+        followed.wait_until_stored(writer.write_keys(2))
+        etcd.kill()
+        shutil.rmtree(tmp_path / "etcd" / "a")
+        etcd.first.argv += ["--initial-cluster-token", "restored"]
+        etcd.start()
+        followed.wait_for_backup(gaps=1)
+    assert followed.state.gaps[0].cause == "other-cluster"
+    assert followed.read_journal(0) == writer.journal
+
+
+@long
+@pytest.mark.parametrize("names", [("a", "b", "c")])
+def test_follower_leaves_a_frozen_member_and_survives_a_change_of_leader(
+    etcd: EtcdCluster, followed: FollowedCluster, writer: EtcdWriter
+) -> None:
+    with followed.follow():
+        followed.wait_for_backup()
+        (leader,) = (each for each in etcd.members if is_leader(each))
+        with etcd.members[etcd.members.index(leader) - 1].at() as other, leader.at() as client:
+            client.move_leader(other.look().member_id)
+        followed.wait_until_stored(writer.write_keys(5))
+        (watched,) = (each for each in etcd.members if each.name == followed.state.member)
+        assert watched.process
+        watched.process.send_signal(signal.SIGSTOP)
+        writer.member = next(each for each in etcd.members if each is not watched)
+        wait_until(writer.member.serves, 60)
+        followed.wait_until_stored(writer.write_keys(5))
+        assert followed.state.member != watched.name
+    assert_log_is_whole(followed, writer)
+
+
+def is_leader(member: EtcdProcess) -> bool:
+    with member.at() as client:
+        return client.look().leads
+
+
+@long
+@pytest.mark.parametrize("names", [("a", "b", "c")])
+def test_member_without_a_leader_is_left_until_the_quorum_is_back(
+    etcd: EtcdCluster, followed: FollowedCluster, writer: EtcdWriter
+) -> None:
+    with followed.follow():
+        followed.wait_for_backup()
+        others = [each for each in etcd.members if each.name != followed.state.member]
+        for each in others:
+            each.kill()
+        wait_until(lambda: not followed.state.member and bool(followed.state.stuck_reason), 60)
+        for each in others:
+            each.start()
+        wait_until(writer.member.serves, 60)
+        followed.wait_until_stored(writer.write_keys(5))
+    assert_log_is_whole(followed, writer)
+
+
+@long
+def test_segments_wait_encrypted_in_the_spool_across_a_restart(followed: FollowedCluster, writer: EtcdWriter) -> None:
+    with followed.follow():
+        followed.wait_for_backup()
+        followed.store.is_away = True
+        revision = writer.write_keys(3, b"a secret")
+        wait_until(lambda: followed.state.received_revision == revision and followed.state.spooled_bytes > 0, 60)
+        assert "the store is away" in followed.state.stuck_reason
+    spooled = [each.read_bytes() for each in followed.spool.list_files()]
+    assert followed.state.spooled_bytes == sum(map(len, spooled))
+    assert not any(b"a secret" in each for each in spooled)
+    with followed.follow():
+        revision = writer.write_keys(3)
+        wait_until(lambda: followed.state.received_revision == revision, 60)
+        writer.compact(revision)
+        followed.store.is_away = False
+        followed.wait_until_stored(revision)
+    assert_log_is_whole(followed, writer)
+    assert (followed.spool.list_files(), followed.state.spooled_bytes) == ([], 0)
+
+
+@long
+def test_full_spool_pauses_the_watch_while_the_store_hangs(
+    followed: FollowedCluster, writer: EtcdWriter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(outbox, "MEMORY_BYTES_MAX", 1)
+    followed.spool = Spool(followed.spool.directory, 1 << 20)
+    with followed.follow():
+        followed.wait_for_backup()
+        followed.store.answers.clear()
+        revision = writer.write_keys(20, os.urandom(1_200_000))
+        wait_until(lambda: "the spool is full" in followed.state.stuck_reason, 60)
+        assert followed.state.received_revision < revision
+        followed.store.answers.set()
+        followed.wait_until_stored(revision)
+    assert_log_is_whole(followed, writer)
+
+
+@long
+def test_lost_answers_of_the_store_and_a_jumping_clock_lose_nothing(
+    followed: FollowedCluster, writer: EtcdWriter
+) -> None:
+    with followed.follow():
+        followed.wait_for_backup()
+        for offset_s in (86400.0, -86400.0, 0.0):
+            followed.store.answers_to_lose, followed.clock.offset_s = 1, offset_s
+            followed.wait_until_stored(writer.write_keys(3))
+    assert_log_is_whole(followed, writer)
+    assert all(0 <= each.not_after - each.not_before < 3600 for each in followed.read_transactions())
+
+
+@long
+def test_removed_segment_leads_to_a_full_backup(followed: FollowedCluster, writer: EtcdWriter) -> None:
+    log_some_writes(followed, writer)
+    with followed.follow():
+        followed.wait_until_stored(writer.write_keys(1))
+    followed.store.remove(followed.log.read_index().chains[0].segments[0].key)
+    followed.state = FollowerState(CLUSTER)
+    with followed.follow():
+        followed.wait_for_backup()
+    assert followed.backup_reasons == [NO_BACKUP, NO_BACKUP]
+
+
+@long
+@EACH_MINOR
+def test_follower_logs_in_and_takes_a_backup_after_a_new_user(
+    etcd: EtcdCluster, followed: FollowedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(member_watch, "SETUP_S", 0.2)
+    (followed.folder / "password").write_text("secret")
+    for words in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
+        run_etcdctl(etcd, *words.split())
+    followed.targets = (replace(etcd.first.target, user="root", password=f"file:{followed.folder}/password"),)
+    with followed.follow():
+        wait_until(lambda: followed.state.has_backup and bool(followed.state.auth), 60)
+        run_etcdctl(etcd, "--user=root:secret", "user", "passwd", "root", "--interactive=false", stdin=b"secret\n")
+        run_etcdctl(etcd, "--user=root:secret", "put", "/after", "the token is stale")
+        followed.wait_until_stored(2)
+        run_etcdctl(etcd, "--user=root:secret", "user", "add", "ada:secret")
+        wait_until(lambda: "users or roles have changed" in followed.backup_reasons, 60)
+    assert (followed.read_journal(), followed.state.gaps) == ({2: {b"/after": b"the token is stale"}}, ())
+
+
+@long
+def test_new_member_leads_to_a_full_backup(
+    etcd: EtcdCluster, followed: FollowedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(member_watch, "SETUP_S", 0.2)
+    with followed.follow(), etcd.first.at() as client:
+        followed.wait_for_backup()
+        client.add_learner(("http://127.0.0.1:1",))
+        wait_until(lambda: len(followed.backup_reasons) > 1, 60)
+    assert followed.backup_reasons == [NO_BACKUP, "the list of members has changed"]

@@ -1,0 +1,143 @@
+"""The decisions of the follower, and its settings."""
+
+import math
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from pydantic import ValidationError
+
+from activities.continuous.compaction_wait import WAIT_S, wait_for_log
+from quorate.admission.inventory_edits import list_weakening_edits
+from quorate.continuous.backup_triggers import LOG_BYTES_MIN, OUTGROWN_EVERY_S, find_backup_reason
+from quorate.continuous.changes import Change, Transaction
+from quorate.continuous.continuation import MINORITY_WAIT_S, KeyComparison, choose_new_history
+from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.head_readings import HeadReading, HeadReadings
+from quorate.continuous.lease_times import SHORTEST_S, LeaseTimes
+from quorate.continuous.watch import ClusterHead, ClusterSetup
+from quorate.continuous.write_buffer import FULL_BYTES, WriteBuffer
+from quorate.etcd.members import ListedMember
+from quorate.inventory.backup_policy import Backup
+from quorate.inventory.models import Inventory
+from quorate.inventory.parser import parse_inventory
+from tests.support.backup_steps import BackupRun
+from tests.support.clock import ManualClock
+from tests.support.demo_cluster import INVENTORY
+
+
+def parse_with(continuous: str) -> Inventory:
+    text = INVENTORY.format(state="/state", store="/store")
+    return parse_inventory(
+        text.replace("{store: here}", f"{{store: here, continuous: {continuous}}}"), "quorate.yaml"
+    )
+
+
+def make_put(revision: int, key: bytes, value: bytes = b"", lease: int = 0) -> Transaction:
+    return Transaction(revision, (Change(key, value, revision, 1, lease),), 0.0, 0.0)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "waits"),
+    [("on", "off", True), ("on", "{keep: 1d}", True), ("on", "{every: 5s, keep: 8d}", False), ("off", "on", False)],
+)
+def test_only_an_edit_that_loses_moments_waits_for_a_reload(old: str, new: str, *, waits: bool) -> None:
+    assert bool(list_weakening_edits(parse_with(old), parse_with(new))) is waits
+
+
+@pytest.mark.parametrize("value", ["yes please", {"keep": "7m"}, {"every": 0}, {"every": math.nan}, {"spool_mib": 0}])
+def test_unusable_continuous_setting_is_refused(value: Any) -> None:
+    with pytest.raises(ValidationError):
+        Backup(store="here", continuous=value)
+
+
+def test_payload_without_continuous_lacks_the_key() -> None:
+    assert "continuous" not in Backup(store="here").model_dump()
+
+
+def test_write_takes_waiting_heartbeats_with_it() -> None:
+    buffer = WriteBuffer()
+    buffer.add_transaction(make_put(2, b"/registry/leases/kube-system/scheduler"), now=0, every_s=1)
+    assert buffer.due_at == 60
+    buffer.add_transaction(make_put(3, b"/app/events/1"), now=10, every_s=1)
+    assert (10 < buffer.due_at < 11, buffer.first_write) == (True, 3)
+
+
+def test_full_buffer_is_due_at_once() -> None:
+    buffer = WriteBuffer()
+    buffer.add_transaction(make_put(2, b"/registry/events/a", bytes(FULL_BYTES)), now=5, every_s=1)
+    assert buffer.due_at == 5
+
+
+def test_revision_lies_between_the_readings_around_it() -> None:
+    readings = HeadReadings([HeadReading(1, 2, 10), HeadReading(3, 4, 10), HeadReading(50, 51, 30)])
+    assert [readings.find_interval(each, arrival=60) for each in (10, 11, 30, 31)] == [
+        (None, 2),
+        (3, 51),
+        (3, 51),
+        (50, 60),
+    ]
+    assert [readings.find_complete_time(each) for each in (9, 29, 30)] == [None, 3, 50]
+
+
+def test_late_lease_time_corrects_the_shortest() -> None:
+    leases, first = LeaseTimes(), make_put(2, b"a", lease=7)
+    leases.note_changes(first.changes)
+    assert leases.attach_leases([first])[0].leases == ((7, SHORTEST_S),)
+    leases.note_answer(7, 3600)
+    later = leases.attach_leases([make_put(3, b"b"), make_put(4, b"c", lease=7)])
+    assert [each.leases for each in later] == [((7, 3600),), ()]
+
+
+def test_one_member_of_three_ends_a_chain_only_after_a_wait() -> None:
+    alone = {"a": ClusterHead("wiped", 1)}
+    assert choose_new_history(alone, members=3, waited_s=1) == ""
+    assert choose_new_history(alone, members=3, waited_s=MINORITY_WAIT_S) == "a"
+    majority = alone | {"b": ClusterHead("restored", 5), "c": ClusterHead("restored", 6)}
+    assert choose_new_history(majority, members=3, waited_s=0) == "c"
+
+
+@pytest.mark.parametrize(
+    ("live", "is_equal"),
+    [
+        ({b"old": 5, b"new": 11}, True),
+        ({b"new": 11}, False),
+        ({b"old": 12, b"new": 11}, False),
+        ({b"gone": 6, b"new": 11}, False),
+        ({b"old": 5, b"other": 4}, False),
+    ],
+)
+def test_live_keys_are_compared_with_backup_and_log(live: dict[bytes, int], *, is_equal: bool) -> None:
+    comparison = KeyComparison(backup_revision=10, expected_count=2)
+    comparison.add_changes(11, (Change(b"new", b"", 11, 1), Change(b"gone")))
+    comparison.add_live_keys(live)
+    assert comparison.is_equal is is_equal
+
+
+def test_outgrown_log_needs_a_backup_at_most_once_in_15_minutes() -> None:
+    run = BackupRun()
+    run.carry_out()
+    backup = run.manifest()
+    members = tuple(ListedMember(each.id, each.name, each.peer_urls, (), each.learner) for each in backup.members)
+
+    def needs_backup(log_bytes: int, db_bytes: int, age_s: float) -> bool:
+        setup, now = ClusterSetup(members, "", db_bytes), backup.created_at.timestamp() + age_s
+        return bool(find_backup_reason(backup, setup, backup_auth="", log_bytes=log_bytes, now=now))
+
+    assert needs_backup(LOG_BYTES_MIN + 1, 1, OUTGROWN_EVERY_S)
+    assert not needs_backup(LOG_BYTES_MIN + 1, 1, OUTGROWN_EVERY_S - 1)
+    assert not needs_backup(LOG_BYTES_MIN, 1, OUTGROWN_EVERY_S)
+    assert not needs_backup(LOG_BYTES_MIN + 1, 2 * LOG_BYTES_MIN, OUTGROWN_EVERY_S)
+
+
+@pytest.mark.parametrize(("stored_after_s", "warns"), [(3, False), (math.inf, True)])
+def test_compaction_waits_for_the_log_and_warns_at_its_limit(stored_after_s: float, *, warns: bool) -> None:
+    clock = ManualClock()
+    start = clock.time()
+
+    def read_state(cluster: str) -> FollowerState:
+        state = FollowerState(cluster, clock.time(), stored_revision=5)
+        return replace(state, stored_revision=9) if clock.time() >= start + stored_after_s else state
+
+    assert bool(wait_for_log(read_state, "demo", 9, clock=clock, tick=lambda _: None)) is warns
+    assert clock.time() - start == pytest.approx(min(stored_after_s, WAIT_S), abs=0.5)

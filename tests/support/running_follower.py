@@ -1,0 +1,136 @@
+"""A follower in a thread, with a real etcd, a real directory store and real full backups."""
+
+import asyncio
+import threading
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.etcd_watch import GrpcWatchedMembers
+from activities.continuous.change_log import ChangeLog
+from activities.continuous.follower import Follower
+from activities.continuous.outbox import Outbox
+from activities.continuous.spool import Spool
+from quorate.continuous.changes import Transaction
+from quorate.continuous.follower_state import FollowerState
+from quorate.converge import Heartbeat
+from quorate.errors import Unreachable
+from quorate.etcd.members import EtcdTarget
+from quorate.ports import ObjectStore, StoredObject
+from tests.support.age_key_file import AgeKeyFile
+from tests.support.backup_steps import BackupRun
+from tests.support.change_log import build_change_log
+from tests.support.etcd_processes import ETCD_CLIENTS, EtcdCluster
+from tests.support.waiting import wait_until
+
+CLUSTER = "demo"
+
+
+@dataclass
+class UnsteadyStore:
+    """A store that can be away, hang, or store an object and lose its answer."""
+
+    store: ObjectStore
+    is_away: bool = False
+    answers_to_lose: int = 0
+    answers: threading.Event = field(default_factory=threading.Event)
+
+    def __post_init__(self) -> None:
+        self.answers.set()
+
+    def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
+        self.answers.wait(120)
+        stored: StoredObject = self.__getattr__("put")(key, chunks, tick)
+        if self.answers_to_lose:
+            self.answers_to_lose -= 1
+            raise Unreachable("the connection was reset")
+        return stored
+
+    def __getattr__(self, name: str) -> Any:
+        if self.is_away:
+            raise Unreachable("the store is away")
+        return getattr(self.store, name)
+
+
+@dataclass
+class JumpingClock:
+    offset_s: float = 0.0
+
+    def time(self) -> float:
+        return time.time() + self.offset_s
+
+    def monotonic(self) -> float:
+        return time.monotonic()
+
+    def sleep(self, seconds: float, /) -> None:
+        time.sleep(seconds)
+
+
+class FollowedCluster:
+    """`state` is the last one of the follower, and `backup_reasons` say why it asked for each backup."""
+
+    def __init__(self, etcd: EtcdCluster, folder: Path) -> None:
+        (folder / "store").mkdir()
+        self.targets: tuple[EtcdTarget, ...] = tuple(each.target for each in etcd.members)
+        self.folder, self.key, self.clock = folder, AgeKeyFile(folder), JumpingClock()
+        self.store: Any = UnsteadyStore(DirectoryStore(str(folder / "store"), folder))
+        self.log: ChangeLog = build_change_log(self.store, CLUSTER, self.key)
+        self.spool = Spool(folder / "spool", 1 << 30)
+        self.tunnels: Any = None
+        self.state = FollowerState(CLUSTER)
+        self.backup_reasons: list[str] = []
+        self.warnings: list[str] = []
+
+    @contextmanager
+    def follow(self, *, every_s: float = 0.1) -> Iterator[None]:
+        stop = threading.Event()
+
+        async def run_follower() -> None:
+            outbox = Outbox(lambda: self.log, self.spool, self.warnings.append)
+            members = GrpcWatchedMembers(ETCD_CLIENTS, self.tunnels)
+            follower = Follower(self.targets, members, outbox, every_s, self.take_backup, self.clock, self.state)
+            task = asyncio.create_task(follower.follow())
+            while not stop.is_set() and not task.done():
+                self.state = follower.read_state()
+                await asyncio.sleep(0.02)
+            task.cancel()
+            with suppress(asyncio.CancelledError):
+                await task
+            self.state = follower.read_state()
+
+        thread = threading.Thread(target=asyncio.run, args=(run_follower(),))
+        thread.start()
+        try:
+            yield
+        finally:
+            stop.set()
+            thread.join()
+
+    async def take_backup(self, reason: str) -> None:
+        self.backup_reasons.append(reason)
+        clock: Any = self.clock
+        direct = tuple(replace(each, through=None) for each in self.targets)
+        run = BackupRun(ETCD_CLIENTS, self.store, direct, {}, CLUSTER, clock=clock)
+        run.recipients, run.identities = (self.key.recipient,), (self.key.reference,)
+        await asyncio.to_thread(run.carry_out)
+
+    def wait_for_backup(self, gaps: int = 0) -> None:
+        wait_until(lambda: self.state.has_backup and len(self.state.gaps) == gaps and not self.state.stuck_reason, 60)
+
+    def wait_until_stored(self, revision: int) -> None:
+        wait_until(lambda: self.state.stored_revision == revision, 60)
+
+    def read_transactions(self, chain_number: int = -1) -> list[Transaction]:
+        chain = self.log.read_index().chains[chain_number]
+        return list(self.log.read_transactions(chain.id, after=chain.base_revision))
+
+    def read_journal(self, chain_number: int = -1) -> dict[int, dict[bytes, bytes | None]]:
+        """Read a chain in the form of a writer's journal."""
+        return {
+            each.revision: {change.key: None if change.is_deletion else change.value for change in each.changes}
+            for each in self.read_transactions(chain_number)
+        }
