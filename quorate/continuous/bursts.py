@@ -94,8 +94,7 @@ class Burst:
         names = self.names if is_named else []
         if place.namespace:
             return advise("undelete", cluster, "--namespace", place.namespace, *names, *moment)
-        flags = [word for each in names for word in ("--cluster-scoped", each)]
-        return advise("undelete", cluster, *flags, *moment) if flags else restore
+        return advise("undelete", cluster, "--cluster-scoped", *names, *moment) if names else restore
 
 
 @dataclass(slots=True)

@@ -7,8 +7,7 @@ from functools import cache
 from typing import Literal
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
-from quorate.continuous.follower_state import FollowerState
-from quorate.diagnosis.change_log import find_last_gap
+from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.revision_clock import LossEstimate, RevisionSample, estimate_loss
@@ -333,7 +332,7 @@ def sample_loss(name: str, lost: LossEstimate) -> Iterator[MetricSample]:
 
 
 def sample_change_log(
-    name: str, every_s: float, follower: FollowerState | None, now: float
+    name: str, every_s: float, follower: FollowerState | None, gap: ChainEnd | None
 ) -> Iterator[MetricSample]:
     """Sample the change log. Before the follower has reported, it has no known moment, and the rest is absent."""
     complete_at = follower.complete_at if follower and follower.has_backup else 0.0
@@ -341,7 +340,6 @@ def sample_change_log(
     yield MetricSample("quorate_log_complete_timestamp_seconds", (name,), complete_at)
     if follower is None:
         return
-    gap = find_last_gap(follower, now)
     yield MetricSample("quorate_log_behind_revisions", (name,), follower.behind_revisions)
     yield MetricSample("quorate_log_stuck", (name,), float(bool(follower.stuck_reason)))
     yield MetricSample("quorate_log_spooled_bytes", (name,), follower.spooled_bytes)

@@ -193,6 +193,22 @@ class TestTrend:
         ticks.add("demo", (RevisionSample(at, at + 0.1, plan["cluster_id"], plan["revision"], led=True),))
         assert lost() == (0.0, pytest.approx(10.0, abs=0.01))
 
+    def test_loss_of_a_restored_moment_counts_from_its_last_write(self, cli: InProcessCli) -> None:
+        file = cli.root / "state" / "operations" / RESTORE / "outcome.json"
+        at = parse_operation_time(RESTORE) - 1.5
+        moment = {
+            "backup": "demo/a",
+            "chain": "c",
+            "revision": 9999,
+            "chain_hash": "",
+            "not_before": at,
+            "not_after": at,
+        }
+        file.write_text(json.dumps(json.loads(file.read_text()) | {"moment": moment}))
+        _, output = cli.json("report", "trend", "demo")
+        (restore,) = next(each["operations"] for each in output["trends"] if each["kind"] == "restore")
+        assert (restore["rpo_least_s"], restore["rpo_most_s"]) == (0.0, pytest.approx(1.5, abs=0.01))
+
     def test_report_trend_prints_a_table(self, cli: InProcessCli) -> None:
         code, out, _ = cli("report", "trend", "demo")
         assert code == 0

@@ -11,7 +11,7 @@ from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.continuous.follower_state import FollowerState
-from quorate.diagnosis.change_log import estimate_loss_with_log
+from quorate.diagnosis.change_log import estimate_loss_with_log, find_last_gap
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
@@ -171,7 +171,8 @@ class ClusterMonitor:
         samples = [*sample_revision_clock(self.name, self.wiring.revision_samples.last(self.name))]
         follower, now = self.follower, time.time()
         if policy := self.cluster.backup.continuous:
-            samples += sample_change_log(self.name, policy.every, follower, now)
+            gap = find_last_gap(follower, now) if follower else None
+            samples += sample_change_log(self.name, policy.every, follower, gap)
         if latest := self.primary_store.newest_backup:
             ticks = self.wiring.revision_samples.since(self.name, latest.created_at.timestamp())
             samples += sample_loss(

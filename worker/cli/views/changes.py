@@ -62,7 +62,9 @@ def describe_burst(burst: Burst) -> str:
     if place.is_bulk:
         return f"{verb} {amount}{span or ' at once'}"
     if place.prefix is None:
-        return f"{verb} {amount} {f'of namespace {place.namespace}' if place.namespace else 'of the cluster'}{span}"
+        return (
+            f"{verb} {amount} {f'of namespace {place.namespace}' if place.namespace else 'without a namespace'}{span}"
+        )
     return f"{verb} {amount} {f'under {place.prefix}' if place.prefix else 'without a prefix'}{span}"
 
 

@@ -1,0 +1,84 @@
+"""A real daemon follows a real Kubernetes: the deletion is found, the loss is shown, and the log is proved."""
+
+import json
+from pathlib import Path
+
+import pytest
+import yaml
+
+from quorate.continuous.deletions import DeletionTarget
+from tests.support.age_key_file import AgeKeyFile
+from tests.support.control_plane_processes import ControlPlane, run_control_plane
+from tests.support.daemon_metrics import parse_metrics, scrape
+from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
+from tests.support.waiting import wait_until
+from worker.inventory_file import load_settings
+from worker.runtime.daemon_status import read_status_file
+from worker.runtime.wiring import Wiring
+from worker.service.changes import find_deletion
+from worker.state.follower_states import read_follower_states
+
+pytestmark = [pytest.mark.server, pytest.mark.long]
+APPLICATION = """set -e
+kubectl create namespace shop
+kubectl -n shop create deployment web --image=web --replicas=2
+kubectl -n shop expose deployment web --port=80
+kubectl -n shop create secret generic token --from-literal=password=hunter2
+"""
+
+
+def install(home: Path, plane: ControlPlane) -> QuorateCli:
+    product, key = install_for_one_member(home / "demo", plane.etcd_url, {}), AgeKeyFile(home)
+    inventory = yaml.safe_load(product.config.read_text()) | {"metrics": {"listen": "127.0.0.1:0"}}
+    backup = {"continuous": "on", "recipients": [key.recipient], "identities": [key.reference], "bundle": "off"}
+    inventory["clusters"]["demo"]["backup"].update(backup)
+    product.config.write_text(yaml.safe_dump(inventory))
+    return product
+
+
+def wait_for_log(product: QuorateCli, plane: ControlPlane, name: str) -> None:
+    """Write an object, and wait until the log in the store has it and can be restored."""
+    created = json.loads(plane.check_shell(f"kubectl create configmap {name} -o json"))
+    revision = int(created["metadata"]["resourceVersion"])
+    wait_until(
+        lambda: any(
+            each.has_backup and each.stored_revision >= revision
+            for each in read_follower_states(product.state).values()
+        ),
+        poll_s=0.2,
+    )
+
+
+def test_deleted_namespace_is_found_from_its_mark_and_the_next_backup_proves_the_log(tmp_path: Path) -> None:
+    with run_control_plane(tmp_path) as plane:
+        product = install(tmp_path, plane)
+        try:
+            product.up()
+            wait_for_log(product, plane, "first")
+            plane.check_shell(APPLICATION)
+            answer = plane.check_shell("kubectl delete --raw /api/v1/namespaces/shop")
+            marked = int(json.loads(answer)["metadata"]["resourceVersion"])
+            plane.check_shell("kubectl wait --for=delete namespace/shop --timeout=200s")
+            backup = product.backup()["snapshot"]
+            wait_for_log(product, plane, "last")
+
+            verification = product.json("snapshots", "verify", "demo")
+            assert (verification["outcome"], verification["log_proved"]) == ("sound", [backup])
+            health = json.loads(product.run("inspect", "demo", "-o", "json").stdout)
+            assert health["rpo_now"]["most_s"] <= health["change_log"]["behind_s"] + 0.001
+            assert not [each for each in health["findings"] if each["id"].startswith("log-")]
+            url = f"http://{read_status_file(product.state / 'daemon.json')['metrics']}/metrics"
+            complete = ("quorate_log_complete_timestamp_seconds", (("cluster", "demo"),))
+            wait_until(lambda: parse_metrics(scrape(url))[complete] > 0, poll_s=1.0)
+        finally:
+            product.down()
+
+    (burst,) = (each for each in product.json("changes", "demo")["bursts"] if each["next"])
+    assert (burst["action"], burst["first_revision"], burst["finished"]) == ("namespace-deleted", marked, True)
+    assert burst["next"].endswith("undelete demo --namespace shop")
+    assert {"deployments", "services", "secrets"} <= {each["group"] for each in burst["counts"]}
+    assert "hunter2" not in product.run("changes", "demo").stdout
+    wiring = Wiring(load_settings(product.config), "test")
+    for target in (DeletionTarget("shop"), DeletionTarget("shop", "deploy", "web")):
+        deletion = find_deletion(wiring, "demo", target)
+        assert deletion and (deletion.revision_before, deletion.is_exact) == (marked - 1, True)
