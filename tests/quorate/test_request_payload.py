@@ -24,14 +24,17 @@ from quorate.engine.options import (
     ReplacementOptions,
     RestoreOptions,
     TidyOptions,
+    UndeleteOptions,
     UpgradeOptions,
     UpgradeTarget,
 )
+from quorate.engine.undeletion import UndeleteChoice
 from quorate.inventory.machines import Authority
 from quorate.runbooks import list_runbooks
 from quorate.schedule.due_runs import build_due_maintenance
 from tests.support.edited_inventory import build_inventory
 from tests.support.released import RELEASED
+from tests.support.repository import ROOT
 from worker.scenarios import find_scenario
 from workflows.admission import get_wire_name
 
@@ -40,7 +43,7 @@ RUNBOOKS = [each.name for each in list_runbooks() if each.changes_nodes]
 WIRE_FIELDS = (
     "operation cluster settings store snapshot actor overrides reason approved from_member adopted powered_off "
     "without shown incident from_kept older_than_s member backup confirmed remove only_remove upgrade authority "
-    "timeout_s"
+    "timeout_s undelete moment"
 )
 EXAMPLES = (
     NO_OPTIONS,
@@ -52,6 +55,7 @@ EXAMPLES = (
     UpgradeOptions(UpgradeTarget("3.6.14", "/release", soak_s=60.0)),
     CertificateOptions(Authority(cert="file:/ca.crt", key="file:/ca.key")),
     TidyOptions(3600.0),
+    UndeleteOptions(UndeleteChoice("shop", ("deployment/web",), "demo/1")),
 )
 
 
@@ -82,6 +86,7 @@ def test_options_travel_in_the_flat_fields_of_their_names(runbook: str) -> None:
 @pytest.mark.parametrize("runbook", RUNBOOKS)
 def test_recorded_request_loses_nothing_when_it_is_decoded(runbook: str) -> None:
     paths = sorted(RELEASED.glob(f"*/histories/{runbook}/*.json.gz"))
+    paths = paths or sorted((ROOT / "tests" / "histories" / runbook).glob("*.json.gz"))  # not released yet
     assert paths
     for data in map(read_recorded_request, paths):
         assert encode(decode(data, OperationRequest)) == encode(decode(data, RequestPayload))
