@@ -41,12 +41,13 @@ class UpkeepResult:
 
 @dataclass(slots=True)
 class LogUpkeep:
-    """The upkeep of one cluster's log. Each run copies; merging and removal have their own, slower pace."""
+    """The upkeep of one cluster's log. Each run copies the new segments. All other work lists the whole log, and is rarer."""
 
     tidied_at: float | None = None
     tidy_findings: tuple[str, ...] = ()
     expired: frozenset[str] = frozenset()  # keys that `keep` has released; they are not copied
     unmergeable: dict[SegmentName, str] = field(default_factory=dict)  # by first segment of a group, the finding
+    copied_ends: dict[str, SegmentName] = field(default_factory=dict)  # by store, if its copy was complete
 
     def maintain_log(
         self, log: ChangeLog, copies: Mapping[str, ChangeLog], *, keep_s: float, now: float
@@ -60,7 +61,10 @@ class LogUpkeep:
                 self._tidy_first_store(tidy, log)
         copying = LogCopying(log, result, self.expired)
         for name, copy in copies.items():
-            copying.copy_log(copy, name)
+            if end := copying.copy_log(copy, name, None if is_due else self.copied_ends.get(name)):
+                self.copied_ends[name] = end
+            else:
+                self.copied_ends.pop(name, None)
             if is_due and copying.index:
                 with tidy.report_failure(f"the change log in {name} was not shortened"):
                     tidy.tidy_copy(copy, spared=copying.list_wanted_keys())
@@ -194,30 +198,38 @@ class LogCopying:
     index: LogIndex | None = None
     findings: list[str] = field(default_factory=list)
 
-    def copy_log(self, copy: ChangeLog, name: str) -> None:
+    def copy_log(self, copy: ChangeLog, name: str, end: SegmentName | None) -> SegmentName | None:
+        """Copy what follows `end`, or else all that is missing. Return the last segment if the copy is complete."""
         try:
-            self.index = self.index or self.log.read_index()
-            present = {each.key for each in copy.store.ls(format_log_prefix(copy.cluster))}
-            for record in (each for chain in self.index.chains for each in chain.records):
-                if record.key not in present and record.key not in self.expired:
-                    self._copy_object(copy, record.key, self.log.fetch_object(record.key), record.at)
-                    self.result.copied += 1
-            while unusable := self._copy_segments(copy, present):
-                self.findings += (
-                    f"a segment was not copied to {name}: {why}" for why in islice(unusable.values(), 3)
-                )
-                self.index = self.index.drop_segments(unusable)
+            following = self.log.list_following(end.chain, end.last) if end else None
+            if following is None or self._copy_segments(copy, following, set()):
+                return self._copy_missing(copy, name)
         except QuorateError as error:
             self.findings.append(f"the change log was not copied to {name}: {error}")
+            return None
+        return following[-1] if following else end
 
     def list_wanted_keys(self) -> frozenset[str]:
         chains = self.index.chains if self.index else ()
         segments = frozenset(each.key for chain in chains for each in chain.cover)
         return segments.union(each.key for chain in chains for each in chain.records).difference(self.expired)
 
-    def _copy_segments(self, copy: ChangeLog, present: set[str]) -> dict[str, str]:
-        """Copy the segments that the copy lacks. Return by key why some are unusable in the first store."""
-        assert self.index, "the first store was listed"
+    def _copy_missing(self, copy: ChangeLog, name: str) -> SegmentName | None:
+        self.index = self.index or self.log.read_index()
+        present = {*self.expired, *(each.key for each in copy.store.ls(format_log_prefix(copy.cluster)))}
+        for record in (each for chain in self.index.chains for each in chain.records):
+            if record.key not in present:
+                self._copy_object(copy, record.key, self.log.fetch_object(record.key), record.at)
+                self.result.copied += 1
+        while True:
+            missing = [each for chain in self.index.chains for each in chain.cover if each.key not in present]
+            if not (unusable := self._copy_segments(copy, missing[:OBJECTS_MAX], present)):
+                return self.index.newest if len(missing) <= OBJECTS_MAX and not self.findings else None
+            self.findings += (f"a segment was not copied to {name}: {why}" for why in islice(unusable.values(), 3))
+            self.index = self.index.drop_segments(unusable)
+
+    def _copy_segments(self, copy: ChangeLog, names: Iterable[SegmentName], present: set[str]) -> dict[str, str]:
+        """Copy segments, and add their keys to `present`. Return by key why some are unusable in the first store."""
         unusable: dict[str, str] = {}
 
         def copy_segment(name: SegmentName) -> None:
@@ -230,9 +242,7 @@ class LogCopying:
             self._copy_object(copy, name.key, data, name.not_after)
             present.add(name.key)
 
-        segments = (each for chain in self.index.chains for each in chain.cover)
-        missing = (each for each in segments if each.key not in present and each.key not in self.expired)
-        self.result.copied += run_side_by_side(copy_segment, islice(missing, OBJECTS_MAX)) - len(unusable)
+        self.result.copied += run_side_by_side(copy_segment, names) - len(unusable)
         return unusable
 
     def _copy_object(self, copy: ChangeLog, key: str, data: bytes, written: float) -> None:

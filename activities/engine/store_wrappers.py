@@ -11,6 +11,7 @@ from threading import Thread
 from typing import TypeVar
 
 from quorate.backup.catalogue import find_snapshot_directory, is_restore_outcome
+from quorate.continuous.segment import LOG_FOLDER
 from quorate.converge import Heartbeat
 from quorate.errors import QuorateError, Unreachable
 from quorate.incomplete_uploads import IncompleteUpload
@@ -19,6 +20,7 @@ from quorate.ports import ObjectStore, StoreCache, StoredObject
 
 T = TypeVar("T")
 ANSWER_S = 10.0  # for one answer, or the first bytes of an object; later bytes have no limit
+LOG_LISTING_ANSWERS = 60  # a change log whose segments cannot be removed has many pages of names
 RETRY_AFTER_S = 30.0  # pause after which a store that hung is asked again
 
 
@@ -102,7 +104,8 @@ class TimeLimitedStore(StoreWrapper):
         return iter(()) if first is None else chain((first,), rest)
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
-        return self._call_with_timeout(lambda: self.store.ls(prefix, skip=skip))
+        timeout_s = self.timeout_s * (LOG_LISTING_ANSWERS if prefix.startswith(LOG_FOLDER) else 1)
+        return self._call_with_timeout(lambda: self.store.ls(prefix, skip=skip), timeout_s)
 
     def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         return self._call_with_timeout(lambda: self.store.list_unfinished_uploads(prefix))
@@ -116,18 +119,19 @@ class TimeLimitedStore(StoreWrapper):
     def check(self) -> None:
         self._call_with_timeout(self.store.check)
 
-    def _call_with_timeout(self, read: Callable[[], T]) -> T:
+    def _call_with_timeout(self, read: Callable[[], T], timeout_s: float = 0.0) -> T:
         """Run `read` in a daemon thread, which does not delay the end of the process.
 
         A dead file server never answers.
         """
-        timeout_error = Unreachable(f"the store {self.place} did not answer for {self.timeout_s:g} s")
+        timeout_s = timeout_s or self.timeout_s
+        timeout_error = Unreachable(f"the store {self.place} did not answer for {timeout_s:g} s")
         if time.monotonic() < self.hung_at.get(self.place, -RETRY_AFTER_S) + RETRY_AFTER_S:
             raise timeout_error
         outcomes = SimpleQueue[Callable[[], T]]()
         Thread(target=lambda: outcomes.put(capture_outcome(read)), name="store", daemon=True).start()
         try:
-            return outcomes.get(timeout=self.timeout_s)()
+            return outcomes.get(timeout=timeout_s)()
         except Empty:
             self.hung_at[self.place] = time.monotonic()
             raise timeout_error from None

@@ -1,0 +1,216 @@
+"""A time, a revision or `latest` leads to the right moment and backup, or to an error that names the nearest."""
+
+from dataclasses import replace
+
+import pytest
+
+from activities.continuous.change_log import ChangeLog
+from quorate.backup.catalogue import Manifest
+from quorate.continuous.log_moments import ResolvedMoment
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.segment import LogPosition
+from quorate.errors import BadInput, Corrupt
+from tests.fakes.store import MemoryStore
+from tests.support.change_log import append_log, build_change_log, make_transactions, write_log
+from tests.support.manifests import BACKUP_TIME, prod_manifest
+
+START = BACKUP_TIME.timestamp()
+FIRST, SECOND = prod_manifest(), prod_manifest(minutes=1, revision=160)
+LATEST = MomentChoice()
+
+
+class History:
+    """One write a second for two minutes, the revisions 101 to 220, with a backup at its start and in its middle."""
+
+    def __init__(self) -> None:
+        self.store = MemoryStore()
+        self.log: ChangeLog = build_change_log(self.store, "prod")
+        self.backups = [FIRST, SECOND]
+        self.end = write_log(self.log, FIRST, make_transactions(100, 120, start=START), per_segment=10)
+
+    def resolve(self, choice: MomentChoice, *lineage: str) -> ResolvedMoment:
+        return self.log.resolve_moment(choice, self.backups, lineage)
+
+    def find(self, choice: MomentChoice, *lineage: str) -> tuple[int, Manifest]:
+        found = self.resolve(choice, *lineage)
+        return found.moment.revision, found.manifest
+
+    def begin_again(self, backup: Manifest, reason: str) -> LogPosition:
+        """End the chain, and begin another as the follower does: first the chain, then its backup."""
+        began = backup.created_at.timestamp()
+        self.log.end_chain(self.end, now=began - 1, reason=reason)
+        start = self.log.begin_chain(cluster_id=backup.cluster_id, revision=backup.revision, now=began - 1)
+        self.backups.append(backup)
+        return append_log(self.log, start, make_transactions(backup.revision, 100, start=began), per_segment=10)
+
+    def remove_segment(self, first: int) -> None:
+        self.store.remove(next(key for key in self.store.objects if f"/{first:012d}-" in key))
+
+
+def at(seconds: float) -> MomentChoice:
+    return MomentChoice(time=START + seconds)
+
+
+@pytest.fixture
+def history() -> History:
+    return History()
+
+
+@pytest.mark.parametrize(
+    ("choice", "revision", "backup"),
+    [
+        (LATEST, 220, SECOND),
+        (at(0.5), 100, FIRST),
+        (at(10), 110, FIRST),
+        (at(10.5), 110, FIRST),
+        (at(59.999), 159, FIRST),
+        (at(75.2), 175, SECOND),
+        (MomentChoice(revision=100), 100, FIRST),
+        (MomentChoice(revision=159), 159, FIRST),
+        (MomentChoice(revision=160), 160, SECOND),
+    ],
+)
+def test_moment_is_folded_from_the_newest_backup_before_it(
+    history: History, choice: MomentChoice, revision: int, backup: Manifest
+) -> None:
+    found = history.resolve(choice)
+    assert (found.moment.revision, found.moment.backup, found.notes) == (revision, backup.id, ())
+    changes = history.log.build_reader(found.moment, backup.revision)()
+    assert [each.revision for each in changes] == list(range(backup.revision + 1, revision + 1))
+
+
+def test_suspect_backup_is_passed_over(history: History) -> None:
+    history.backups[1] = SECOND.model_copy(update={"outcome": "suspect"})
+    assert history.find(LATEST) == (220, FIRST)
+
+
+@pytest.mark.parametrize(
+    ("choice", "message"),
+    [
+        (at(-5), r"does not reach back that far.*revision 100 \(2026-11-21 10:45:00Z\)"),
+        (MomentChoice(revision=99), "does not reach back that far.*revision 100"),
+        (MomentChoice(revision=221), r"ends with revision 220.*revision 220 \(2026-11-21 10:47:00Z\)"),
+    ],
+)
+def test_moment_outside_the_log_is_refused(history: History, choice: MomentChoice, message: str) -> None:
+    with pytest.raises(BadInput, match=message):
+        history.resolve(choice)
+
+
+def test_store_without_a_log_says_how_to_get_one() -> None:
+    with pytest.raises(BadInput, match="continuous: on"):
+        build_change_log(MemoryStore(), "prod").resolve_moment(LATEST, [FIRST])
+
+
+def test_time_after_the_last_write_says_where_the_log_ends(history: History) -> None:
+    history.backups.append(prod_manifest(minutes=60, revision=220))
+    found = history.resolve(at(500))
+    assert found.moment.revision == 220
+    assert "ends at 2026-11-21 10:47:00Z" in found.notes[0]
+
+
+def test_backup_beyond_the_log_is_the_latest_moment(history: History) -> None:
+    history.backups.append(newer := prod_manifest(minutes=60, revision=900))
+    assert history.find(LATEST) == history.find(MomentChoice(revision=900)) == (900, newer)
+    with pytest.raises(BadInput, match=f"revision 220 .* and the backup {newer.id}"):
+        history.resolve(at(4000))
+
+
+def test_time_inside_an_interval_takes_the_last_revision_that_is_surely_earlier(history: History) -> None:
+    late = [replace(each, not_before=START + 121) for each in make_transactions(220, 30, start=START + 400)]
+    append_log(history.log, history.end, late, per_segment=10)
+    found = history.resolve(at(300))
+    assert found.moment.revision == 220
+    assert "Revision 220 is the last one that was surely written before 2026-11-21 10:50:00Z" in found.notes[0]
+
+
+def test_time_that_occurs_twice_takes_the_first_and_names_the_second(history: History) -> None:
+    append_log(history.log, history.end, make_transactions(220, 120, start=START + 30), per_segment=10)
+    found = history.resolve(at(80))
+    assert found.moment.revision == 180
+    assert "`--revision 270`" in found.notes[0]
+    assert history.find(at(140))[0] == 330
+
+
+def test_clock_that_was_a_year_ahead_does_not_hide_later_moments(history: History) -> None:
+    end = append_log(history.log, history.end, make_transactions(220, 10, start=START + 3e7))
+    append_log(history.log, end, make_transactions(230, 100, start=START + 1000), per_segment=10)
+    assert history.find(at(1050))[0] == 280
+
+
+def test_removed_segment_is_a_gap_until_the_next_backup(history: History) -> None:
+    history.remove_segment(131)
+    ranges = history.log.read_index().list_ranges(history.backups)
+    assert [(each.first, each.last) for each in ranges] == [(100, 130), (160, 220)]
+    for choice in (at(35), at(50), MomentChoice(revision=150)):
+        with pytest.raises(BadInput, match=r"revisions 131 to 140.*revision 130 .* and revision 160"):
+            history.resolve(choice)
+
+
+@pytest.mark.parametrize(("first", "revision"), [(101, 100), (191, 190)])
+def test_latest_names_the_gap_that_it_stops_at(history: History, first: int, revision: int) -> None:
+    history.backups = [FIRST]
+    history.remove_segment(first)
+    found = history.resolve(LATEST)
+    assert found.moment.revision == revision
+    assert f"no segment has the revisions {first} to {first + 9}" in found.notes[0]
+
+
+def test_renamed_segment_cannot_move_a_time(history: History) -> None:
+    name = history.log.read_index().chains[0].segments[3]
+    earlier = replace(name, not_before_ms=name.not_before_ms - 9000, not_after_ms=name.not_after_ms - 9000)
+    history.store.objects[earlier.key] = history.store.objects.pop(name.key)
+    with pytest.raises(BadInput, match="is a misplaced copy"):
+        history.resolve(at(35))
+
+
+def test_moments_before_and_after_a_restore_have_their_own_cluster_id(history: History) -> None:
+    history.begin_again(restored := prod_manifest(minutes=10, cluster_id="b2", revision=5000), "it was restored")
+    assert (history.find(at(90)), history.find(at(610))) == ((190, SECOND), (5010, restored))
+    assert (history.find(LATEST), history.find(LATEST, FIRST.cluster_id)) == ((5100, restored), (220, SECOND))
+    with pytest.raises(BadInput, match=r"gap after revision 220 .*it was restored.*and revision 5000"):
+        history.resolve(at(300))
+
+
+def test_backups_of_a_wiped_cluster_are_not_mixed_with_the_old_history(history: History) -> None:
+    history.begin_again(wiped := prod_manifest(minutes=10, revision=130), "it was wiped")
+    assert (history.find(at(50)), history.find(at(640))) == ((150, FIRST), (170, wiped))
+    found = history.resolve(MomentChoice(revision=170))
+    assert (found.manifest, "also had a revision 170" in found.notes[0]) == (wiped, True)
+
+
+def test_backup_of_a_wiped_cluster_is_foreign_before_the_follower_has_noticed(history: History) -> None:
+    history.backups.append(prod_manifest(minutes=10, revision=200))
+    assert history.find(MomentChoice(revision=210)) == (210, SECOND)
+
+
+def test_latest_is_not_in_a_chain_whose_backup_is_suspect(history: History) -> None:
+    history.begin_again(
+        prod_manifest(minutes=10, revision=1).model_copy(update={"outcome": "suspect"}), "it was wiped"
+    )
+    found = history.resolve(LATEST)
+    assert (found.moment.revision, found.manifest, "it was wiped" in found.notes[0]) == (220, SECOND, True)
+    with pytest.raises(BadInput, match="it was wiped"):
+        history.resolve(at(610))
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_no_moment_uses_quarantined_revisions(history: History, *, is_damaged: bool) -> None:
+    history.log.quarantine(history.end.chain, first=101, last=160, now=START + 200, reason="a key differs")
+    if is_damaged:
+        history.store.objects[next(key for key in history.store.objects if "quarantine" in key)] = b"?"
+    assert (history.find(at(0.5)), history.find(at(60.5))) == ((100, FIRST), (160, SECOND))
+    with pytest.raises(
+        BadInput, match=f"101 to 160 are quarantined: {'the reason is unk' if is_damaged else 'a key'}"
+    ):
+        history.resolve(at(30))
+    with pytest.raises(Corrupt, match="quarantined"):
+        next(history.log.read_transactions(history.end.chain, after=100, until=170))
+    assert history.log.read_index().list_backup_pairs(history.backups) == ()
+
+
+def test_changes_of_a_period_are_read_across_gaps_and_chains(history: History) -> None:
+    history.remove_segment(201)
+    history.begin_again(prod_manifest(minutes=10, cluster_id="b2", revision=5000), "it was restored")
+    revisions = [each.revision for _, each in history.log.read_since(START + 99, START + 602)]
+    assert revisions == [199, 200, *range(211, 221), 5001, 5002]
