@@ -60,11 +60,6 @@ def get_choice(request: OperationRequest) -> UndeleteChoice:
 
 
 def check_choice(choice: UndeleteChoice, cluster: str, settings: Cluster) -> None:
-    if not (settings.kubernetes and settings.kubernetes.api_urls):
-        raise BadInput(
-            f"the inventory names no API server of {cluster}, and an undelete creates objects through one",
-            next=advise("page", "undelete", comment=f"add `kubernetes` to clusters.{cluster} in the inventory"),
-        )
     if choice.namespace and not NAMESPACE_NAME.fullmatch(choice.namespace):
         raise BadInput(f"{choice.namespace!r} is not the name of a namespace")
     if not choice.namespace and not choice.selectors:
@@ -72,6 +67,11 @@ def check_choice(choice: UndeleteChoice, cluster: str, settings: Cluster) -> Non
     for word in choice.selectors:
         if not SELECTOR.fullmatch(word):
             raise BadInput(f"{word!r} names no object: write KIND or KIND/NAME, such as deployment/web")
+    if not (settings.kubernetes and settings.kubernetes.api_urls):
+        raise BadInput(
+            f"the inventory names no API server of {cluster}, and an undelete creates objects through one",
+            next=advise("page", "undelete", comment=f"add `kubernetes` to clusters.{cluster} in the inventory"),
+        )
 
 
 def plan_undelete(
