@@ -39,6 +39,7 @@ from quorate.monitoring.notifications import (
 from quorate.monitoring.obstacles import OVERDUE_CAUSE
 from quorate.schedule.temporal_names import BACKUP_TASK, parse_schedule_task
 from worker.daemon.cluster_monitor import ClusterMonitor, build_cluster_monitor
+from worker.daemon.daily_log_proof import LOOK_EVERY_S, DailyLogProof
 from worker.daemon.health import DaemonReadiness
 from worker.daemon.inventory_notice import InventoryNotice
 from worker.daemon.late_start_watch import LateStartWatch
@@ -216,9 +217,11 @@ class DaemonMonitor:
         remedies = remedy_watch if remedy_watch.is_needed else None
         removal = RecordRemoval(monitor, self.history) if inventory.records else None
         left_out = LeftOutWatch(self.wiring, monitor.board, name, cluster)
-        return WatchedCluster(
-            relevant_settings, monitor, left_out, remedies, tuple(list_cluster_checks(monitor, remedies, removal))
-        )
+        checks = list(list_cluster_checks(monitor, remedies, removal))
+        if cluster.backup.continuous:
+            proof = DailyLogProof(self.operations, self.query_temporal, lambda: self.summary.runs, name)
+            checks.append(PeriodicCheck(f"log proof of {name}", proof.start_if_due, LOOK_EVERY_S, "log proofs"))
+        return WatchedCluster(relevant_settings, monitor, left_out, remedies, tuple(checks))
 
     def check_left_out_nodes(self) -> None:
         """Check the left-out nodes of all clusters at once, because each check reads the records.
