@@ -24,9 +24,11 @@ from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import AGE_CIPHER, BackupRun
 from tests.support.change_log import build_change_log, write_log
+from tests.support.clock import ManualClock
 from tests.support.etcd_processes import ETCD_CLIENTS, run_etcd, run_restored_etcd
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.journaled_writer import Gateway, JournaledWriter
+from tests.support.manifests import BACKUP_TIME
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN
 
@@ -65,6 +67,7 @@ def logged(tmp_path_factory: pytest.TempPathFactory) -> LoggedCluster:
             store,
             (cluster.first.target,),
             name="demo",
+            clock=ManualClock(BACKUP_TIME.timestamp()),
             recipients=(key.recipient,),
             identities=(key.reference,),
         )
@@ -141,7 +144,7 @@ def test_plan_of_latest_and_of_its_printed_command_have_one_digest(cli: InProces
     assert (latest["moment"]["revision"], latest["digest"]) == (32, named["digest"])
     _, out, _ = cli("plan", "restore", "demo", "--revision", "20")
     assert "moment   revision 20, written at" in out
-    assert "revision 21  " in out
+    assert "the first writes that are lost" in out
 
 
 def build_fold_input(logged: LoggedCluster, store: MemoryStore) -> ClusterStepInput:

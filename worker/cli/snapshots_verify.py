@@ -15,6 +15,7 @@ from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.backups import render_sound_snapshot
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.backups import VERIFY_FIELDS
+from worker.service.json.moments import moment_json
 
 SnapshotOrCluster = Annotated[
     str,
@@ -107,6 +108,7 @@ def verify_in_this_process(
         wiring, moment = cli.build_wiring(), None
         if choice := read_moment_choice(at, revision):
             manifest, moment = verify_moment(wiring, snapshot, choice, store=store, fields=fields, warn=print_warning)
+            fields["moment"] = moment_json(moment)
         else:
             manifest = verify_snapshot(wiring, snapshot, actor, store=store, fields=fields, warn=print_warning)
     if output is OutputForm.JSON:

@@ -15,7 +15,6 @@ from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
 from worker.service.backups.moment_lookup import find_snapshot_at, open_snapshot_at
 from worker.service.inputs import make_operation_id
-from worker.service.json.moments import moment_json
 from worker.service.record_lookup import record_outcome
 
 
@@ -71,8 +70,6 @@ def find_trusted_snapshot(
 ) -> tuple[Manifest, Moment | None]:
     """Find a backup, and the moment if one is chosen. Refusal if the backup's signature is not trusted."""
     manifest, moment = find_snapshot_at(wiring, snapshot, choice, store, warn=warn)
-    if moment:
-        fields["moment"] = moment_json(moment)
     fields.update(snapshot=manifest.id, ok=False, encrypted=manifest.encryption is not None)
     trust = wiring.settings.get_cluster(manifest.cluster).trust
     if trust and (problem := find_signature_problem(manifest, trust, wiring.signatures)):
