@@ -61,8 +61,10 @@ def build_moment_snapshot_ref(survey: MomentSurvey, settings: Cluster) -> Snapsh
     )
 
 
-def describe_lost_writes(survey: MomentSurvey) -> Iterator[str]:
+def describe_lost_writes(survey: MomentSurvey, seen: ClusterState) -> Iterator[str]:
     yield from survey.notes
+    if (newest := find_newer_moment(seen, survey.moment.revision)) and newest.chain == survey.moment.chain:
+        yield f"the change log continues to {describe_moment_in_utc(newest)}; it stays in the store"
     if survey.lost_writes:
         yield "the first writes that are lost, without heartbeats and events:"
         yield from (f"  {each}" for each in survey.lost_writes)

@@ -472,7 +472,7 @@ def describe_losses(origin: RestoreOrigin, source: MemberSource | None, seen: Cl
     assert isinstance(origin, Manifest), "what is no member's is a backup"
     since_backup, *others = describe_backup_losses(origin, seen)
     survey = seen.moment_survey
-    details = moments.describe_lost_writes(survey) if survey else moments.describe_saved_writes(origin, seen)
+    details = moments.describe_lost_writes(survey, seen) if survey else moments.describe_saved_writes(origin, seen)
     return (since_backup, *details, *others)
 
 
