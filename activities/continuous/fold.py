@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from activities.continuous.fold_file import check_fold_room, open_backup_copy
+from activities.continuous.fold_file import check_fold_room, open_backup_copy, open_value_cache
 from quorate.continuous.changes import TransactionReader
 from quorate.continuous.fold import Fold
 from quorate.converge import Heartbeat
@@ -21,8 +21,8 @@ def open_fold(
     Raise Corrupt if either is damaged or they do not fit together, BadInput if the revision is earlier than the
     backup, and NoSpace if the directory has no room for a copy of the backup.
     """
-    with open_backup_copy(backup, directory, tick) as copy:
-        yield Fold(copy.read, read_transactions, revision, tick)
+    with open_backup_copy(backup, directory, tick) as copy, open_value_cache(directory) as cache:
+        yield Fold(copy.read, read_transactions, revision, tick, cache)
 
 
 def fold_snapshot(

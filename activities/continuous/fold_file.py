@@ -1,11 +1,11 @@
-"""A backup in a temporary file that can seek. The file has no name, and its key exists only in memory."""
+"""The temporary files of a fold. They can seek, they have no name, and their keys exist only in memory."""
 
 import errno
 import os
 import shutil
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from hashlib import sha256
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from activities.streams.pipeline import prefetch_chunks
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.database.bbolt import read_meta_page
-from quorate.database.snapshot_check import TRAILER_BYTES, join_blobs
+from quorate.database.snapshot_check import PIECE_BYTES, TRAILER_BYTES, join_blobs
 from quorate.errors import Corrupt, Failed, NoSpace
 from quorate.text.quantities import format_size
 
@@ -25,6 +25,7 @@ BLOCK_BYTES = 16 << 10  # each block is encrypted by itself; the pieces of `join
 TAG_BYTES, NONCE_BYTES = 16, 12
 STORED_BLOCK_BYTES = BLOCK_BYTES + TAG_BYTES
 PREFETCHED_PIECES = 4
+CACHE_BYTES_MAX = 8 << 30  # a new backup begins when the log outgrows the database, for which etcd advises 8 GiB
 RESERVE_BYTES = 256 << 20  # the audit trail and the embedded Temporal server may write to the same disk
 
 
@@ -51,7 +52,7 @@ class EncryptedFile:
         self._size_bytes = 0
         self._last_block = (-1, b"")
 
-    def append(self, piece: bytes) -> None:
+    def append(self, piece: bytes | memoryview) -> None:
         """Append a piece. Each piece but the last has whole blocks."""
         view, first = memoryview(piece), self._size_bytes // BLOCK_BYTES
         stored = memoryview(
@@ -88,27 +89,67 @@ class EncryptedFile:
             except (OSError, InvalidTag) as error:
                 # This is not Corrupt, because the backup in the store may well be intact.
                 reason = error.strerror if isinstance(error, OSError) else "the disk returned other bytes"
-                raise Failed(
-                    f"cannot read the temporary copy of the backup in {self._directory}: {reason}"
-                ) from error
+                raise Failed(f"cannot read a temporary file for folding in {self._directory}: {reason}") from error
             self._last_block = (number, block)
         return block
+
+
+class FileValueCache:
+    """The values of the log in an encrypted file, up to `room_bytes`."""
+
+    def __init__(self, file: EncryptedFile, room_bytes: int) -> None:
+        self._file = file
+        self._room_bytes = room_bytes
+        self._unwritten = [b"\0"]  # no value has the offset 0
+        self._size_bytes, self._written_bytes = 1, 0
+
+    def keep_value(self, value: bytes) -> int:
+        offset = self._size_bytes
+        if offset + len(value) > self._room_bytes:
+            self._room_bytes = 0
+            return 0
+        if value:
+            self._unwritten.append(value)
+            self._size_bytes += len(value)
+        if self._size_bytes - self._written_bytes >= PIECE_BYTES:
+            data = b"".join(self._unwritten)
+            whole_bytes = len(data) - len(data) % BLOCK_BYTES
+            self._file.append(memoryview(data)[:whole_bytes])
+            self._unwritten = [data[whole_bytes:]]
+            self._written_bytes += whole_bytes
+        return offset
+
+    def finish(self) -> None:
+        self._file.append(b"".join(self._unwritten))
+        self._unwritten, self._room_bytes = [], 0
+
+    def read(self, offset: int, size_bytes: int) -> bytes:
+        return self._file.read(offset, size_bytes)
 
 
 @contextmanager
 def open_backup_copy(backup: Iterable[bytes], directory: Path, tick: Heartbeat) -> Iterator[EncryptedFile]:
     """Copy a snapshot into an encrypted file. The room is tested first, and the snapshot's sha256 at the end."""
+    with _open_encrypted_file(directory) as copy:
+        with prefetch_chunks(join_blobs(backup), PREFETCHED_PIECES, tick) as pieces:
+            _copy_snapshot(pieces, copy, directory)
+        yield copy
+
+
+@contextmanager
+def open_value_cache(directory: Path, limit_bytes: int = CACHE_BYTES_MAX) -> Iterator[FileValueCache]:
+    """Open a cache that takes at most half of the room that the disk can spare. It may have no room at all."""
+    with _open_encrypted_file(directory) as file:
+        yield FileValueCache(file, min(limit_bytes, (shutil.disk_usage(directory).free - RESERVE_BYTES) // 2))
+
+
+@contextmanager
+def _open_encrypted_file(directory: Path) -> Iterator[EncryptedFile]:
     with _map_disk_errors(directory):
         make_private_directory(directory)
         file = tempfile.TemporaryFile(dir=directory, buffering=0)  # noqa: SIM115 - errors of the caller stay unmapped
-    with file:
-        copy = EncryptedFile(file.fileno(), directory)
-        try:
-            with prefetch_chunks(join_blobs(backup), PREFETCHED_PIECES, tick) as pieces:
-                _copy_snapshot(pieces, copy, directory)
-            yield copy
-        finally:
-            copy.close()
+    with file, closing(EncryptedFile(file.fileno(), directory)) as encrypted:
+        yield encrypted
 
 
 def _copy_snapshot(pieces: Iterable[bytes], copy: EncryptedFile, directory: Path) -> None:
@@ -135,7 +176,7 @@ def _map_disk_errors(directory: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        message = f"cannot write a temporary copy of the backup in {directory}: {error.strerror}"
+        message = f"cannot write a temporary file for folding in {directory}: {error.strerror}"
         if error.errno in {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}:
             raise NoSpace(message, next=_advise_freeing_space(directory)) from error
         raise Failed(message) from error

@@ -1,9 +1,8 @@
 """Fold a backup and the changes after it into an ordinary snapshot: what etcd's own compaction would leave."""
 
 from array import array
-from bisect import bisect_left
 from collections.abc import Iterator
-from itertools import chain, islice
+from typing import Protocol
 
 from quorate.continuous.changes import TransactionReader
 from quorate.continuous.fold_index import (
@@ -32,20 +31,42 @@ from quorate.errors import Corrupt
 SHORTEST_LEASE_S = 1  # etcd raises it to its own minimum, which follows from the election timeout
 
 
+class ValueCache(Protocol):
+    """Holds the values of the log while it has room, so that the log need not be read a second time."""
+
+    def keep_value(self, value: bytes) -> int:
+        """Return the offset of the value. From the first value that has no room on, return 0."""
+
+    def finish(self) -> None:
+        """Make the values readable. No value is added afterwards."""
+
+    def read(self, offset: int, size_bytes: int) -> bytes: ...
+
+
 class Fold:
     """The snapshot of one revision. It is checked when it is made, and written anew by each `read_chunks`.
 
     `read` reads the backup. The same backup and the same changes always give the same bytes.
     """
 
-    def __init__(self, read: ReadAt, read_transactions: TransactionReader, revision: int, tick: Heartbeat) -> None:
+    def __init__(
+        self,
+        read: ReadAt,
+        read_transactions: TransactionReader,
+        revision: int,
+        tick: Heartbeat,
+        cache: ValueCache | None = None,
+    ) -> None:
         index = KeyIndex(read, tick)
-        index.apply_log(read_transactions, revision)
+        index.apply_log(read_transactions, revision, cache.keep_value if cache else lambda _: 0)
+        if cache:
+            cache.finish()
         self.revision = revision
         self.backup_revision = index.backup_revision
         self._read = read
         self._read_transactions = read_transactions
         self._tick = tick
+        self._cache = cache
         # The records of the last revision stay even if they are tombstones: etcdutl takes the revision from them.
         entries = index.live
         for key, entry in index.deleted.items():
@@ -75,12 +96,12 @@ class Fold:
     def _build_buckets(self, index: KeyIndex) -> dict[bytes, BucketContent]:
         names, sizes, leases = [], array("Q"), set()
         for key, entry in zip(self._keys, self._entries, strict=True):
-            revision, position, create_revision, version, lease, size, offset = ENTRY.unpack(entry)
+            revision, position, create_revision, version, lease, size, _ = ENTRY.unpack(entry)
             name = encode_record_name(revision, position)
             names.append(name + TOMBSTONE_MARK if key and not version else name)
-            sizes.append(
-                size if offset else measure_key_value(len(key), create_revision, revision, version, lease, size)
-            )
+            if revision > self.backup_revision:
+                size = measure_key_value(len(key), create_revision, revision, version, lease, size)
+            sizes.append(size)
             leases.add(lease)
         others = index.other_buckets
         others[META_BUCKET] |= dict.fromkeys(COMPACTION_KEYS, encode_record_name(self.revision))
@@ -93,24 +114,23 @@ class Fold:
         }
 
     def _read_records(self) -> Iterator[bytes]:
-        first_of_log = bisect_left(self._entries, ENTRY.pack(self.backup_revision + 1, 0, 0, 0, 0, 0, 0))
-        return chain(self._read_backup_records(first_of_log), self._read_log_records(first_of_log))
-
-    def _read_backup_records(self, count: int) -> Iterator[bytes]:
-        for entry in islice(self._entries, count):
-            size, offset = ENTRY.unpack(entry)[5:]
-            yield self._read(offset, size)
-
-    def _read_log_records(self, first: int) -> Iterator[bytes]:
-        """Read the log a second time, for the values of the changes that stay."""
+        """Read the records that stay. The log is read a second time only for values that the cache lacks."""
         transactions = read_revisions(self._read_transactions, self.backup_revision, self.revision, self._tick)
         transaction = None
-        for key, entry in islice(zip(self._keys, self._entries, strict=True), first, None):
-            revision, position, create_revision, version, lease, _, _ = ENTRY.unpack(entry)
-            while transaction is None or transaction.revision < revision:
-                transaction = next(transactions)
-            change = transaction.changes[position] if position < len(transaction.changes) else None
-            if change is None or change.key != key or pack_change(change, revision, position) != entry:
-                raise Corrupt(f"revision {revision} of the change log has changed while it was folded")
-            yield encode_key_value(key, create_revision, revision, version, lease, change.value)
-        next(transactions, None)  # the last revision always has a record; this lets the reader run its last checks
+        for key, entry in zip(self._keys, self._entries, strict=True):
+            revision, position, create_revision, version, lease, size, offset = ENTRY.unpack(entry)
+            if revision <= self.backup_revision:
+                yield self._read(offset, size)
+                continue
+            if offset and self._cache:
+                value = self._cache.read(offset, size)
+            else:
+                while transaction is None or transaction.revision < revision:
+                    transaction = next(transactions)
+                change = transaction.changes[position] if position < len(transaction.changes) else None
+                if change is None or change.key != key or pack_change(change, revision, position) != entry:
+                    raise Corrupt(f"revision {revision} of the change log has changed while it was folded")
+                value = change.value
+            yield encode_key_value(key, create_revision, revision, version, lease, value)
+        if transaction:  # it is the last one, which always has a record; let the reader run its last checks
+            next(transactions, None)

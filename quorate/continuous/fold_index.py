@@ -4,7 +4,7 @@ The index keeps no value, so its memory follows the number of keys and not their
 """
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from hashlib import sha256
 
 from quorate.continuous.changes import Change, Transaction, TransactionReader
@@ -23,7 +23,8 @@ REVISION_LIMIT = 1 << 63
 
 # An entry is packed, because a tuple of these numbers takes three times the memory. Entries sort as records do.
 # Revision, position in the transaction, create revision, version, lease, size, and offset. A record of the backup has
-# its whole size and its offset in the file. A change of the log has the size of its value, and the offset 0.
+# its whole size and its offset in the file. A change of the log has the size of its value and its offset in the
+# value cache, which is 0 if the value is not there.
 ENTRY = struct.Struct(">QQQQQIQ")
 
 
@@ -56,7 +57,9 @@ class KeyIndex:
         self._apply_compaction_marks()
         self.backup_revision = self.revision
 
-    def apply_log(self, read_transactions: TransactionReader, revision: int) -> None:
+    def apply_log(
+        self, read_transactions: TransactionReader, revision: int, keep_value: Callable[[bytes], int] = lambda _: 0
+    ) -> None:
         """Apply the log up to the revision. Raise Corrupt if a revision is missing, or a change does not fit."""
         if revision < self.backup_revision:
             raise BadInput(
@@ -68,7 +71,7 @@ class KeyIndex:
             for lease, granted_s in transaction.leases:  # the follower logs the shortest time until it knows better
                 self.granted_s[lease & UINT64_MASK] = max(granted_s, self.granted_s.get(lease & UINT64_MASK, 0))
             for position, change in enumerate(transaction.changes):
-                self._apply_change(change, position)
+                self._apply_change(change, position, keep_value(change.value))
 
     def _add_records(self, leaf: list[Element]) -> None:
         live, deleted = self.live, self.deleted
@@ -100,13 +103,13 @@ class KeyIndex:
         if not 0 < self.revision < REVISION_LIMIT:
             raise Corrupt(f"the database has the revision {self.revision}, which etcd cannot reach")
 
-    def _apply_change(self, change: Change, position: int) -> None:
+    def _apply_change(self, change: Change, position: int, offset: int) -> None:
         key, before = change.key, self.live.get(change.key)
         if not change.version:
             if before is None:
                 raise self._build_mismatch(key, "is deleted, but it does not exist")
             del self.live[key]
-            self.deleted[key] = pack_change(change, self.revision, position)
+            self.deleted[key] = pack_change(change, self.revision, position, offset)
             return
         create_revision, version = ENTRY.unpack_from(before)[2:4] if before else (self.revision, 0)
         if change.version != version + 1:
@@ -117,7 +120,7 @@ class KeyIndex:
             )
         if not key:
             raise self._build_mismatch(key, "is empty")
-        entry = pack_change(change, self.revision, position)
+        entry = pack_change(change, self.revision, position, offset)
         self.live[key] = entry + sha256(change.value).digest() if self._hash_values else entry
 
     def _build_mismatch(self, key: bytes, problem: str) -> Corrupt:
@@ -127,12 +130,12 @@ class KeyIndex:
         )
 
 
-def pack_change(change: Change, revision: int, position: int) -> bytes:
+def pack_change(change: Change, revision: int, position: int, offset: int = 0) -> bytes:
     """Pack the entry of a change of the log."""
     if not change.version:
-        return ENTRY.pack(revision, position, 0, 0, 0, 0, 0)
+        return ENTRY.pack(revision, position, 0, 0, 0, 0, offset)
     lease = change.lease & UINT64_MASK
-    return ENTRY.pack(revision, position, change.create_revision, change.version, lease, len(change.value), 0)
+    return ENTRY.pack(revision, position, change.create_revision, change.version, lease, len(change.value), offset)
 
 
 def read_revisions(

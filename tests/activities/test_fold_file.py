@@ -9,12 +9,13 @@ from random import Random
 import pytest
 
 from activities.continuous.fold import check_fold_room, fold_snapshot, open_fold
-from activities.continuous.fold_file import open_backup_copy
+from activities.continuous.fold_file import open_backup_copy, open_value_cache
 from activities.continuous.fold_proof import prove_log
 from quorate.continuous.changes import Change
+from quorate.continuous.fold import Fold
 from quorate.errors import Corrupt, Failed, NoSpace
 from tests.fakes import database
-from tests.support.folds import build_put, build_transaction, fold_in_memory, ignore_progress
+from tests.support.folds import build_put, build_transaction, fold_in_memory, ignore_progress, open_bytes
 
 SECRET = b"a secret that must not reach the disk"
 BACKUP = database.snapshot(database.database([[build_put(2, b"a", SECRET * 70_000), build_put(3, b"b")]]))
@@ -53,14 +54,28 @@ def test_fold_can_be_read_twice_and_reports_progress(tmp_path) -> None:
     progress = []
     with open_fold([BACKUP], lambda: iter(LOG), 4, directory=tmp_path, tick=progress.append) as fold:
         assert b"".join(fold.read_chunks()) == b"".join(fold.read_chunks()) == fold_in_memory(BACKUP, LOG, 4)
-    assert {"2 MiB read", "reading the change log: revision 4 of 4", "2 of 2 MiB folded"} <= {
-        *progress
-    }
+    assert {"2 MiB read", "reading the change log: revision 4 of 4", "2 of 2 MiB folded"} <= {*progress}
+
+
+@pytest.mark.parametrize(("limit_bytes", "readings"), [(0, 2), (1000, 2), (3 << 20, 2), (8 << 20, 1)])
+def test_log_is_read_again_only_if_the_cache_has_no_room_and_the_bytes_are_the_same(
+    limit_bytes, readings, tmp_path
+) -> None:
+    values = (b"first", b"", SECRET * 30_000, b"small", SECRET * 40_000, SECRET * 50_000, b"")
+    log = [build_transaction(4 + at, Change(b"%d" % at, each, 4 + at, 1)) for at, each in enumerate(values)]
+    log.append(build_transaction(11, Change(b"b")))
+    unread = [log, log]
+    with open_value_cache(tmp_path, limit_bytes) as cache:
+        fold = Fold(open_bytes(BACKUP), lambda: iter(unread.pop()), 11, ignore_progress, cache)
+        assert b"".join(fold.read_chunks()) == fold_in_memory(BACKUP, log, 11)
+        assert SECRET not in list_open_files(tmp_path)[0].read_bytes()
+    assert 2 - len(unread) == readings
 
 
 def test_copy_that_the_disk_has_changed_fails_and_does_not_blame_the_backup(tmp_path) -> None:
     with open_fold([BACKUP], lambda: iter(LOG), 4, directory=tmp_path, tick=ignore_progress) as fold:
-        os.pwrite(int(list_open_files(tmp_path)[0].name), bytes(16), 1 << 20)
+        copy = max(list_open_files(tmp_path), key=lambda link: link.stat().st_size)
+        os.pwrite(int(copy.name), bytes(16), 1 << 20)
         with pytest.raises(Failed, match="the disk returned other bytes"):
             next(fold.read_chunks())
 
@@ -92,7 +107,7 @@ def test_backup_that_is_larger_than_the_disk_is_refused_at_its_first_chunk(tmp_p
 
 def test_directory_that_cannot_be_made_is_named(tmp_path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(Failed, match=f"cannot write a temporary copy of the backup in {tmp_path}/file/folds"):
+    with pytest.raises(Failed, match=f"cannot write a temporary file for folding in {tmp_path}/file/folds"):
         fold_chunks([BACKUP], tmp_path / "file" / "folds")
 
 
