@@ -41,7 +41,7 @@ class UpkeepResult:
 
 @dataclass(slots=True)
 class LogUpkeep:
-    """The upkeep of one cluster's log. Each run copies the new segments. All other work lists the whole log, and is rarer."""
+    """The upkeep of one log. Each run copies the new segments. The other work lists the whole log, and is rarer."""
 
     tidied_at: float | None = None
     tidy_findings: tuple[str, ...] = ()
