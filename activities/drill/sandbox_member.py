@@ -151,7 +151,9 @@ class MemberGuard:
             # The stop takes no lock, because a restore may hold it. It is repeated for a process that starts later.
             if self.reason and not is_over.is_set():
                 with suppress(QuorateError):
-                    services.hosts.read_output(request.node, build_stop_command(), self.members.ticket)
+                    services.hosts.read_output(
+                        request.node, build_stop_command(request.trial.claim), self.members.ticket
+                    )
             is_over.wait(ALIVE_SIGN_S if self.reason else WINDOW_S)
 
     def _judge_disk(self, placement: MemberPlacement) -> str:

@@ -77,9 +77,12 @@ class ServedBackup:
             return self.services.hosts.process_output(request.node, command, build_session_ticket(self.task), list)
 
         answer = parse_api_answer(b"".join(retry_unreachable(self.services.clock, read)))
+        self.raise_if_ended()
+        return answer
+
+    def raise_if_ended(self) -> None:
         if self.guard:
             self.guard.raise_if_ended()
-        return answer
 
     def note_secrets(self, answer: ApiAnswer) -> None:
         """Write into the audit trail which Secrets an answer held with their values."""

@@ -53,18 +53,20 @@ p=$(grep -lzx -e "--\(data\|cert\)-di[r]=$1/.*" -e "$1/arrivin[g].part/.*" /proc
 [ ! -e "$1" ] || { echo "$1 is there"; exit 1; }
 echo "no unit, no process, no directory"
 """
-# An alarm is part of the database, so the backup brings it along.
-_DISARM = rf"""
+# An alarm is part of the database, so the backup brings it along. The argument of this bash script is etcd's port.
+DISARM_SCRIPT = r"""
+post() {
+  { printf 'POST /v3/maintenance/alarm HTTP/1.0\r\nContent-Length: %s\r\n\r\n%s' "${#1}" "$1" >&3; cat <&3; } \
+    3<>"/dev/tcp/127.0.0.1/$0"
+}
+post '{}' | grep -o '{[^{}]*"alarm":[^{}]*}' | while read -r alarm; do
+  post "{\"action\":\"DEACTIVATE\",${alarm#?}" | tail -n 1
+done
+"""
+_IN_NETWORK = rf"""
 p=$(systemctl show --property=MainPID --value "$1") && [ "$p" -gt 0 ] || {{ echo "$1 does not run"; exit 1; }}
-set -- "$p"; {PRIVATE_NETWORK_CHECK}
-nsenter --net="/proc/$1/ns/net" bash -c '
-  post() {{
-    {{ printf "POST /v3/maintenance/alarm HTTP/1.0\r\nContent-Length: %s\r\n\r\n%s" "${{#1}}" "$1" >&3; cat <&3; }} \
-      3<>/dev/tcp/127.0.0.1/2379
-  }}
-  post "{{}}" | grep -o "{{[^{{}}]*\"alarm\":[^{{}}]*}}" | while read -r alarm; do
-    post "{{\"action\":\"DEACTIVATE\",${{alarm#?}}" | tail -n 1
-  done'
+set -- "$p" "$2"; {PRIVATE_NETWORK_CHECK}
+nsenter --net="/proc/$1/ns/net" bash -c "$2" 2379
 """
 _SAME = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
 SANDBOX_UNIT_PROPERTIES = (
@@ -228,7 +230,7 @@ class SandboxTrial:
 
     def disarm_alarms(self) -> Command:
         """Build the command that disarms all alarms. With an alarm, etcd refuses the writes of an API server."""
-        return Command(("sh", "-c", _DISARM, "disarm", self.unit))
+        return Command(("sh", "-c", _IN_NETWORK, "disarm", self.unit, DISARM_SCRIPT))
 
     def remove(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Stop the units and remove the directory. Only names of this operation are touched."""

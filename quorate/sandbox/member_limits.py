@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from quorate.node.data_directory import NodeClaim
 from quorate.node.free_space import MIB
 from quorate.remote.command import Command
 
@@ -53,6 +54,8 @@ def compute_memory_bytes(snapshot_bytes: int, *, with_api_server: bool) -> int:
     return snapshot_bytes + ETCD_MEMORY_BYTES + (API_SERVER_MEMORY_BYTES if with_api_server else 0)
 
 
-def build_stop_command() -> Command:
-    """Build the command that ends every process of the sandbox at once, and no other."""
-    return Command(("sh", "-c", f"systemctl kill --signal=KILL {SLICE}; systemctl stop {SLICE}"))
+def build_stop_command(claim: NodeClaim) -> Command:
+    """Build the command that ends every process of the sandbox at once, unless another operation has it by now."""
+    stop = f"systemctl kill --signal=KILL {SLICE}; systemctl stop {SLICE}"
+    script = f'read -r holder _ <"$0" && [ "$holder" = "$1" ] || exit 0; {stop}'
+    return Command(("sh", "-c", script, claim.file, claim.operation))

@@ -13,6 +13,7 @@ from temporalio.testing import ActivityEnvironment, WorkflowEnvironment
 from activities.drill.sandbox_restore import SandboxActivities
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.continuous.changes import Moment
 from quorate.errors import Busy, CommandFailed, Corrupt, Refusal, Unreachable
 from quorate.runbooks.prove import (
     ApiServerResult,
@@ -33,6 +34,8 @@ from tests.support.prove_workflow import API_SERVER_REQUEST, PROVE_REQUEST, SAND
 from tests.support.services import memory_services
 from tests.support.signing import SIGNING_KEY
 from workflows.prove import Prove
+
+MOMENT = Moment("prod/20261120T104500Z-90", "chain", 140, "hash", 1.0, 2.0)
 
 
 def stock(*restored: int, backups: int = 2) -> BackupIndex:
@@ -116,6 +119,21 @@ class TestWorkflow:
         assert prove_steps.asked.index("clear") < len(prove_steps.asked) - 1 - prove_steps.asked[::-1].index(
             "restore"
         )
+
+    async def test_moment_is_restored_after_the_backup(self, temporal: WorkflowEnvironment) -> None:
+        prove_steps = ProveActivities({"choose": [ProofBackup(SNAPSHOT_ID, "key", "sha", moment=MOMENT)]})
+        async with prove_steps.run_workflow(temporal.client) as handle:
+            ended = await handle.result()
+        assert (ended.outcome, ended.facts["moment"]) == ("proved", "140")
+        assert prove_steps.asked[5:] == ["clear", "choose", "restore", "start", "remove", "mark"]
+
+    async def test_damaged_log_is_a_finding_and_quarantines_no_backup(self, temporal: WorkflowEnvironment) -> None:
+        chosen = ProofBackup(SNAPSHOT_ID, "key", "sha", moment=MOMENT)
+        prove_steps = ProveActivities({"choose": [chosen], "restore": [RestoredBackup(), Corrupt("120 is missing")]})
+        async with prove_steps.run_workflow(temporal.client) as handle:
+            ended = await handle.result()
+        assert (ended.outcome, ended.snapshot, "moment" in ended.facts) == ("degraded", SNAPSHOT_ID, False)
+        assert ended.findings[0].startswith("revision 140 of the change log could not be restored")
 
     async def test_backup_that_differs_twice_is_quarantined(self, temporal: WorkflowEnvironment) -> None:
         prove_steps = ProveActivities({"start": [BackupComparison("another hash"), BackupComparison("another hash")]})

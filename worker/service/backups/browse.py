@@ -36,6 +36,7 @@ def browse_backup(
     session = wiring.open_sandbox_session(warn=report, track_step=announce_step, tick=ignore_progress)
     with record_outcome(wiring, request.operation, "browsed", fields), session.served(request) as backup:
         fields["exit"] = exit_code = read_backup(backup)
+        backup.raise_if_ended()
     if session.left:
         report(f"finding: {session.left}")
     return exit_code

@@ -1,0 +1,195 @@
+"""The node of a follower serves as the sandbox, and the cluster goes on as before."""
+
+import os
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from deploy.lab.lab import Node
+from deploy.lab.wreck import get_container
+from tests.support.e2e.api_servers import ENCRYPTION_FILE, UNIT_FILE, restart_api_servers, run_on_all_nodes
+from tests.support.e2e.labs import run_daemon, run_lab
+from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.e2e.rolling_work import edit_cluster, name_release, on_node, run_runbook
+from tests.support.e2e.shop_namespace import KUBECTL, kubectl
+from tests.support.fast_command import QUORATE
+from tests.support.kms_plugin import run_kms_plugin
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+LEFTOVERS = """
+systemctl list-units --plain --no-legend 'quorate*'; pgrep -a '^sandbox-'
+ls -d /var/lib/quorate/sandbox/data/* /var/lib/quorate/*/claim /etc/tmpfiles.d/quorate* \
+  /run/systemd/system.control/quorate*/* 2>/dev/null; true
+"""
+# A container gets its own cgroups read-only, so its systemd cannot enforce limits as that of a machine does.
+ENABLE_CGROUPS = """
+for each in $(awk '$3 == "cgroup" { print $2 }' /proc/mounts); do mount -o remount,rw,bind "$each"; done
+systemctl daemon-reexec
+"""
+READ_MEMORY_LIMIT = "cd /sys/fs/cgroup; cat quorate_*/memory.max memory/quorate_*/memory.limit_in_bytes 2>&- || true"
+KMS_SOCKET = "/tmp/kms.sock"  # the sandbox has a /tmp of its own, which must not hide it
+KMS_CONFIGURATION = f"""
+apiVersion: apiserver.config.k8s.io/v1
+kind: EncryptionConfiguration
+resources:
+  - resources: [secrets]
+    providers: [{{kms: {{apiVersion: v2, name: lab, endpoint: "unix://{KMS_SOCKET}"}}}}, {{identity: {{}}}}]
+"""
+AFTER_A_CRASH = {
+    "silence": "touch -d '-10 minutes' /var/lib/quorate/sandbox/data/*/alive",
+    "boot": "systemd-tmpfiles --remove --boot /etc/tmpfiles.d/quorate-sandbox.conf",
+}
+SLOW_DISK = "strace -f -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=300000 -p $(pidof etcd)"
+
+
+@pytest.fixture(scope="module", params=["systemd", pytest.param("static-pods", marks=pytest.mark.kubeadm)])
+def quorate(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
+    shape = "kubeadm" if request.param == "static-pods" else "plain"
+    for lab in run_lab(f"sb{shape[0]}", control_plane=request.param, shape=shape):
+        for cli in run_daemon(lab):
+            kubectl(cli, "create", "namespace", "shop")
+            kubectl(cli, "create", "secret", "generic", "db", "-n", "shop", "--from-literal=password=xyzzy")
+            cli.backup()
+            yield cli
+
+
+def list_leftovers(quorate: QuorateCli) -> list[str]:
+    return [line for node in quorate.lab.nodes for line in on_node(quorate, node, LEFTOVERS).splitlines()]
+
+
+def read_etcd_pids(quorate: QuorateCli) -> list[str]:
+    return [on_node(quorate, node, "pidof etcd kube-apiserver") for node in quorate.lab.nodes]
+
+
+@contextmanager
+def browse_until_released(quorate: QuorateCli, folder: Path) -> Iterator[tuple["subprocess.Popen[str]", Node]]:
+    """Keep a session open until the file `release` exists, and yield the command and the node of its sandbox."""
+    script = f"touch {folder}/open; until [ -e {folder}/release ]; do sleep 0.2; done; {KUBECTL} get ns shop"
+    words = ("snapshots", "browse", f"{quorate.cluster}/latest", "--on-member", "--", "sh", "-c", script)
+    argv = (str(QUORATE), "--config", str(quorate.config), *words)
+    with subprocess.Popen(argv, stderr=subprocess.PIPE, text=True, start_new_session=True) as command:
+        try:
+            wait_until(lambda: (folder / "open").exists() or command.poll() is not None, 300)
+            assert command.poll() is None, command.communicate()[1]
+            (node,) = (each for each in quorate.lab.nodes if on_node(quorate, each, "pidof sandbox-etcd || true"))
+            yield command, node
+        finally:
+            (folder / "release").touch()
+
+
+def test_backup_is_proved_on_a_follower_without_a_sandbox_in_the_inventory(quorate: QuorateCli) -> None:
+    pids = read_etcd_pids(quorate)
+    refused = quorate.run("snapshots", "verify", quorate.cluster, "--restore")
+    assert (refused.returncode, "--on-member" in refused.stderr) == (2, True)
+    result = quorate.json("snapshots", "verify", quorate.cluster, "--restore", "--on-member")
+    assert (result["outcome"], result["unserved"], result["notes"]) == ("proved", "", [])
+    assert result["facts"]["keys"] == "its node's"
+    assert (list_leftovers(quorate), read_etcd_pids(quorate)) == ([], pids)
+
+
+def test_sandbox_keeps_its_limits_and_is_not_taken_for_the_member(quorate: QuorateCli, tmp_path: Path) -> None:
+    pids = read_etcd_pids(quorate)
+    for each in quorate.lab.nodes:
+        on_node(quorate, each, ENABLE_CGROUPS)
+    with browse_until_released(quorate, tmp_path) as (command, node):
+        assert read_etcd_pids(quorate) == pids
+        for program in ("sandbox-etcd", "sandbox-kube-apiserver"):
+            assert "quorate_sandbox.slice" in on_node(quorate, node, f"cat /proc/$(pidof {program})/cgroup")
+            assert "eth0" not in on_node(quorate, node, f"cat /proc/$(pidof {program})/net/dev")
+        limits = on_node(quorate, node, "systemctl show -p MemoryMax -p CPUQuotaPerSecUSec quorate_sandbox.slice")
+        assert "infinity" not in limits
+        assert 2**30 < int(on_node(quorate, node, READ_MEMORY_LIMIT)) < 2**31
+        assert "sandbox-" not in quorate.run("inspect", quorate.cluster, "-o", "json").stdout
+        quorate.backup()
+        (tmp_path / "release").touch()
+        assert command.wait(300) == 0, command.communicate()[1]
+    assert list_leftovers(quorate) == []
+
+
+def test_sandbox_is_ended_when_the_disk_of_etcd_gets_slow(quorate: QuorateCli, tmp_path: Path) -> None:
+    with browse_until_released(quorate, tmp_path) as (command, node):
+        on_node(quorate, node, f"systemd-run --collect --unit=slow-disk {SLOW_DISK}")
+        try:
+            wait_until(
+                lambda: not on_node(quorate, node, "pidof sandbox-etcd sandbox-kube-apiserver || true"), 180, 1
+            )
+        finally:
+            on_node(quorate, node, "systemctl stop slow-disk")
+        (tmp_path / "release").touch()
+        errors = command.communicate(timeout=300)[1]
+    assert (command.returncode, "ended to protect the cluster: a write to disk" in errors) == (4, True), errors
+    assert list_leftovers(quorate) == []
+
+
+@pytest.mark.parametrize("event", AFTER_A_CRASH)
+def test_node_removes_the_sandbox_of_a_killed_command(quorate: QuorateCli, tmp_path: Path, event: str) -> None:
+    with browse_until_released(quorate, tmp_path) as (command, node):
+        os.killpg(command.pid, signal.SIGKILL)
+        on_node(quorate, node, AFTER_A_CRASH[event])
+        wait_until(lambda: not list_leftovers(quorate), 60, 1)
+
+
+def test_namespace_is_extracted_with_sandbox_member_in_the_inventory(quorate: QuorateCli, tmp_path: Path) -> None:
+    with edit_cluster(quorate) as cluster:
+        cluster["sandbox"] = {"on_member": True, "memory_mib": 2**30}
+    words = ("snapshots", "extract", f"{quorate.cluster}/latest", "--namespace", "shop", "--to", str(tmp_path / "a"))
+    assert "member-memory" in quorate.json(*words, exit_code=4)["error"]["message"]
+    with edit_cluster(quorate) as cluster:
+        cluster["sandbox"] = "member"
+    assert quorate.json(*words)["secrets"] == ["db"]
+    assert list_leftovers(quorate) == []
+
+
+def test_moment_of_the_change_log_is_browsed_and_proved(quorate: QuorateCli) -> None:
+    with edit_cluster(quorate) as cluster:
+        cluster["backup"]["continuous"] = "on"
+    quorate.reload()
+    quorate.backup()
+    revision = kubectl(quorate, "create", "configmap", "brief", "-n", "shop", "-o", "jsonpath={..resourceVersion}")
+    kubectl(quorate, "delete", "configmap", "brief", "-n", "shop")
+    moment = (quorate.cluster, "--revision", revision)
+    wait_until(lambda: quorate.run("snapshots", "verify", *moment).returncode == 0, 120, 2)
+    listing = quorate.run(
+        "snapshots", "browse", *moment, "--on-member", "--", str(KUBECTL), "get", "cm", "-n", "shop"
+    )
+    assert "brief" in listing.stdout, listing.stderr
+    proof = quorate.json("snapshots", "verify", *moment, "--restore", "--on-member")
+    assert (proof["outcome"], proof["facts"]["moment"]) == ("proved", revision)
+    assert list_leftovers(quorate) == []
+
+
+def test_secret_of_a_kms_is_read_with_the_plugin_and_named_as_unread_without_it(
+    quorate: QuorateCli, tmp_path: Path
+) -> None:
+    if quorate.lab.spec.control_plane != "systemd":
+        pytest.skip("the flag is added to a unit")
+    roots = (f"/proc/{get_container(quorate.lab, each).attrs['State']['Pid']}/root" for each in quorate.lab.nodes)
+    words = ("snapshots", "extract", f"{quorate.cluster}/latest", "--namespace", "shop", "--on-member", "--to")
+    with run_kms_plugin(*(f"{root}{KMS_SOCKET}" for root in roots)):
+        run_on_all_nodes(quorate, f"echo '{KMS_CONFIGURATION}' >{ENCRYPTION_FILE}; chmod a+rw {KMS_SOCKET}")
+        flags = f"--encryption-provider-config={ENCRYPTION_FILE}"
+        run_on_all_nodes(quorate, f"sed -i 's|--allow-privileged=true|& {flags}|' {UNIT_FILE}")
+        restart_api_servers(quorate)
+        kubectl(quorate, "create", "secret", "generic", "sealed", "-n", "shop", "--from-literal=password=plugh")
+        quorate.backup()
+        assert quorate.json(*words, str(tmp_path / "with"))["secrets"] == ["db", "sealed"]
+    result = quorate.json(*words, str(tmp_path / "without"), exit_code=3)
+    assert (result["secrets"], "Secret" in result["findings"][0]) == ([], True)
+    assert list_leftovers(quorate) == []
+
+
+def test_upgrade_is_rehearsed_on_a_follower() -> None:
+    for lab in run_lab("sbu", etcd="3.5", next_etcd="3.6", control_plane="none"):
+        for cli in run_daemon(lab):
+            older = cli.backup()["snapshot"]
+            result = run_runbook(cli, "upgrade", *name_release("3.6"), "--on-member")
+            assert result["outcome"] == "upgraded"
+            assert any("quorate_sandbox.slice" in command for _, command in cli.acts(result["operation"]))
+            proof = cli.json("snapshots", "verify", older, "--restore", "--on-member")
+            assert (proof["outcome"], "opened this backup of etcd 3.5" in proof["notes"][0]) == ("proved", True)
+            assert list_leftovers(cli) == []

@@ -1,0 +1,157 @@
+"""A sandbox on a member goes only to a follower that the cluster can spare, and stays apart from that member."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from quorate.admission.requests import admit_request
+from quorate.errors import BadInput, NoAnswer, Refusal
+from quorate.etcd.disk_latency import DiskStats
+from quorate.etcd.members import EtcdStatus, ListedMember
+from quorate.inventory.models import Cluster
+from quorate.node.probe import NodeState
+from quorate.node.processes import NodeProcess, NodePrograms, PodManifest
+from quorate.runbooks.prove import build_prove_request, build_reading_request
+from quorate.sandbox.api_server import ENCRYPTION_FLAG, SandboxApiServer
+from quorate.sandbox.member_choice import (
+    MemberPlacement,
+    MemberSurvey,
+    NodeRoom,
+    can_judge_disk,
+    choose_sandbox_member,
+    find_disk_problem,
+    parse_node_room,
+)
+from quorate.sandbox.member_files import read_node_keys
+from quorate.sandbox.member_limits import SLICE, MemberLimits
+from tests.support.edited_inventory import build_inventory
+from tests.support.sandbox_trial import TRIAL
+
+GIB = 2**30
+LIMITS = MemberLimits(2 * GIB, 100, 50 << 20)
+PLACEMENT = MemberPlacement("b", LIMITS, GIB, usual_fsync_s=0.002)
+ROOM = NodeRoom(free_bytes=10 * GIB, disk_bytes=100 * GIB, memory_bytes=4 * GIB)
+
+
+def build_status(name: str, names: str = "abc", **changes: Any) -> EtcdStatus:
+    """Build the status of a member of a cluster that `a` leads."""
+    members = tuple(ListedMember(each, each, (), ()) for each in names)
+    return replace(EtcdStatus("c1", name, "3.6.4", 9, 2, 9000, 9000, "a", GIB, GIB, members=members), **changes)
+
+
+def choose_member(names: str = "abc", statuses: dict[str, Any] | None = None, **rooms: NodeRoom | NoAnswer) -> str:
+    usual = {each: build_status(each, names) for each in names}
+    survey = MemberSurvey("prove-1", usual | (statuses or {}), dict.fromkeys(names, ROOM) | rooms)
+    return choose_sandbox_member(survey, LIMITS, GIB)
+
+
+class TestChoice:
+    def test_first_follower_is_chosen(self) -> None:
+        assert choose_member() == "b"
+
+    @pytest.mark.parametrize("room", [replace(ROOM, free_bytes=GIB), replace(ROOM, memory_bytes=0), NoAnswer("down")])
+    def test_follower_whose_node_does_not_fit_is_passed_over(self, room: NodeRoom | NoAnswer) -> None:
+        assert choose_member(b=room) == "c"
+
+    def test_node_that_is_a_sandbox_already_is_chosen_again(self) -> None:
+        assert choose_member(c=replace(ROOM, memory_bytes=0, sandbox_holder="browse-1")) == "c"
+
+    @pytest.mark.parametrize("names", ["a", "ab"])
+    def test_small_cluster_can_spare_no_member(self, names: str) -> None:
+        with pytest.raises(Refusal, match="member-needed: a is the leader"):
+            choose_member(names)
+
+    @pytest.mark.parametrize(
+        "status",
+        [
+            NoAnswer("down"),
+            build_status("c", raft_applied=1),
+            build_status("c", leader=""),
+            build_status("c", cluster_id="other"),
+            build_status("c", alarms=(("c", "CORRUPT"),)),
+        ],
+    )
+    def test_follower_that_the_quorum_needs_is_refused(self, status: EtcdStatus | NoAnswer) -> None:
+        with pytest.raises(Refusal, match="a quorum needs 2 healthy voters, and there are 1 beside b"):
+            choose_member(statuses={"c": status})
+
+    def test_five_members_spare_one_while_another_is_down(self) -> None:
+        assert choose_member("abcde", {"b": NoAnswer("down")}) == "c"
+
+    def test_only_the_operation_that_has_claimed_the_members_gets_one(self) -> None:
+        assert choose_member(a=replace(ROOM, member_holder="prove-1")) == "b"
+        with pytest.raises(Refusal, match="a belongs to operation maintain-1"):
+            choose_member(a=replace(ROOM, member_holder="maintain-1"))
+
+    def test_sandbox_never_fills_a_disk_to_where_the_kubelet_evicts(self) -> None:
+        room = replace(ROOM, has_kubelet=True)
+        with pytest.raises(Refusal, match=r"member-room: b has 10240 MiB .* must leave 15360 MiB"):
+            choose_member(b=room, c=room)
+
+    def test_answer_of_a_node_is_parsed_and_silence_means_nothing_free(self) -> None:
+        output = "disk 2 10 4096\nmemory 3\nkubelet runs\nsandbox browse-1\n"
+        assert parse_node_room(output) == NodeRoom(8192, 40960, 3072, has_kubelet=True, sandbox_holder="browse-1")
+        assert parse_node_room("") == NodeRoom(0, 0, 0)
+
+
+@pytest.mark.parametrize(
+    ("now", "is_slow"), [(DiskStats(110, 1.05), False), (DiskStats(110, 1.5), True), (DiskStats(101, 3.0), True)]
+)
+def test_disk_is_slow_after_many_slow_writes_or_one_that_stalls(now: DiskStats, is_slow: bool) -> None:
+    before = DiskStats(100, 1.0)
+    assert can_judge_disk(before, now)
+    assert bool(find_disk_problem(PLACEMENT, before, now)) is is_slow
+
+
+class TestInventory:
+    def test_member_sandbox_survives_a_payload(self) -> None:
+        cluster = build_inventory(sandbox="member").cluster("demo")
+        assert cluster.sandbox
+        assert cluster.sandbox.on_member
+        assert Cluster.model_validate_json(cluster.model_dump_json()) == cluster
+
+    @pytest.mark.parametrize(
+        ("sandbox", "message"),
+        [
+            ("members", "expected `member`"),
+            ({"on_member": True}, "expected either `host`"),
+            ({"cpu_percent": 50}, "need `on_member: true`"),
+            ({"host": None, "on_member": True, "data_dir": "/var/lib/etcd/default/x"}, "has the member's data"),
+        ],
+    )
+    def test_mistake_is_refused(self, sandbox: object, message: str) -> None:
+        with pytest.raises(BadInput, match=message):
+            build_inventory(sandbox=sandbox)
+
+    def test_missing_sandbox_advises_the_option(self) -> None:
+        with pytest.raises(BadInput) as raised:
+            build_reading_request(build_inventory(sandbox=None), "demo", "extract-1", "ann")
+        assert "--on-member" in str(raised.value.advice)
+
+    def test_daemon_keeps_the_option_but_chooses_the_member_itself(self) -> None:
+        inventory = build_inventory()
+        request = build_prove_request(inventory, "demo", "prove-1", "ann", on_member=True)
+        assert admit_request(request.with_placement(PLACEMENT), inventory) == request
+
+
+def test_sandbox_has_its_own_claim_names_and_limits_on_the_node_of_the_member() -> None:
+    request = build_prove_request(build_inventory(sandbox="member"), "demo", "prove-1", "ann").with_placement(
+        PLACEMENT
+    )
+    assert request.on_member
+    assert (request.node.name, request.node.cluster) == ("b", "sandbox")
+    assert request.trial.claim.file != request.on_member.claim_file
+    assert request.trial.sent_etcd.endswith("/sandbox-etcd")
+    assert f"--property=Slice={SLICE}" in request.trial.transient("unit")
+    assert f"--slice={SLICE}" in request.trial.receive("file", 1).argv
+
+
+def test_api_server_gets_the_keys_and_the_kms_socket_of_the_pod_on_its_node() -> None:
+    argv = ("kube-apiserver", f"--{ENCRYPTION_FLAG}=/keys/config", "--etcd-prefix=/other", "--etcd-servers=member")
+    process = NodeProcess("kube-apiserver", 7, "/", "/kubepods/x", argv)
+    pod = PodManifest("/pod.yaml", "kube-apiserver", "kube-apiserver", argv, mounts=(("/kms", "/run/plugin"),))
+    keys = read_node_keys("b", process, NodeState(programs=NodePrograms((process,), (pod,))), "unix:///kms/socket\n")
+    assert keys.node_files == {ENCRYPTION_FLAG: "/proc/7/root/keys/config"}
+    assert keys.words == {"etcd-prefix": "/other"}
+    assert "s|unix:///kms/socket|unix:///run/plugin/socket|" in SandboxApiServer(TRIAL, "/api").lay(keys)[-1].argv
