@@ -8,6 +8,7 @@ from quorate.continuous.changes import TransactionReader
 from quorate.continuous.fold_index import KeyIndex
 from quorate.continuous.fold_proof import LiveRecords, collect_live_records, describe_differences
 from quorate.converge import Heartbeat
+from quorate.errors import Corrupt
 
 
 def read_live_records(
@@ -19,8 +20,7 @@ def read_live_records(
     tick: Heartbeat,
 ) -> LiveRecords:
     """Read the live records of a backup, or those that the log makes of them up to the revision."""
-    with open_backup_copy(backup, directory, tick) as copy:
-        index = KeyIndex(copy.read, tick, hash_values=True)
+    index = _index_backup(backup, directory, tick)
     index.apply_log(read_transactions, revision or index.backup_revision)
     return collect_live_records(index)
 
@@ -35,9 +35,18 @@ def prove_log(
 ) -> tuple[str, ...]:
     """Describe how the earlier backup with the log differs from the later backup; empty if the log is right.
 
-    Raise Corrupt if a backup is damaged, or if the log does not fit the earlier one. The directory holds one backup
-    at a time.
+    A log that is damaged or does not fit the earlier backup is a difference. A damaged backup says nothing about the
+    log, and raises Corrupt. The directory holds one backup at a time.
     """
     actual = read_live_records(later_backup, directory=directory, tick=tick)
-    folded = read_live_records(earlier_backup, read_transactions, actual.revision, directory=directory, tick=tick)
-    return describe_differences(folded, actual)
+    index = _index_backup(earlier_backup, directory, tick)
+    try:
+        index.apply_log(read_transactions, actual.revision)
+    except Corrupt as error:
+        return (str(error),)
+    return describe_differences(collect_live_records(index), actual)
+
+
+def _index_backup(backup: Iterable[bytes], directory: Path, tick: Heartbeat) -> KeyIndex:
+    with open_backup_copy(backup, directory, tick) as copy:
+        return KeyIndex(copy.read, tick, hash_values=True)

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import tracemalloc
 from contextlib import suppress
 from pathlib import Path
 from random import Random
@@ -15,7 +16,14 @@ from quorate.continuous.changes import Change
 from quorate.continuous.fold import Fold
 from quorate.errors import Corrupt, Failed, NoSpace
 from tests.fakes import database
-from tests.support.folds import build_put, build_transaction, fold_in_memory, ignore_progress, open_bytes
+from tests.support.folds import (
+    build_put,
+    build_transaction,
+    fold_in_memory,
+    ignore_progress,
+    open_bytes,
+    write_snapshot,
+)
 
 SECRET = b"a secret that must not reach the disk"
 BACKUP = database.snapshot(database.database([[build_put(2, b"a", SECRET * 70_000), build_put(3, b"b")]]))
@@ -118,3 +126,31 @@ def test_later_backup_proves_the_right_log_and_names_the_key_of_a_wrong_one(tmp_
     assert prove_log([BACKUP], lambda: iter(wrong), [later], directory=tmp_path, tick=ignore_progress) == (
         "c has another value in the change log than in the backup",
     )
+
+
+def test_log_that_does_not_fit_is_a_difference_and_a_damaged_backup_is_an_error(tmp_path) -> None:
+    later = fold_in_memory(BACKUP, LOG, 4)
+    assert prove_log([BACKUP], lambda: iter(()), [later], directory=tmp_path, tick=ignore_progress) == (
+        "revision 4 is missing in the change log, so revision 4 cannot be reached",
+    )
+    with pytest.raises(Corrupt):
+        prove_log([BACKUP[:-1]], lambda: iter(LOG), [later], directory=tmp_path, tick=ignore_progress)
+
+
+@pytest.mark.slow
+def test_memory_of_a_fold_does_not_follow_the_size_of_the_values(tmp_path) -> None:
+    value = bytes(1 << 18)
+    backup = write_snapshot({b"key": dict(build_put(2 + at, b"%d" % at, value) for at in range(160)), b"meta": {}})
+
+    def read_transactions():
+        return (build_transaction(at, Change(b"new %d" % at, bytes(1 << 18), at, 1)) for at in range(162, 322))
+
+    tracemalloc.start()
+    try:
+        pieces = (backup[at : at + (1 << 20)] for at in range(0, len(backup), 1 << 20))
+        chunks = fold_snapshot(pieces, read_transactions, 321, directory=tmp_path, tick=ignore_progress)
+        size_bytes, peak_bytes = sum(map(len, chunks)), tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert size_bytes > 80 << 20
+    assert peak_bytes < 32 << 20
