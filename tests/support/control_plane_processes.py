@@ -88,6 +88,7 @@ def run_control_plane(folder: Path) -> Iterator[ControlPlane]:
             "/readyz",
             f"--etcd-servers={etcd.first.argv[etcd.first.argv.index('--listen-client-urls') + 1]}",
             "--bind-address=127.0.0.1",
+            "--authorization-mode=RBAC",
             "--advertise-address=127.0.0.1",
             "--endpoint-reconciler-type=none",
             f"--secure-port={plane.port}",
