@@ -32,8 +32,13 @@ def shop(shop_lab: Lab) -> Iterator[QuorateCli]:
     change_backup_policy(shop_lab, continuous={"every": "1s"})
     for quorate in run_daemon(shop_lab):
         create_shop(quorate)
-        quorate.backup()
+        take_backup(quorate)
         yield quorate
+
+
+def take_backup(quorate: QuorateCli) -> None:
+    """Try until it works: the daemon takes a first backup by itself, and refuses a second one meanwhile."""
+    wait_until(lambda: quorate.run("backup", quorate.cluster).returncode == 0, poll_s=1)
 
 
 def extracting(quorate: QuorateCli, to: Path) -> "subprocess.Popen[str]":
@@ -69,6 +74,8 @@ def test_extract_gets_an_object_that_only_the_change_log_has(
     verify = ("snapshots", "verify", shop.cluster, "--revision", str(int(revision) + 1))
     wait_until(lambda: shop.run(*verify).returncode == 0, poll_s=1)
     words = ("snapshots", "extract", f"{shop.cluster}/latest", "-n", "shop", "configmap/brief")
+    too_late = shop.json(*words, "--at", "latest", "--to", str(tmp_path / "brief"), exit_code=2)
+    assert f"changes {shop.cluster}" in too_late["error"]["next"]
     done = shop.run(*words, "--revision", revision, "--to", str(tmp_path / "brief"))
     assert done.returncode == 0, done.stderr
     assert f"at revision {revision}" in done.stdout + done.stderr
