@@ -17,6 +17,7 @@ from worker.cli.views.backups import REMOVING_NOTICE
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 from worker.service.json.backups import EXTRACT_FIELDS
+from worker.service.json.moments import moment_json
 from worker.service.json.values import success_json
 
 NamespaceOption = Annotated[
@@ -78,6 +79,7 @@ def extract(
             choice=choice,
             warn=print_warning,
         )
+        fields["moment"] = moment_json(extraction.request.moment)
         heading, sandbox = format_extract_heading(extraction), extraction.request.place
         with (
             cleanup_on_interrupt(REMOVING_NOTICE),

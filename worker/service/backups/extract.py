@@ -24,7 +24,6 @@ from worker.service.backups.moment_lookup import find_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.backups.pull import map_write_errors
 from worker.service.inputs import make_operation_id
-from worker.service.json.moments import moment_json
 from worker.service.record_lookup import record_outcome
 
 EXTRACTED = "extracted"
@@ -115,7 +114,7 @@ def extract_objects(
     """Run the steps of `EXTRACT_TITLES`. `advise_other_backup` repeats the extraction for the id that it gets."""
     request, namespace, directory = extraction.request, extraction.namespace, extraction.directory
     fields.update(operation=request.operation, cluster=request.cluster, snapshot=request.snapshot)
-    fields.update(namespace=namespace, moment=moment_json(request.moment))
+    fields.update(namespace=namespace)
     with record_outcome(wiring, request.operation, EXTRACTED, fields):
         session = wiring.open_sandbox_session(
             warn=progress.show_note, track_step=progress.track_step, tick=progress.report_activity
