@@ -161,12 +161,23 @@ class LogTidying:
         for chain in index.chains:
             for larger, smaller in find_superseded_segments(chain).items():
                 unlocked = self._select_unlocked(log, {each.key: each.not_after for each in smaller})
-                if (
-                    unlocked
-                    and is_readable(replace(log, strict=True), larger)
-                    and not self.remove_objects(log, unlocked)
-                ):
+                if unlocked and self._read_back(log, larger) and not self.remove_objects(log, unlocked):
                     return
+
+    def _read_back(self, log: ChangeLog, name: SegmentName) -> bool:
+        """Tell whether a segment is sound, and has a signature that counts also without `trust`."""
+        try:
+            data = log.fetch_object(name.key)
+            log.prove_segment(check_segment(data, name.key, log.signers))
+        except Denied:
+            return False
+        except UNUSABLE as error:
+            self.findings.append(f"a merged segment is unusable, so the small ones stay: {error}")
+            return False
+        with suppress(Corrupt):
+            check_segment(data, name.key, log.signers, strict=True)
+            return True
+        return False
 
     def remove_objects(self, log: ChangeLog, written_at: Mapping[str, float]) -> bool:
         """Remove the objects whose lock has ended. Return False if the store refuses; that is its owner's choice."""
@@ -282,14 +293,6 @@ def find_damage(log: ChangeLog, index: LogIndex, group: Sequence[SegmentName]) -
     except Denied:
         return ""
     return ""
-
-
-def is_readable(log: ChangeLog, name: SegmentName) -> bool:
-    try:
-        log.prove_segment(log.fetch_segment(name))
-    except (*UNUSABLE, Denied):
-        return False
-    return True
 
 
 def may_delete(log: ChangeLog) -> bool:

@@ -14,7 +14,7 @@ from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.continuous.changes import Transaction
 from quorate.continuous.moment_choice import MomentChoice
-from quorate.continuous.segment import LOG_FOLDER
+from quorate.continuous.segment import LOG_FOLDER, LogPosition, compute_first_hash
 from quorate.errors import BadInput, Denied, Unreachable
 from quorate.inventory.backup_policy import Lock, Retention
 from quorate.inventory.stores import Store
@@ -23,11 +23,14 @@ from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.change_log import append_log, build_change_log, make_transactions, write_log
 from tests.support.clock import ManualClock
+from tests.support.edited_inventory import format_inventory
 from tests.support.journal import MemoryJournal
 from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
 from tests.support.s3_stores import open_s3_store
 from tests.support.services import memory_services
 from tests.support.signing import FOREIGN_KEY
+from worker.inventory_file import load_settings
+from worker.runtime.wiring import Wiring
 
 HOUR_S, WEEK_S = 3600.0, 7 * 86400.0
 START = BACKUP_TIME.timestamp()  # 10:45
@@ -115,9 +118,33 @@ def test_small_segments_stay_until_the_merged_one_was_read_back() -> None:
     log = build_log(store := MemoryStore())
     small = set(store.objects)
     store.gives_back = lambda key, data: data if key in small else data[:-1]
-    assert (maintain(log).removed, read_log(log)) == (0, TRANSACTIONS)
+    result = maintain(log)
+    assert (result.removed, read_log(log)) == (0, TRANSACTIONS)
+    assert "a merged segment is unusable" in result.findings[0]
     store.gives_back = lambda key, data: data
     assert (maintain(log).removed, list_spans(log)) == (12, MERGED)
+
+
+def test_segment_of_a_stranger_replaces_none_even_without_trust() -> None:
+    log = build_log()
+    chain = log.read_index().chains[0]
+    start = LogPosition(chain.id, chain.cluster_id, 100, compute_first_hash(chain.id))
+    append_log(replace(log, load_key=lambda: FOREIGN_KEY), start, TRANSACTIONS)
+    assert (maintain(log).removed, set(list_spans(log))) == (0, {(101, 124), *SMALL})
+
+
+def test_daemon_maintains_the_stores_of_its_inventory(tmp_path: Path) -> None:
+    key = AgeKeyFile(tmp_path)
+    backup = {"continuous": True, "recipients": [key.recipient], "identities": [key.reference]}
+    stores = {name: {"directory": str(tmp_path / name)} for name in ("here", "second")}
+    inventory = format_inventory({"state_dir": str(tmp_path / "state"), "stores": stores}, "prod", backup=backup)
+    (tmp_path / "quorate.yaml").write_text(inventory)
+    wiring = Wiring(load_settings(tmp_path / "quorate.yaml"), "daemon")
+    written = make_transactions(100, 24, start=time.time() - 4 * HOUR_S, every_s=600)
+    write_log(wiring.open_change_log("prod"), BACKUPS[0], written, per_segment=1)
+    result, copy = wiring.maintain_change_log("prod"), wiring.open_change_log("prod", "second")
+    assert (result.findings, result.merged > 10, read_log(copy)) == ((), True, written)
+    assert list_spans(copy) == list_spans(wiring.open_change_log("prod"))
 
 
 def test_damaged_segment_is_reported_and_other_hours_are_merged() -> None:
