@@ -5,10 +5,12 @@ from dataclasses import fields, replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
+    from quorate.advice import advise
     from quorate.engine.approved_plan import Step
-    from quorate.engine.operation import OperationRequest, OperationResult
+    from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+    from quorate.engine.undeletion import UndeletedObjects
     from quorate.runbooks.undelete import CREATE_STEP, READING_S, RUNBOOK, UndeleteStepInput, add_undeleted_objects
     from workflows import timeouts
     from workflows.plan_execution import StepAnswer
@@ -50,3 +52,11 @@ class Undelete(PlannedOperation):
     def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
         result = super().build_result(plan, outcome, started_at)
         return add_undeleted_objects(result, plan, self.list_receipts(CREATE_STEP.key))
+
+    def build_refusal(self, error: OperationError) -> OperationResult:
+        result = super().build_refusal(replace(error, next=error.next or str(advise("page", RUNBOOK.name))))
+        return (
+            add_undeleted_objects(result, self.plan, ())
+            if self.plan
+            else replace(result, undeleted=UndeletedObjects())
+        )

@@ -7,14 +7,24 @@ from urllib.parse import quote
 
 from activities.cluster.tunnels import Tunnels, tunnel_to_api_server
 from quorate.advice import advise
-from quorate.engine.undeletion import ObjectName, Undeletion
+from quorate.engine.undeletion import ObjectName, UndeleteChoice, Undeletion, Untouched
 from quorate.errors import Denied, Refusal, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.recreation import RecreatedObject
+from quorate.kubernetes.recreation import RecreatedObject, Recreation
 from quorate.ports import KubeObjectClient, KubeObjectClients
 from quorate.remote.command import build_node
-from quorate.undelete.comparison import Resource, list_defined_resources, name_owners, name_volume
+from quorate.undelete.comparison import (
+    DEFINITION_KIND,
+    Resource,
+    compare_objects,
+    index_objects,
+    is_terminating,
+    list_compared_names,
+    list_defined_resources,
+    name_owners,
+    name_volume,
+)
 from quorate.undelete.rights import RBAC_GROUP, Right, list_granted_rights
 
 
@@ -27,6 +37,18 @@ class LiveObjects:
     resources: dict[tuple[str, str], Resource] = field(default_factory=dict)  # by API version and kind
     discovered: set[str] = field(default_factory=set)  # API versions
     answers: dict[Right, bool] = field(default_factory=dict)
+
+    def compare(self, choice: UndeleteChoice, recreation: Recreation) -> tuple[Undeletion, Untouched, set[Right]]:
+        """Compare the objects of a backup with the cluster, and list the rights that their creation lacks."""
+        objects, names = index_objects(recreation), list_compared_names(recreation)
+        unreadable = {name: right for name in names if (right := self.lacks_right("get", name))}
+        present = {name: found for name in names if name not in unreadable and (found := self.read_object(name))}
+        for name, each in objects.items():
+            if name.kind == DEFINITION_KIND and (name not in present or is_terminating(present[name])):
+                self.expect_definition(each.manifest)
+        unserved = [name for name in objects if not self.find_resource(name)]
+        undeletion, untouched = compare_objects(choice, recreation, present, unserved)
+        return undeletion, untouched, {*unreadable.values(), *self.find_missing_write_rights(undeletion, objects)}
 
     def expect_definition(self, definition: KubeObject) -> None:
         """Know the kinds of a definition that is not in the cluster yet."""
@@ -75,7 +97,7 @@ class LiveObjects:
         """Ask for every right that the step `create` uses."""
         written = (*undeletion.creates, *undeletion.completes)
         needed = (
-            *(("create", name) for name in undeletion.creates),
+            *((verb, name) for name in undeletion.creates for verb in ("get", "create")),
             *(("patch", name) for name in written),
             *(("patch", name_volume(each.volume)) for each in undeletion.binds),
             *(("get", owner) for name in written for owner in name_owners(objects[name]).values()),

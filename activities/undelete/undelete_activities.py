@@ -23,12 +23,8 @@ from quorate.ports import ObjectStores
 from quorate.remote.command import Ticket
 from quorate.runbooks.undelete import UndeleteStepInput, encode_undeleted_objects, get_choice, plan_undelete
 from quorate.undelete.comparison import (
-    DEFINITION_KIND,
-    compare_objects,
     convert_remarks,
-    index_objects,
     is_terminating,
-    list_compared_names,
 )
 
 POLL_S = 1.0
@@ -54,17 +50,8 @@ class UndeleteActivities:
             return
 
     def compare(self, request: OperationRequest, manifest: Manifest, recreation: Recreation) -> Plan:
-        """Compare the objects with the cluster, and ask for every right that their creation needs."""
-        objects, names = index_objects(recreation), list_compared_names(recreation)
         with self.clusters.open_cluster(request.cluster, request.settings) as live:
-            unreadable = {name: right for name in names if (right := live.lacks_right("get", name))}
-            present = {name: found for name in names if name not in unreadable and (found := live.read_object(name))}
-            for name, each in objects.items():
-                if name.kind == DEFINITION_KIND and (name not in present or is_terminating(present[name])):
-                    live.expect_definition(each.manifest)
-            unserved = [name for name in objects if not live.find_resource(name)]
-            undeletion, untouched = compare_objects(get_choice(request), recreation, present, unserved)
-            missing = {*unreadable.values(), *live.find_missing_write_rights(undeletion, objects)}
+            undeletion, untouched, missing = live.compare(get_choice(request), recreation)
         unread = tuple(convert_remarks(recreation.unread))
         return plan_undelete(request, manifest, undeletion, untouched, missing_rights=missing, unread=unread)
 

@@ -160,7 +160,7 @@ def get_source_revision(plan: Plan) -> int:
 
 RUNBOOK = Runbook(
     name="undelete",
-    title="Undelete",
+    title="Recovery of deleted objects",
     question="Create these objects in",
     steps=UNDELETE_STEPS,
     endings=(

@@ -1,0 +1,187 @@
+"""The creation of an undelete against a real API server with its controllers. That server also plays the backup."""
+
+import json
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import cast
+
+import pytest
+
+from activities.adapters.audit_files import FileJournals
+from activities.adapters.kube_api import KubeApis
+from activities.adapters.local_secrets import LocalSecrets
+from activities.drill.sandbox_objects import NamespaceObjects
+from activities.drill.sandbox_session import ServedBackup
+from activities.engine.audited import AuditWriter
+from activities.undelete.cluster_scoped import read_cluster_objects
+from activities.undelete.creation import ObjectCreation
+from activities.undelete.live_objects import LiveObjects
+from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects, Undeletion
+from quorate.kubernetes.recreation import Recreation, plan_recreation
+from quorate.remote.command import Ticket
+from tests.support.control_plane_processes import TOKEN, ControlPlane, run_control_plane
+from tests.support.e2e.shop_namespace import DEFINITION
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.server, pytest.mark.long]
+DATABASE = """
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: NAME}
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  persistentVolumeReclaimPolicy: Retain
+  hostPath: {path: /srv/disk}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data-db-0}
+spec: {accessModes: [ReadWriteOnce], volumeName: NAME, resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  replicas: 0
+  selector: {matchLabels: {app: db}}
+  template: {metadata: {labels: {app: db}}, spec: {containers: [{name: db, image: db}]}}
+"""
+
+
+@pytest.fixture(scope="module")
+def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
+    with run_control_plane(tmp_path_factory.mktemp("plane")) as running:
+        yield running
+
+
+@dataclass
+class Team:
+    """One namespace of the cluster."""
+
+    plane: ControlPlane
+    folder: Path
+    namespace: str
+
+    def kubectl(self, words: str, text: str = "") -> str:
+        return self.plane.check_shell(f"kubectl -n {self.namespace} {words}", text)
+
+    def read_object(self, name: str) -> dict[str, dict[str, object]]:
+        return dict(self.plane.read_object(f"-n {self.namespace} {name}"))
+
+    def back_up(self) -> Recreation:
+        return plan_recreation(*NamespaceObjects(cast("ServedBackup", self.plane)).read(self.namespace, ()))
+
+    def connect(self, token: str = TOKEN) -> LiveObjects:
+        path, url = self.folder / "kubeconfig", f"https://127.0.0.1:{self.plane.port}"
+        path.write_text((self.plane.folder / "kubeconfig").read_text().replace(TOKEN, token))
+        return LiveObjects(url, KubeApis(LocalSecrets({})).open_objects(f"file:{path}", url))
+
+    def plan(self, recreation: Recreation) -> Undeletion:
+        return self.connect().compare(UndeleteChoice(self.namespace), recreation)[0]
+
+    def create(
+        self, recreation: Recreation, undeletion: Undeletion | None = None, tick: Callable[[str], None] = print
+    ) -> UndeletedObjects:
+        journal = FileJournals(self.folder, "cli", time.time).at("undelete-1")
+        audit = AuditWriter(journal, Ticket("undelete-1", 1, 1, "create", "ann"), "api", time)
+        undeletion = undeletion or self.plan(recreation)
+        return ObjectCreation(undeletion, recreation, self.connect(), audit, tick, is_repeated=False).run()
+
+
+@pytest.fixture
+def team(plane: ControlPlane, tmp_path: Path) -> Team:
+    made = Team(plane, tmp_path, f"team-{time.time_ns()}")
+    made.kubectl(f"create namespace {made.namespace}")
+    return made
+
+
+def test_volume_that_is_taken_after_the_plan_stays_with_its_new_claim(team: Team) -> None:
+    team.kubectl("apply -f -", DATABASE.replace("NAME", team.namespace))
+    wait_until(lambda: team.read_object("pvc/data-db-0")["status"]["phase"] == "Bound", poll_s=0.5)
+    recreation = team.back_up()
+    team.kubectl("delete statefulset/db pvc/data-db-0")
+    undeletion = team.plan(recreation)
+    theirs = json.dumps({"spec": {"claimRef": {"name": "theirs", "uid": None}}})
+    team.kubectl(f"patch pv/{team.namespace} --type=merge -p '{theirs}'")
+    done = team.create(recreation, undeletion)
+    assert [each.subject for each in done.failed] == ["persistentvolumeclaim/data-db-0", "statefulset.apps/db"]
+    assert team.kubectl(f"get pv/{team.namespace} -o jsonpath={{.spec.claimRef.name}}") == "theirs"
+    assert team.kubectl("get statefulset,pvc -o name") == ""
+
+
+def test_object_that_appears_after_the_plan_is_not_overwritten(team: Team) -> None:
+    team.kubectl("create configmap prices --from-literal=tea=1")
+    recreation = team.back_up()
+    team.kubectl("delete configmap prices")
+    undeletion = team.plan(recreation)
+    team.kubectl("create configmap prices --from-literal=tea=2")
+    before = team.read_object("configmap/prices")
+    done = team.create(recreation, undeletion)
+    assert (done.created, list(map(str, done.existing))) == ((), ["configmap/prices"])
+    assert team.read_object("configmap/prices") == before
+
+
+def test_next_undelete_gives_owners_to_objects_of_an_interrupted_one(team: Team) -> None:
+    team.kubectl("create configmap owner --from-literal=a=1")
+    uid = team.read_object("configmap/owner")["metadata"]["uid"]
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}
+    part = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "part", "ownerReferences": [owner]}}
+    team.kubectl("create -f -", json.dumps(part))
+    recreation = team.back_up()
+    team.kubectl("delete secret/part configmap/owner")
+
+    def interrupt_before_owner(name: str) -> None:
+        if name == "configmap/owner":
+            raise InterruptedError
+
+    with pytest.raises(InterruptedError):
+        team.create(recreation, tick=interrupt_before_owner)
+    assert list(map(str, team.create(recreation).created)) == ["configmap/owner"]
+    uid = team.read_object("configmap/owner")["metadata"]["uid"]
+    assert team.read_object("secret/part")["metadata"]["ownerReferences"] == [{**owner, "uid": uid}]
+    assert team.plan(recreation).is_empty
+
+
+def test_service_whose_port_is_taken_comes_back_with_another(team: Team) -> None:
+    team.kubectl("create service nodeport web --tcp=80 --node-port=30080")
+    recreation = team.back_up()
+    team.kubectl("delete service web")
+    team.kubectl("create service nodeport theirs --tcp=80 --node-port=30080")
+    done = team.create(recreation)
+    assert (list(map(str, done.created)), [each.subject for each in done.lost]) == (["service/web"], ["service/web"])
+
+
+def test_missing_rights_are_all_named_before_anything_is_created(team: Team) -> None:
+    team.kubectl("create secret generic db")
+    team.kubectl("create role killer --verb=delete --resource=pods")
+    recreation = team.back_up()
+    team.kubectl("delete secret/db role/killer")
+    team.kubectl("create serviceaccount quorate")
+    team.kubectl(f"create clusterrole {team.namespace} --verb=get,create,patch --resource=roles,namespaces")
+    account = f"--serviceaccount={team.namespace}:quorate"
+    team.kubectl(f"create clusterrolebinding {team.namespace} --clusterrole={team.namespace} {account}")
+    token = team.kubectl("create token quorate").strip()
+    wanted = {"get secrets", "create secrets", "patch secrets", "escalate roles.rbac.authorization.k8s.io/killer"}
+
+    def list_missing() -> set[str]:
+        missing = team.connect(token).compare(UndeleteChoice(team.namespace), recreation)[2]
+        return {str(each).partition(" in ")[0] for each in missing}
+
+    wait_until(lambda: list_missing() == wanted, poll_s=0.5)
+    assert team.kubectl("get secrets,roles -o name") == ""
+
+
+def test_definition_comes_back_with_its_objects(team: Team) -> None:
+    team.kubectl("apply -f -", DEFINITION)
+    team.kubectl("wait --for=condition=established crd/widgets.example.com --timeout=60s")
+    widget = {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "blue"}, "spec": {"size": 1}}
+    team.kubectl("create -f -", json.dumps(widget))
+    backup = cast("ServedBackup", team.plane)
+    recreation = plan_recreation(*read_cluster_objects(backup, ("crd/widgets.example.com",)))
+    team.kubectl("delete crd/widgets.example.com")
+    done = team.create(recreation)
+    assert ([each.name for each in done.created], done.failed) == (["widgets.example.com", "blue"], ())
+    assert team.read_object("widgets.example.com/blue")["spec"] == {"size": 1}
