@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 from docker.errors import DockerException
 
-from deploy.bench import catalogue, extract, fleet, maintenance, wave, write_gaps
+from deploy.bench import catalogue, extract, fleet, maintenance, member_sandbox, wave, write_gaps
 from deploy.bench.backup_and_restore import KINDS, Figures, Shape, measure_shape
 from deploy.bench.rows import HEAD, JUDGED_MIB, format_table, list_rows
 from deploy.demo.narration import StoryError
@@ -65,7 +65,7 @@ def main() -> int:
 
 
 def separate_measurements(mib: int) -> dict[str, tuple[str, Measurement]]:
-    """Title and measurement of what has clusters of its own; the last three on databases of that size."""
+    """Title and measurement of what has clusters of its own; the last four on databases of that size."""
     return {
         "catalogue": ("ten thousand backups", catalogue.measure_catalogue),
         "fleet": ("a hundred clusters, one daemon", fleet.measure_fleet),
@@ -74,6 +74,7 @@ def separate_measurements(mib: int) -> dict[str, tuple[str, Measurement]]:
         "pod-gaps": ("writes during restarts of static pods", write_gaps.measure_pod_gaps),
         "maintain": (f"maintenance, {mib} MiB", partial(maintenance.measure_defragmentation, mib=mib)),
         "nospace": (f"a full database, {mib} MiB", partial(maintenance.measure_first_write, mib=mib)),
+        "on-member": (f"a proof on a member, {mib} MiB", partial(member_sandbox.measure_member_sandbox, mib=mib)),
         "extract": (f"one namespace, {mib} MiB", partial(extract.measure_extract, mib=mib)),
     }
 
