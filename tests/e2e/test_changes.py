@@ -1,16 +1,19 @@
 """A real daemon follows a real Kubernetes: the deletion is found, the loss is shown, and the log is proved."""
 
 import json
+import time
 from pathlib import Path
 
 import pytest
 import yaml
 
 from quorate.continuous.deletions import DeletionTarget
+from quorate.operation_ids import format_operation_id
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.control_plane_processes import ControlPlane, run_control_plane
 from tests.support.daemon_metrics import parse_metrics, scrape
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
+from tests.support.etcd_processes import run_etcd
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import read_status_file
@@ -27,8 +30,8 @@ kubectl -n shop create secret generic token --from-literal=password=hunter2
 """
 
 
-def install(home: Path, plane: ControlPlane) -> QuorateCli:
-    product, key = install_for_one_member(home / "demo", plane.etcd_url, {}), AgeKeyFile(home)
+def install(home: Path, etcd_url: str) -> QuorateCli:
+    product, key = install_for_one_member(home / "demo", etcd_url, {}), AgeKeyFile(home)
     inventory = yaml.safe_load(product.config.read_text()) | {"metrics": {"listen": "127.0.0.1:0"}}
     backup = {"continuous": "on", "recipients": [key.recipient], "identities": [key.reference], "bundle": "off"}
     inventory["clusters"]["demo"]["backup"].update(backup)
@@ -51,7 +54,7 @@ def wait_for_log(product: QuorateCli, plane: ControlPlane, name: str) -> None:
 
 def test_deleted_namespace_is_found_from_its_mark_and_the_next_backup_proves_the_log(tmp_path: Path) -> None:
     with run_control_plane(tmp_path) as plane:
-        product = install(tmp_path, plane)
+        product = install(tmp_path, plane.etcd_url)
         try:
             product.up()
             wait_for_log(product, plane, "first")
@@ -82,3 +85,20 @@ def test_deleted_namespace_is_found_from_its_mark_and_the_next_backup_proves_the
     for target in (DeletionTarget("shop"), DeletionTarget("shop", "deploy", "web")):
         deletion = find_deletion(wiring, "demo", target)
         assert deletion and (deletion.revision_before, deletion.is_exact) == (marked - 1, True)
+
+
+def test_daemon_without_schedule_starts_a_verification_after_a_day(tmp_path: Path) -> None:
+    with run_etcd("3.6", tmp_path / "etcd") as etcd:
+        product = install(tmp_path, etcd.first.target.url)
+        records = product.state / "operations"
+        old_backup = records / format_operation_id("backup", int(time.time() - 2 * 86400) * 1000, 1)
+        product.state.mkdir(mode=0o700)
+        old_backup.mkdir(parents=True)
+        (old_backup / "cluster").write_text("demo")
+        (old_backup / "outcome.json").write_text('{"outcome": "verified"}')
+        try:
+            product.up()
+            wait_until(lambda: any(records.glob("verify-*/outcome.json")), deadline_s=240, poll_s=0.5)
+        finally:
+            product.down()
+    assert json.loads(next(records.glob("verify-*/outcome.json")).read_text())["outcome"] == "sound"

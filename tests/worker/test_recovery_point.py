@@ -11,11 +11,13 @@ import pytest
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.diagnosis.change_log import diagnose_change_log
 from quorate.inventory.backup_policy import Continuous
+from quorate.monitoring.metrics import RunOutcome
 from quorate.report.input import ReportInput
 from quorate.report.objectives import build_rpo_figure
 from tests.support.daemon_metrics import MonitoredCluster, backup_manifest
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME
+from worker.daemon.daily_log_proof import is_proof_due
 from worker.inventory_file import load_settings
 from worker.service.doctor.change_log import check_change_log
 from worker.state.follower_states import write_follower_states
@@ -109,6 +111,21 @@ def test_metrics_and_webhooks_follow_the_log_and_backups_stay_possible(tmp_path:
     monitor.wiring.follower_states["demo"] = build_follower(time.time())
     exporter.look()
     assert all(map(monitor.is_resolved, notifications))
+
+
+@pytest.mark.parametrize(
+    ("hours_by_kind", "expected"),
+    [
+        ({}, False),
+        ({"backup": 1}, False),
+        ({"backup": 25}, True),
+        ({"backup": 50, "verify": 1}, False),
+        ({"backup": 1, "verify": 25}, True),
+    ],
+)
+def test_log_is_proved_if_no_verification_has_run_for_a_day(hours_by_kind: dict[str, int], *, expected: bool) -> None:
+    runs = [RunOutcome("demo", kind, "", NOW - 3600 * hours) for kind, hours in hours_by_kind.items()]
+    assert is_proof_due([*runs, RunOutcome("other", "verify", "", NOW)], "demo", NOW) == expected
 
 
 def test_report_of_backup_does_not_take_the_interval_for_the_loss() -> None:
