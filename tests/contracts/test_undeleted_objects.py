@@ -22,6 +22,7 @@ from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects, Undeleti
 from quorate.kubernetes.recreation import Recreation, plan_recreation
 from quorate.remote.command import Ticket
 from tests.support.control_plane_processes import TOKEN, ControlPlane, run_control_plane
+from tests.support.deployment_tools import find_tool
 from tests.support.e2e.shop_namespace import DEFINITION
 from tests.support.waiting import wait_until
 
@@ -185,3 +186,22 @@ def test_definition_comes_back_with_its_objects(team: Team) -> None:
     done = team.create(recreation)
     assert ([each.name for each in done.created], done.failed) == (["widgets.example.com", "blue"], ())
     assert team.read_object("widgets.example.com/blue")["spec"] == {"size": 1}
+
+
+def test_helm_upgrades_its_release_after_the_namespace_is_back(team: Team) -> None:
+    chart = team.folder / "chart"
+    (chart / "templates").mkdir(parents=True)
+    (chart / "Chart.yaml").write_text("apiVersion: v2\nname: cache\nversion: 1.0.0\n")
+
+    def deploy(data: str) -> None:
+        manifest = f"apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: cache\ndata: {data}\n"
+        (chart / "templates" / "cache.yaml").write_text(manifest)
+        team.plane.check_shell(f"{find_tool('helm')} upgrade --install cache {chart} -n {team.namespace}")
+
+    deploy("{size: small, colour: red}")
+    recreation = team.back_up()
+    team.kubectl(f"delete namespace {team.namespace}")
+    assert team.create(recreation).failed == ()
+    deploy("{size: large}")
+    assert team.read_object("configmap/cache")["data"] == {"size": "large"}
+    assert "sh.helm.release.v1.cache.v2" in team.kubectl("get secrets -o name")
