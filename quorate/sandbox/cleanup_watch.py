@@ -12,13 +12,14 @@ from dataclasses import dataclass
 from quorate.converge import RemainingActs, Wait
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command
-from quorate.sandbox.etcd_server import POLL_S, SandboxTrial
+from quorate.sandbox.etcd_server import POLL_S, UNIT_DESCRIPTION, SandboxTrial
 from quorate.sandbox.member_limits import SLICE
 
 SILENT_MINUTES = 3
 ALIVE_SIGN_S = 20.0  # between two signs of life
 
 # The watch ends within a second once the directory is gone: then everything was removed in order.
+# It removes the limits itself: `systemctl revert` would also reload the unit of the member.
 _WATCH = r"""
 home=$1 unit=$2 claim=$3 released=$4 operation=$5 minutes=$6 slice=$7 rules=$8
 while [ -e "$home/alive" ]; do
@@ -26,7 +27,8 @@ while [ -e "$home/alive" ]; do
   [ -z "$(find "$home/alive" -mmin "+$minutes" 2>/dev/null)" ] || break
 done
 if [ -n "$slice" ]; then
-  systemctl stop "$slice"; systemctl revert "$slice"; systemctl reset-failed "quorate-sandbox-$operation*"
+  systemctl stop "$slice"; systemctl reset-failed "quorate-sandbox-$operation*"
+  rm -rf "/run/systemd/system.control/$slice.d"
 fi
 [ -e "$home/alive" ] || { rm -f "$rules"; exit 0; }
 systemctl stop "$unit"; rm -rf "$home" "$rules"
@@ -58,7 +60,18 @@ class CleanupWatch:
         """Return the commands that start the watch; they run before any byte of the backup arrives."""
         trial, claim = self.trial, self.trial.claim
         words = (trial.home, trial.unit, claim.file, claim.released, trial.operation, str(SILENT_MINUTES))
-        run = ("systemd-run", "--quiet", "--collect", f"--unit={self.unit}", "sh", "-c", _WATCH, "watch", *words)
+        run = (
+            "systemd-run",
+            "--quiet",
+            "--collect",
+            f"--unit={self.unit}",
+            UNIT_DESCRIPTION,
+            "sh",
+            "-c",
+            _WATCH,
+            "watch",
+            *words,
+        )
         on_member = (SLICE, BOOT_RULES) if trial.limits else ()
         return (
             *trial.prepare(),

@@ -69,6 +69,8 @@ set -- "$p" "$2"; {PRIVATE_NETWORK_CHECK}
 nsenter --net="/proc/$1/ns/net" bash -c "$2" 2379
 """
 _SAME = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
+# The default is the command line. A line break in it would damage the unit when systemd reloads.
+UNIT_DESCRIPTION = "--description=Quorate sandbox"
 SANDBOX_UNIT_PROPERTIES = (
     "Type=notify",
     "NotifyAccess=all",
@@ -221,6 +223,7 @@ class SandboxTrial:
             "--quiet",
             "--no-block",
             f"--unit={unit}",
+            UNIT_DESCRIPTION,
             *(f"--property={each}" for each in properties),
         )
 

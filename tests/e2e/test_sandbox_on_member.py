@@ -22,9 +22,9 @@ from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 LEFTOVERS = """
-systemctl list-units --plain --no-legend 'quorate*'; pgrep -a '^sandbox-'
+systemctl list-units --plain --no-legend 'quorate*'; pgrep -a '^sandbox-' || true
 ls -d /var/lib/quorate/sandbox/data/* /var/lib/quorate/*/claim /etc/tmpfiles.d/quorate* \
-  /run/systemd/system.control/quorate*/* 2>/dev/null; true
+  /run/systemd/system.control/quorate*/* 2>/dev/null || true
 """
 # A container gets its own cgroups read-only, so its systemd cannot enforce limits as that of a machine does.
 ENABLE_CGROUPS = """
