@@ -1,19 +1,17 @@
 """Prove the change log with the full backups: a backup and the log after it must give the next backup."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TypeVar
 
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.fold_proof import prove_log
 from activities.engine.services import Services
 from activities.streams.snapshot_reader import read_snapshot
 from quorate.backup.catalogue import Manifest
+from quorate.continuous.changes import Transaction
 from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, Failed, QuorateError
 from quorate.runbooks.verify import LogProofs, select_due_pairs
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -45,29 +43,23 @@ class LogProver:
     def _prove_part(self, chain: str, earlier: Manifest, later: Manifest) -> str:
         """Compare, and store the result in the log. Return how the two differ; "" if they do not."""
         log, now = self.log, self.services.clock.time()
-        try:
-            differences = prove_log(
-                self._read_backup(earlier),
-                lambda: fail_on_damage(log.read_transactions(chain, after=earlier.revision, until=later.revision)),
-                self._read_backup(later),
-                directory=self.services.fold_directory,
-                tick=self.tick,
-            )
-        except Corrupt as error:
-            differences = (str(error),)
+        differences = prove_log(
+            read_snapshot(log.store, self.services.cipher, earlier, log.identities),
+            lambda: fail_on_damage(log.read_transactions(chain, after=earlier.revision, until=later.revision)),
+            read_snapshot(log.store, self.services.cipher, later, log.identities),
+            directory=self.services.fold_directory,
+            tick=self.tick,
+        )
         if reason := "; ".join(differences):
             log.quarantine(chain, first=earlier.revision + 1, last=later.revision, now=now, reason=reason)
         else:
             log.record_proof(chain, first=earlier.revision + 1, last=later.revision, now=now)
         return reason
 
-    def _read_backup(self, manifest: Manifest) -> Iterator[bytes]:
-        return fail_on_damage(read_snapshot(self.log.store, self.services.cipher, manifest, self.log.identities))
 
-
-def fail_on_damage(source: Iterable[T]) -> Iterator[T]:
-    """Turn Corrupt into Failed. An object that arrives damaged says nothing about the changes in the log."""
+def fail_on_damage(transactions: Iterator[Transaction]) -> Iterator[Transaction]:
+    """Turn Corrupt into Failed. A quarantine never ends, and a damaged segment may arrive intact next time."""
     try:
-        yield from source
+        yield from transactions
     except Corrupt as error:
         raise Failed(str(error)) from error
