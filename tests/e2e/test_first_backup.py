@@ -47,6 +47,13 @@ def test_up_takes_first_backup_and_prints_it(quorate: QuorateCli) -> None:
 
 
 @pytest.mark.long
+def test_up_prints_first_backup_also_if_the_follower_takes_it(quorate: QuorateCli) -> None:
+    edit_cluster(quorate, backup={"store": "here", "schedule": RARELY, "first_at_once": True, "continuous": "on"})
+    done = quorate.run("up", "--detach")
+    assert (done.returncode, "The first backup of demo is verified" in done.stdout) == (0, True), done.stdout
+
+
+@pytest.mark.long
 def test_store_with_backup_gets_no_first_backup(quorate: QuorateCli) -> None:
     edit_cluster(quorate, backup={"store": "here", "schedule": RARELY})
     assert quorate.json("up", "--detach")["first_backups"] == []

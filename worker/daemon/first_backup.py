@@ -14,7 +14,11 @@ from temporalio.service import RPCError
 from activities.engine.store_wrappers import TimeLimitedStore
 from quorate.backup.catalogue import select_manifests
 from quorate.backup.cluster_listing import list_cluster_objects
+from quorate.engine.runbook import get_lock
 from quorate.errors import QuorateError, Unreachable
+from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
+from quorate.schedule.due_runs import FAILED_OUTCOME, SKIPPED_OUTCOME
+from worker.daemon.chain_backups import ACTOR as FOLLOWER_ACTOR
 from worker.runtime.concurrent_queries import AT_ONCE
 from worker.runtime.first_backup_status import NOT_STARTED, RUNNING, FirstBackup, write_first_backups
 from worker.runtime.namespace_ownership import read_ownership
@@ -33,7 +37,7 @@ class FirstBackups(ExitStack):
 
     def __init__(self, wiring: Wiring, operations: OperationsClient) -> None:
         super().__init__()
-        self.wiring, self.client = wiring, operations.client
+        self.wiring, self.operations, self.client = wiring, operations, operations.client
         self.backups: dict[str, FirstBackup] = {}
         self.query_slots = asyncio.Semaphore(AT_ONCE)
 
@@ -66,13 +70,30 @@ class FirstBackups(ExitStack):
             try:
                 async with self.query_slots:
                     last_run = (await self._read_schedule(schedule_id)).last_run
+                if last_run:
+                    backup = await self._replace_skipped_run(describe_run(cluster, last_run))
             except (QuorateError, RPCError):
                 continue
-            if last_run:
-                self._publish_backup(backup := describe_run(cluster, last_run))
+            self._publish_backup(backup)
         if not backup.snapshot:
             await self._wait_for_any_backup(cluster)
             self._forget_backups(cluster)
+
+    async def _replace_skipped_run(self, backup: FirstBackup) -> FirstBackup:
+        """Wait for the follower's backup, if the schedule's run was skipped because that one had begun before."""
+        if backup.outcome != SKIPPED_OUTCOME:
+            return backup
+        run = await self.operations.read_latest_run(
+            self.operations.names.workflow(backup.cluster, get_lock(BACKUP_WORKFLOW))
+        )
+        if run is None or run.actor != FOLLOWER_ACTOR:
+            return backup
+        try:
+            result = await self.operations.read_result(run)
+        except QuorateError as error:
+            return FirstBackup(backup.cluster, FAILED_OUTCOME, run.operation, reason=str(error))
+        assert isinstance(result, BackupResult)
+        return FirstBackup(backup.cluster, result.outcome, run.operation, result.snapshot, "; ".join(result.findings))
 
     async def _wait_for_any_backup(self, cluster: str) -> None:
         """Wait until a later run or a person has taken a backup. From then on the failure is no longer reported."""
