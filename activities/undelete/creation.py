@@ -17,6 +17,7 @@ from quorate.undelete.comparison import (
     DEFINITION_KIND,
     build_reservation_patch,
     find_volume_obstacle,
+    has_other_addresses,
     index_objects,
     is_terminating,
     is_unfinished,
@@ -44,7 +45,7 @@ class ObjectCreation:
     failures: dict[ObjectName, str] = field(default_factory=dict)
     created: set[ObjectName] = field(default_factory=set)  # by this attempt
     foreign: list[ObjectName] = field(default_factory=list)  # somebody else has created them since the plan
-    lost: list[Omission] = field(default_factory=list)
+    lost: dict[ObjectName, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.objects = index_objects(self.recreation)
@@ -62,8 +63,8 @@ class ObjectCreation:
             created=tuple(ours),
             bound=tuple(each for each in undeletion.binds if each.claim in ours),
             existing=tuple(self.foreign),
-            lost=tuple(self.lost),
-            failed=tuple(Omission(self._format_name(name), reason) for name, reason in self.failures.items()),
+            lost=self._list_omissions(self.lost),
+            failed=self._list_omissions(self.failures),
         )
 
     def _repeat_for_all(self, names: Iterable[ObjectName], work: Callable[[ObjectName], None]) -> None:
@@ -137,12 +138,15 @@ class ObjectCreation:
             if str(error) != ADDRESS_TAKEN or (plain := drop_service_addresses(manifest)) == manifest:
                 raise
             self._post_manifest(name, plain)
-            self.lost.append(Omission(self._format_name(name), f"{ADDRESS_TAKEN}, so it has got other ones"))
 
     def _complete_object(self, name: ObjectName) -> None:
         """Give an object that an undelete has created its owners, with their present uids, and its field managers."""
         each, present = self.objects.get(name), self.live.read_object(name)
-        if each is None or present is None or not (name in self.created or is_unfinished(present)):
+        if each is None or present is None:
+            return
+        if has_other_addresses(each.manifest, present):
+            self.lost[name] = f"{ADDRESS_TAKEN}, so it has got other ones"
+        if not (name in self.created or is_unfinished(present)):
             return
         uids = dict[str, str]()
         for old_uid, owner in name_owners(each).items():
@@ -160,5 +164,6 @@ class ObjectCreation:
         scope = ("--namespace", name.namespace) if name.namespace else ()
         self.audit.record_call((verb, str(name), *scope), lambda: f"uid {write()['metadata']['uid']}")
 
-    def _format_name(self, name: ObjectName) -> str:
-        return name.format_outside(self.undeletion.namespace)
+    def _list_omissions(self, reasons: dict[ObjectName, str]) -> tuple[Omission, ...]:
+        namespace = self.undeletion.namespace
+        return tuple(Omission(name.format_outside(namespace), reason) for name, reason in reasons.items())

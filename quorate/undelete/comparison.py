@@ -114,6 +114,17 @@ def is_untouched_account(live: KubeObject) -> bool:
     return not any(written) and "automountServiceAccountToken" not in live
 
 
+def has_other_addresses(manifest: KubeObject, live: KubeObject) -> bool:
+    """Tell whether a Service lacks a node port or the cluster IP that its manifest asks for."""
+
+    def list_addresses(spec: KubeObject) -> set[str | int]:
+        ports = (port.get("nodePort") for port in spec.get("ports") or ())
+        return set(filter(None, (spec.get("clusterIP"), spec.get("healthCheckNodePort"), *ports)))
+
+    is_service = (manifest["apiVersion"], manifest["kind"]) == ("v1", "Service")
+    return is_service and not list_addresses(manifest["spec"]) <= list_addresses(live["spec"])
+
+
 def select_lasting(live: LiveState) -> LiveState:
     """Leave out what is being deleted, by itself or with its namespace or its definition."""
     going = {name for name, each in live.items() if is_terminating(each)}

@@ -95,7 +95,6 @@ def test_deleted_namespace_comes_back_from_newest_backup_that_has_it(shop: Quora
     assert ["create", "secret/db", *SHOP] in [each.get("argv") for each in shop.trail(operation)]
     assert shop.run("audit", "verify", operation).returncode == 0
     report = shop.run("report", operation)
-    print(report.stdout, report.stderr, result)  # noqa: T201
     assert report.returncode == 0
     stored = b"".join(path.read_bytes() for path in shop.state.rglob("*") if path.is_file())
     values = (PASSWORD, content["secret/db"][1]["password"], "example.com/db:1")
@@ -131,7 +130,7 @@ def test_definition_comes_back_with_its_objects(shop: QuorateCli) -> None:
 
 def test_undelete_waits_for_terminating_namespace_and_survives_killed_daemon(shop: QuorateCli) -> None:
     """Meanwhile another team has taken one volume and the node port."""
-    volumes, having = read_bound_volumes(shop), min(each["id"] for each in list_backups(shop))
+    volumes, having = read_bound_volumes(shop), min(each["snapshot"] for each in list_backups(shop))
     kubectl(shop, "create", "configmap", "slow", *SHOP)
     kubectl(shop, "patch", "configmap/slow", *SHOP, "-p", '{"metadata": {"finalizers": ["example.com/slow"]}}')
     kubectl(shop, "delete", "namespace", "shop", "--wait=false")
@@ -163,10 +162,10 @@ def list_backups(quorate: QuorateCli) -> list[dict[str, Any]]:
 
 
 def test_change_log_gives_the_moment_before_the_deletion(shop: QuorateCli) -> None:
-    backup = {**read_backup_policy(shop), "continuous": True}
+    backup = {**read_backup_policy(shop), "continuous": {"every": "1s"}}
     with temporary_cluster_fields(shop, backup=backup):
         wait_until(lambda: shop.run("changes", shop.cluster).returncode == 0, deadline_s=120, poll_s=1)
-        shop.run("backup", shop.cluster)
+        wait_until(lambda: shop.run("backup", shop.cluster).returncode == 0, deadline_s=120, poll_s=1)
         kubectl(shop, "create", "namespace", "blog")
         kubectl(shop, "create", "configmap", "late", "--from-literal=written=after the backup", "-n", "blog")
         kubectl(shop, "delete", "namespace", "blog")

@@ -1,10 +1,19 @@
-"""`quorate undelete` rejects bad input before it reads a backup or asks a cluster."""
+"""`quorate undelete` rejects bad input, and finds the state before a deletion without a sandbox."""
 
 from pathlib import Path
 
 import pytest
 
+from activities.adapters.directory_store import DirectoryStore
+from quorate.engine.undeletion import UndeleteChoice
+from tests.support.change_log import build_change_log, write_log
 from tests.support.in_process_cli import Capture, InProcessCli
+from tests.support.kubernetes_changes import WrittenLog
+from tests.support.manifests import manifest
+from worker.cli.common.local_progress import LocalProgress
+from worker.inventory_file import load_settings
+from worker.runtime.wiring import Wiring
+from worker.service.undelete import SourceSearch
 
 
 @pytest.mark.slow
@@ -26,3 +35,20 @@ def test_bad_input_is_explained_and_starts_nothing(tmp_path: Path, capsys: Captu
     assert (code, output["created"]) == (2, None)
     assert message in output["error"]["message"]
     assert not (cli.root / "state" / "operations").exists()
+
+
+def test_source_is_the_revision_before_the_deletion_began_and_else_a_backup(tmp_path: Path, capsys: Capture) -> None:
+    cli, backup = InProcessCli(tmp_path, capsys), manifest()
+    cli.keep_snapshot(backup)
+    log = WrittenLog(backup.revision, backup.created_at.timestamp())
+    log.put("secrets/shop/token")
+    marked = log.delete_namespace("shop")
+    write_log(build_change_log(DirectoryStore(str(cli.root / "store"))), backup, log.transactions)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+
+    for choice in (UndeleteChoice("shop"), UndeleteChoice("shop", ("deployment/web",))):
+        source = next(search.iterate_sources(choice, None))
+        assert (source.manifest.id, source.moment and source.moment.revision) == (backup.id, marked - 1)
+    other = next(search.iterate_sources(UndeleteChoice("blog"), None))
+    assert (other.manifest.id, other.moment) == (backup.id, None)
+    assert other.origin.startswith("No change log has the deletion.")

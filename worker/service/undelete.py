@@ -111,7 +111,7 @@ class SourceSearch:
             snapshot = choice.snapshot if choice.snapshot not in {"", LATEST} else f"{self.cluster}/{LATEST}"
             if snapshot.partition("/")[0] != self.cluster:
                 raise BadInput(f"{snapshot!r} is not the id of a backup of {self.cluster}")
-            yield Source(*find_snapshot_at(self.wiring, snapshot, wanted, self.store, warn=self.progress.show_note))
+            yield self._resolve_source(snapshot, wanted)
             return
         targets, log_note = list_targets(choice), "No change log has the deletion."
         try:
@@ -129,8 +129,13 @@ class SourceSearch:
         origin = f"This is the last revision before the deletion began, at {format_utc_time(first.began_at)}."
         if not first.is_exact:
             origin += " The deletion may have begun earlier. If objects are missing, add --at TIME."
-        wanted, warn = MomentChoice(revision=first.revision_before), self.progress.show_note
-        return Source(*find_snapshot_at(self.wiring, self.cluster, wanted, self.store, warn=warn), origin)
+        return self._resolve_source(self.cluster, MomentChoice(revision=first.revision_before), origin)
+
+    def _resolve_source(self, snapshot: str, wanted: MomentChoice | None, *origin: str) -> Source:
+        """Find a backup or a moment. Warnings about it go into the plan, where the approver reads them too."""
+        sentences = list(origin)
+        manifest, moment = find_snapshot_at(self.wiring, snapshot, wanted, self.store, warn=sentences.append)
+        return Source(manifest, moment, " ".join(sentences))
 
     def _iterate_backups(self, targets: tuple[DeletionTarget, ...], log_note: str) -> Iterator[Source]:
         index, is_found = read_backup_index(self.wiring, self.cluster, self.store), False
