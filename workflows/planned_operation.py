@@ -110,9 +110,13 @@ class PlannedOperation(PlanExecution):
         started_at = workflow.time()
         return self.build_result(adopted.plan, await self.take_over(adopted.plan, adopted), started_at)
 
+    def get_planning_s(self) -> float:
+        """Return the time limit of one attempt to make the plan."""
+        return 60
+
     async def make_plan(self) -> Plan:
         self.comparison.start_look(LookInput(self.request.cluster, self.request.settings))
-        options = timeouts.build_step_options(60 + WAITS_OF_A_SURVEY * self.request.timeout_s)
+        options = timeouts.build_step_options(self.get_planning_s() + WAITS_OF_A_SURVEY * self.request.timeout_s)
         plan: Plan = await workflow.execute_activity(
             f"plan.{self.runbook.name}", self.request, result_type=Plan, **options
         )

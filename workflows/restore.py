@@ -8,6 +8,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.advice import advise
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationRequest, OperationResult
+    from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import Plan
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
@@ -23,6 +24,12 @@ class Restore(PlannedOperation):
     @workflow.run
     async def run(self, request: OperationRequest) -> OperationResult:
         return await super().run(request)
+
+    def get_planning_s(self) -> float:
+        """The plan of a moment reads the change log since the backup, as the fold does."""
+        options = self.request.options
+        has_moment = isinstance(options, RestoreOptions) and options.moment
+        return FOLD_STEP.patience_s if has_moment else super().get_planning_s()
 
     def update_plan(self, plan: Plan, step: Step) -> Plan:
         """Once a member's data was taken, or a moment was folded, continue with that snapshot."""
