@@ -22,6 +22,7 @@ from quorate.etcd.members import EtcdTarget
 
 R = TypeVar("R", bound=Message)
 HEAD_S = 3.0  # a member that needs longer for a linearizable read is left
+LAST_EVENTS_S = 0.2  # for what the member has sent before
 REQUIRE_LEADER = ("hasleader", "true")  # a member without a leader ends the watch, and does not just stay silent
 
 
@@ -124,6 +125,7 @@ class GrpcWatchedMember:
             request_serializer=rpc.WatchRequest.SerializeToString,
             response_deserializer=rpc.WatchResponse.FromString,
         )(metadata=(REQUIRE_LEADER, *await self._log_in()))
+        leaving = asyncio.create_task(self._cancel_at_shutdown(stream))
         try:
             with map_grpc_errors(what):
                 await stream.write(rpc.WatchRequest(create_request=create))
@@ -131,8 +133,21 @@ class GrpcWatchedMember:
                     yield answer
         except (asyncio.InvalidStateError, grpc.aio.BaseError) as error:  # the stream has ended before the request
             raise map_grpc_error(error, what) from error
+        except asyncio.CancelledError:
+            if (task := asyncio.current_task()) and task.cancelling():
+                raise
+            raise Unreachable(
+                f"{what}: the member has closed the connection"
+            ) from None  # only the stream was cancelled
         finally:
+            leaving.cancel()
             stream.cancel()
+
+    async def _cancel_at_shutdown(self, stream: Any) -> None:
+        """End the stream when the member closes its connections. etcd waits for open streams before it stops."""
+        await self.channel.wait_for_state_change(grpc.ChannelConnectivity.READY)
+        await asyncio.sleep(LAST_EVENTS_S)
+        stream.cancel()
 
     async def _log_in(self) -> tuple[tuple[str, str], ...]:
         """Return the metadata of a call, after a login if there is no token yet."""
@@ -177,7 +192,7 @@ class GrpcWatchedMember:
 async def read_answers(stream: Any, what: str) -> AsyncIterator[WatchAnswer]:
     """Yield whole revisions. A fragment may end within a revision, whose events then wait for the next fragment."""
     unfinished: list[tuple[int, Change]] = []
-    while (response := await stream.read()) is not grpc.aio.EOF:
+    while isinstance(response := await stream.read(), rpc.WatchResponse):
         if response.compact_revision:
             yield WatchAnswer(compact_revision=response.compact_revision)
             return
@@ -186,8 +201,10 @@ async def read_answers(stream: Any, what: str) -> AsyncIterator[WatchAnswer]:
         events = [*unfinished, *map(convert_event, response.events)]
         open_revision = events[-1][0] if response.fragment and events else 0
         unfinished = [each for each in events if each[0] == open_revision]
+        if unfinished:
+            del events[-len(unfinished) :]
         if not response.created:
-            yield WatchAnswer(group_changes(each for each in events if each[0] != open_revision))
+            yield WatchAnswer(group_changes(events))
     raise Unreachable(f"{what}: the member has ended it")
 
 

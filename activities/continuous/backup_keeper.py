@@ -13,8 +13,8 @@ from quorate.errors import Busy, QuorateError, Unreachable
 
 LOOK_S = 3600.0  # between two listings of the store while no backup is needed
 NEEDED_LOOK_S = 60.0
-BUSY_RETRY_S = 5.0
-FAILED_RETRY_S_MIN, FAILED_RETRY_S_MAX = 30.0, 3600.0
+BUSY_RETRY_S = 10.0
+FAILED_RETRY_S_MIN, FAILED_RETRY_S_MAX = 30.0, 900.0
 CATCH_UP_S = 5.0
 STORE_WAIT_S = 30.0
 POLL_S = 0.1

@@ -13,6 +13,8 @@ from quorate.continuous.segment import EncodedSegment, LogPosition
 from quorate.continuous.write_buffer import WriteBuffer
 from quorate.converge import Clock
 
+BUSY_STORE_POLL_S = 0.05
+
 
 @dataclass(slots=True)
 class ChainRecorder:
@@ -83,6 +85,8 @@ class ChainRecorder:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(None if math.isinf(wait_s) else wait_s):
                         await self.due_changed.wait()
+            while self._waits_for_store():  # noqa: ASYNC110 - the store, the buffer or the time can end the wait
+                await asyncio.sleep(BUSY_STORE_POLL_S)
             await self.outbox.wait_for_room()
             await self.seal()
 
@@ -99,6 +103,9 @@ class ChainRecorder:
         """Wait until the store has all that was received before this call."""
         await self.seal()
         await self.outbox.wait_until_stored()
+
+    def _waits_for_store(self) -> bool:
+        return bool(self.outbox.waiting) and self.buffer.may_wait_for_store(self.clock.monotonic())
 
     async def _seal_taken(self) -> None:
         if not (taken := self.sealing).transactions:

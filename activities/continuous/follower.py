@@ -49,7 +49,7 @@ class Follower:
     state: FollowerState
     keeper: BackupKeeper | None = None  # of the present chain
     watched_member: str = ""
-    problem: str = "the follower is starting"
+    problem: str = ""
 
     async def follow(self) -> None:
         """Follow until cancelled, then store or spool all that was received."""

@@ -7,6 +7,7 @@ from quorate.continuous.changes import Transaction
 from quorate.continuous.heartbeats import has_only_heartbeats
 
 HEARTBEAT_WAIT_S = 60.0
+BUSY_STORE_WAIT_S = 5.0
 WAIT_SHARE = 0.7  # of `every`; the rest is for sealing and for the store
 FULL_BYTES = 4 << 20
 CHANGE_BYTES = 200  # the memory of a change beside its key and value
@@ -20,10 +21,15 @@ class WriteBuffer:
     size_bytes: int = 0
     due_at: float = math.inf
     first_write: int = 0  # the first revision that is no heartbeat; 0 if there is none
+    is_urgent: bool = False
 
     @property
     def is_full(self) -> bool:
         return self.size_bytes >= FULL_BYTES
+
+    def may_wait_for_store(self, now: float) -> bool:
+        """Tell whether a due buffer may grow while the store is busy. So a slow store gets fewer, larger segments."""
+        return not (self.is_full or self.is_urgent) and self.due_at <= now < self.due_at + BUSY_STORE_WAIT_S
 
     def add_transaction(self, transaction: Transaction, *, now: float, every_s: float) -> None:
         self.transactions.append(transaction)
@@ -36,4 +42,4 @@ class WriteBuffer:
     def hasten(self, now: float) -> None:
         """Make what is there due at once."""
         if self.transactions:
-            self.due_at = min(self.due_at, now)
+            self.due_at, self.is_urgent = min(self.due_at, now), True

@@ -5,19 +5,23 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from activities.adapters.local_secrets import LocalSecrets
 from activities.continuous import member_watch, outbox
 from activities.continuous.spool import Spool
 from quorate.continuous.backup_triggers import NO_BACKUP
 from quorate.continuous.follower_state import FollowerState
 from tests.support.etcd_processes import EtcdCluster, EtcdProcess, make_programs, run_etcd
 from tests.support.etcd_writer import EtcdWriter
+from tests.support.openssh import openssh
 from tests.support.running_follower import CLUSTER, FollowedCluster
 from tests.support.waiting import wait_until
+from worker.runtime.wiring import build_ssh_hosts
 
 pytestmark = pytest.mark.server
 long = pytest.mark.long
@@ -317,3 +321,19 @@ def test_new_member_leads_to_a_full_backup(
         client.add_learner(("http://127.0.0.1:1",))
         wait_until(lambda: len(followed.backup_reasons) > 1, 60)
     assert followed.backup_reasons == [NO_BACKUP, "the list of members has changed"]
+
+
+@long
+def test_follower_reaches_a_member_through_its_node_and_after_a_broken_tunnel(
+    etcd: EtcdCluster, followed: FollowedCluster, writer: EtcdWriter, tmp_path: Path
+) -> None:
+    (tmp_path / "sshd").mkdir()
+    with openssh(tmp_path / "sshd") as sshd, closing(build_ssh_hosts(LocalSecrets({}), lambda _: False)) as hosts:
+        followed.tunnels, followed.targets = hosts, (replace(etcd.first.target, through=sshd.node),)
+        with followed.follow():
+            followed.wait_for_backup()
+            followed.wait_until_stored(writer.write_keys(3))
+            hosts.close()
+            followed.wait_until_stored(writer.write_keys(3))
+        assert (tmp_path / "sshd" / "sshd.log").read_text().count("Accepted publickey") >= 2
+    assert_log_is_whole(followed, writer)

@@ -25,6 +25,7 @@ from worker.state.follower_states import forget_follower_states, read_follower_s
 SPOOL_FOLDER = "spool"
 TICK_S = 0.25  # how soon a stop is noticed
 PUBLISH_S = 1.0
+CLOSING_S = 1.0
 RESTART_S = 10.0
 UPKEEP_S = 60.0
 UPKEEPS_AT_ONCE = 2
@@ -67,6 +68,8 @@ class Followers:
                 cancel_once(each.task)
             await asyncio.gather(*(each.task for each in self.running.values()), return_exceptions=True)
             self._publish_states()
+            if closing := asyncio.all_tasks() - {asyncio.current_task()}:  # those of grpc, for cancelled calls
+                await asyncio.wait(closing, timeout=CLOSING_S)
 
     def _has_ended_follower(self) -> bool:
         return any(each.task.done() for each in self.running.values())
@@ -161,7 +164,7 @@ def log_state_change(before: FollowerState, now: FollowerState) -> None:
         log.warning("the change log has a gap", cluster=now.cluster, reason=now.gaps[-1].reason)
     if now.stuck_reason and not before.stuck_reason:
         log.warning("the change log does not advance", cluster=now.cluster, reason=now.stuck_reason)
-    elif not now.stuck_reason and (before.stuck_reason or (before.chain, before.member) != (now.chain, now.member)):
+    elif now.member and not now.stuck_reason and (before.stuck_reason or before.member != now.member):
         log.info("following", cluster=now.cluster, member=now.member, chain=now.chain)
 
 
