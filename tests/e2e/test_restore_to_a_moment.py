@@ -91,8 +91,7 @@ def test_all_members_destroyed_under_load_lose_at_most_two_seconds(followed: Quo
     lost_at = [at for key, at in acknowledged_at.items() if key not in restored]
     last_at = max(acknowledged_at.values())
     loss_s = last_at - min(lost_at, default=last_at)
-    print(f"{len(lost_at)} of {len(acknowledged_at)} acknowledged writes are lost: {loss_s:.3f} s")
-    assert loss_s <= LOSS_MAX_S
+    assert loss_s <= LOSS_MAX_S, f"{len(lost_at)} of {len(acknowledged_at)} acknowledged writes are lost"
     assert find_stored_objects(lab, "folded/*/*snapshot.db*") == set()
     assert followed.run("audit", "verify", result["operation"]).returncode == 0
 
