@@ -122,7 +122,7 @@ class MonitoredCluster:
         """As one daemon has it, from its start to its end; Temporal is not asked."""
         wiring = Wiring(self.settings, "cli")
         vars(wiring)["etcds"] = self.cluster
-        wiring.follower_states["demo"] = FollowerState("demo", time.time())
+        wiring.follower_states["demo"] = FollowerState("demo", time.time(), has_backup=True, complete_at=time.time())
         monitor = DaemonMonitor(wiring, OperationsClient(self.settings, None), asyncio.new_event_loop())  # type: ignore[arg-type]
         monitor.build_watches()
         monitor.check_records()
