@@ -23,7 +23,7 @@ REGION = "us-east-1"
 START_S = 15
 
 
-def start_store(folder: Path, lab: str) -> S3:
+def start_store(folder: Path, lab: str, request_log: Path | None = None) -> S3:
     """Start the server on a free loopback port, with keys of its own and a bucket with object lock."""
     port = find_free_port()
     store = S3(f"http://127.0.0.1:{port}", f"quorate-{lab}", secrets.token_hex(10), secrets.token_hex(20))
@@ -33,6 +33,7 @@ def start_store(folder: Path, lab: str) -> S3:
     write_secret(folder / "secret_key", store.secret_key.encode())
     argv = [str(VERSITYGW.path("versitygw")), "--port", f"127.0.0.1:{port}", "--region", REGION, "--quiet"]
     keys = {"ROOT_ACCESS_KEY": store.access_key, "ROOT_SECRET_KEY": store.secret_key}
+    argv += ["--access-log", str(request_log)] if request_log else []
     argv += ["posix", "--versioning-dir", str(folder / "versions"), str(folder / "data")]
     pid = start_detached(argv, folder / "versitygw.log", env=keys)
     (folder / "pid").write_text(f"{pid}\n")
