@@ -78,7 +78,7 @@ def test_extract_gets_an_object_that_only_the_change_log_has(
     assert f"changes {shop.cluster}" in too_late["error"]["next"]
     done = shop.run(*words, "--revision", revision, "--to", str(tmp_path / "brief"))
     assert done.returncode == 0, done.stderr
-    assert f"at revision {revision}" in done.stdout + done.stderr
+    assert f"at revision {revision}" in done.stdout
 
     monkeypatch.setenv("PATH", f"{KUBECTL.parent}:{os.environ['PATH']}")
     monkeypatch.setenv("KUBECONFIG", str(shop.lab.kubeconfig))

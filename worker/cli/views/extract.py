@@ -14,7 +14,7 @@ NAMED_FINISHED_MAX = 10
 
 def format_extract_heading(extraction: Extraction) -> str:
     request = extraction.request
-    source = f"{request.cluster} at {describe_moment(request.moment)}" if request.moment else request.snapshot
+    source = f"{request.cluster} at revision {request.moment.revision}" if request.moment else request.snapshot
     return f"EXTRACT {extraction.namespace} from {source}"
 
 
@@ -22,7 +22,8 @@ def render_extract_result(result: ExtractResult) -> str:
     """Describe what was written, what was changed, what is missing, and the next command."""
     objects = result.objects
     counts = ", ".join(format_kind_count(kind, count) for kind, count in objects.kinds.items())
-    lines = [f"wrote {counts or 'nothing'} to {result.directory}"]
+    lines = [f"read the objects at {describe_moment(result.moment)}"] if result.moment else []
+    lines.append(f"wrote {counts or 'nothing'} to {result.directory}")
     if objects.secrets:
         lines.append(
             f"  {SECRETS_FILE} has the values of the Secrets in plain text: delete it after the last command"

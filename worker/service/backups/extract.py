@@ -11,6 +11,7 @@ from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SESSION_TITLES
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import BackupIndex
+from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
 from quorate.kubernetes.namespace_contents import ObjectRemark
@@ -52,6 +53,7 @@ class ExtractResult:
     objects: Recreation
     directory: Path
     findings: tuple[str, ...]
+    moment: Moment | None = None
 
     @property
     def commands(self) -> ApplyCommands:
@@ -126,7 +128,7 @@ def extract_objects(
             secrets = (f"secret/{namespace}/{name}" for name in objects.secrets)
             backup.record(str(directory), ("write", *files, *secrets), lambda: write_files(directory, files))
         findings = (*format_remarks(objects.unread), *filter(None, (session.left,)))
-        result = ExtractResult(objects, directory, findings)
+        result = ExtractResult(objects, directory, findings, request.moment)
         fields.update(
             outcome=EXTRACTED,
             directory=str(directory),
