@@ -1,6 +1,6 @@
 """Interfaces to the outside world. Adapters implement them; contract tests run against adapters and fakes alike."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -310,6 +310,9 @@ class ObjectStore(Protocol):
 
     def remove(self, key: str) -> None:
         """Delete every version of the object and its delete markers; Missing if there is none, Denied if locked."""
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        """Remove objects as `remove` does, with few requests. A missing one is no error; Denied may leave some."""
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         """Lock the object until then.

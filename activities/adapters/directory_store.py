@@ -3,7 +3,7 @@
 import errno
 import math
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -112,6 +112,11 @@ class DirectoryStore:
             with suppress(OSError):  # the directory is not empty, or another process has removed it
                 empty.rmdir()
                 sync_directory(empty.parent)
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        for key in keys:
+            with suppress(Missing):
+                self.remove(key)
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         raise Denied(f"lock {self._path(key)} until {until:%Y-%m-%d} ({mode}): a directory store has no locks")

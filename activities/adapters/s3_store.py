@@ -1,9 +1,10 @@
 """S3 with boto3: puts that never overwrite, parts with checksums, and cleanup after a failed put."""
 
+import os
 import secrets
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
 
 # The smallest part that S3 accepts; 10,000 of them are 50 GB, six times etcd's recommended limit.
 PART_BYTES = 5 << 20
+DELETIONS_MAX = 1000  # in one request
 CANARY_KEY = "canary/create-only"
 MARK_METADATA = "quorate-put"  # object metadata with the id of a put
 CREATE_ONLY = "create-only"
@@ -393,6 +395,30 @@ class S3Store:
                 self.client.delete_object(**self._object(key), **which)
         if not found:
             raise Missing(f"{what}: the object does not exist")
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        """Remove the objects together. If the store cannot or refuses a part, single requests do it or say why."""
+        with map_s3_errors(f"remove {len(keys)} objects from {self._url('')}"), suppress(boto.ClientError):
+            if len(keys) > 1 and self._remove_together(keys):
+                return
+        for key in keys:
+            with suppress(Missing):
+                self.remove(key)
+
+    def _remove_together(self, keys: Collection[str]) -> bool:
+        """Tell whether one listing has shown all objects, and the store has removed all their versions."""
+        wanted = {self._key(key) for key in keys}
+        rows = self._list_rows(VERSION_LISTING, os.path.commonprefix(list(keys)))  # noqa: RUF071 - keys are no paths
+        versions: list[Any] = [
+            {name: each[name] for name in ("Key", "VersionId") if each.get(name)}
+            for each in rows
+            if each["Key"] in wanted
+        ]
+        for first in range(0, len(versions), DELETIONS_MAX):
+            batch = versions[first : first + DELETIONS_MAX]
+            if self.client.delete_objects(**self._bucket(), Delete={"Objects": batch, "Quiet": True}).get("Errors"):
+                return False
+        return wanted == {each["Key"] for each in versions}
 
     def _versions_of(self, key: str) -> list[str]:
         """List all version ids. Without the right to list them return the current one, which may have no id."""

@@ -20,11 +20,13 @@ from quorate.continuous.log_retention import (
 )
 from quorate.continuous.segment import LogPosition, SegmentName, format_log_prefix
 from quorate.engine.operation_records import find_used_snapshots
-from quorate.errors import AlreadyThere, Corrupt, Denied, Missing, QuorateError
+from quorate.errors import AlreadyThere, Corrupt, Denied, QuorateError
 
 T = TypeVar("T")
-TIDY_EVERY_S = 900.0
+TIDY_EVERY_S = 3600.0
+EAGER_TIDY_EVERY_S = 900.0  # after a finding, and with copies, which get quarantines only then
 WORKERS = 4
+REMOVAL_KEYS = 250  # in one call of the store
 MERGES_MAX, OBJECTS_MAX = 4, 5000  # in one run and one store; the next run does the rest
 DELETE_TEST_FILE = "delete-test"
 
@@ -54,7 +56,8 @@ class LogUpkeep:
     ) -> UpkeepResult:
         """Do what is due. A failure is a finding, and does not stop the work on the other stores."""
         result = UpkeepResult()
-        is_due = self.tidied_at is None or not 0 <= now - self.tidied_at < TIDY_EVERY_S
+        every_s = EAGER_TIDY_EVERY_S if copies or self.tidy_findings else TIDY_EVERY_S
+        is_due = self.tidied_at is None or not 0 <= now - self.tidied_at < every_s
         tidy = LogTidying(result, keep_s, now)
         if is_due:
             with tidy.report_failure("the change log was not merged or shortened"):
@@ -182,14 +185,11 @@ class LogTidying:
     def remove_objects(self, log: ChangeLog, written_at: Mapping[str, float]) -> bool:
         """Remove the objects whose lock has ended. Return False if the store refuses; that is its owner's choice."""
         keys = list(self._select_unlocked(log, written_at))
-
-        def remove_object(key: str) -> None:
-            with suppress(Missing):
-                log.store.remove(key)
-
         try:
-            for batch in (keys[:1], keys[1:OBJECTS_MAX]):
-                self.result.removed += run_side_by_side(remove_object, batch)
+            for part in (keys[:1], keys[1:OBJECTS_MAX]):  # the first one tests the right to delete
+                batches = (part[first : first + REMOVAL_KEYS] for first in range(0, len(part), REMOVAL_KEYS))
+                run_side_by_side(log.store.remove_many, batches)
+                self.result.removed += len(part)
         except Denied:
             return False
         self.has_more_work |= len(keys) > OBJECTS_MAX

@@ -1,6 +1,6 @@
 """Ports that record every action in the audit trail. Activities receive no others."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime
@@ -269,6 +269,9 @@ class AuditedStore(StoreWrapper):
 
     def remove(self, key: str) -> None:
         self.writer.record_call(("store", "remove", key), lambda: self.store.remove(key))
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        self.writer.record_call(("store", "remove", *keys), lambda: self.store.remove_many(keys))
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         argv = ("store", "lock", key, f"{until:%Y-%m-%dT%H:%M:%SZ}", mode)

@@ -1,7 +1,7 @@
 """Stores in front of another store: one notes changes for the cache, one limits the time of reads."""
 
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -48,6 +48,9 @@ class StoreWrapper:
     def remove(self, key: str) -> None:
         self.store.remove(key)
 
+    def remove_many(self, keys: Collection[str]) -> None:
+        self.store.remove_many(keys)
+
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         self.store.lock(key, until, mode)
 
@@ -79,6 +82,13 @@ class CacheInvalidatingStore(StoreWrapper):
             self.store.remove(key)
         finally:
             self._invalidate_cache(key)
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        try:
+            self.store.remove_many(keys)
+        finally:
+            for key in keys:
+                self._invalidate_cache(key)
 
     def _invalidate_cache(self, key: str) -> None:
         """Mark the cache as outdated after any outcome. If that fails, the next comparison finds the change."""

@@ -5,6 +5,7 @@ older while the daemon is away, or while its clock is ahead of the backups.
 """
 
 import math
+import statistics
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
@@ -15,6 +16,7 @@ from quorate.continuous.segment import SegmentName
 
 MERGE_AFTER_S = 3600.0
 MERGE_PERIOD_MS = 3_600_000  # a merged segment has the writes of one hour of the clock
+LONG_SEGMENT_S = 30.0
 MERGED_BYTES_MAX = 16 << 20  # a reader holds a whole segment in memory
 
 
@@ -32,14 +34,19 @@ def plan_merges(chain: Chain, now: float) -> Iterator[tuple[SegmentName, ...]]:
             and group[-1].not_after_ms // MERGE_PERIOD_MS == period
             and size_bytes + each.size_bytes <= MERGED_BYTES_MAX
         ):
-            if len(group) > 1:
+            if is_worth_merging(group):
                 yield tuple(group)
             group, size_bytes = [], 0
         if is_due:
             group.append(each)
             size_bytes += each.size_bytes
-    if len(group) > 1:
+    if is_worth_merging(group):
         yield tuple(group)
+
+
+def is_worth_merging(group: Collection[SegmentName]) -> bool:
+    """Tell whether the segments are short. An idle cluster has one a minute; to read it again doubles its cost."""
+    return len(group) > 1 and statistics.median(each.not_after - each.not_before for each in group) < LONG_SEGMENT_S
 
 
 def find_superseded_segments(chain: Chain) -> Mapping[SegmentName, list[SegmentName]]:

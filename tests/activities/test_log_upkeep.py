@@ -1,8 +1,8 @@
 """The upkeep merges, copies and shortens a change log, and neither it nor a prune takes away a kept moment."""
 
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
@@ -10,14 +10,18 @@ import pytest
 from activities.backup.backup_removal import PruneActivities
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.log_upkeep import TIDY_EVERY_S, LogUpkeep, UpkeepResult
+from activities.engine.store_wrappers import StoreWrapper
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
+from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.continuous.changes import Transaction
 from quorate.continuous.moment_choice import MomentChoice
-from quorate.continuous.segment import LOG_FOLDER, LogPosition, compute_first_hash
+from quorate.continuous.segment import LOG_FOLDER, LogPosition, SegmentName, compute_first_hash
+from quorate.converge import Heartbeat
 from quorate.errors import BadInput, Denied, Unreachable
 from quorate.inventory.backup_policy import Lock, Retention
 from quorate.inventory.stores import Store
+from quorate.ports import ObjectStore, StoredObject
 from quorate.runbooks.prune import PruneRequest
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.age_key_file import AgeKeyFile
@@ -46,6 +50,34 @@ MERGED = [(101, 101), (102, 107), (108, 113), *SMALL[13:]]
 class KeepingStore(MemoryStore):
     def remove(self, key: str) -> None:
         raise Denied(f"remove {key}: access denied")
+
+
+@dataclass(frozen=True)
+class CountingStore(StoreWrapper):
+    """Counts requests as S3 needs them: a page has 1,000 names, and a removal lists the versions first."""
+
+    requests: list[int] = field(default_factory=list)
+
+    def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
+        self.requests.append(1)
+        return self.store.put(key, chunks, tick)
+
+    def get(self, key: str) -> Iterator[bytes]:
+        self.requests.append(1)
+        return self.store.get(key)
+
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
+        listing = self.store.ls(prefix, skip=skip)
+        self.requests.append(1 + len(listing) // 1000)
+        return listing
+
+    def remove(self, key: str) -> None:
+        self.requests.append(2)
+        self.store.remove(key)
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        self.requests.append(2)
+        self.store.remove_many(keys)
 
 
 def build_log(store: MemoryStore | None = None, key: AgeKeyFile | None = None) -> ChangeLog:
@@ -88,13 +120,46 @@ def test_hours_that_ended_an_hour_ago_are_merged_and_keep_their_moments(tmp_path
     assert maintain(log) == UpkeepResult()
 
 
+def test_idle_cluster_with_a_week_of_log_costs_under_two_requests_a_minute() -> None:
+    """Each hour has 60 segments of heartbeats, a backup that releases an hour, and the follower's own listing."""
+    week_minutes, minutes, store = 7 * 24 * 60, 120, MemoryStore()
+    backups = [prod_manifest(minutes=each, revision=100 + each) for each in range(0, week_minutes + minutes + 1, 60)]
+    store.objects |= store_with(*backups[:-2]).objects
+    counted = CountingStore(store)
+
+    def read_backup_index(_: ObjectStore, cluster: str) -> BackupIndex:
+        counted.ls(f"{cluster}/")  # the daemon has the manifests in its cache
+        return load_backup_index(store, cluster)
+
+    log, upkeep = replace(build_change_log(counted, "prod"), read_backup_index=read_backup_index), LogUpkeep()
+    chain = write_log(log, backups[0], ()).chain
+
+    def store_heartbeats(minute: int) -> None:
+        end_ms = int(START + 60 * minute) * 1000
+        name = SegmentName("prod", chain, 100 + minute, 100 + minute, end_ms - 59_000, end_ms - 1000)
+        log.store.put(name.key, [b"never read"], lambda _: None)
+
+    for minute in range(1, week_minutes + 1):
+        store_heartbeats(minute)
+    counted.requests.clear()
+    results = []
+    for minute in range(week_minutes + 1, week_minutes + minutes + 1):
+        store_heartbeats(minute)
+        if minute % 60 == 1:
+            store.objects |= store_with(backups[minute // 60 + 1]).objects
+            assert log.read_index().list_ranges(log.read_backups())
+        results.append(upkeep.maintain_log(log, {}, keep_s=WEEK_S, now=START + 60 * minute + 3600))
+    assert (sum(each.removed for each in results), {each.findings for each in results}) == (minutes, {()})
+    assert 1 < sum(counted.requests) / minutes < 1.6
+
+
 def test_merging_waits_for_its_own_interval() -> None:
     log, upkeep = build_log(), LogUpkeep()
     due = START + 2.25 * HOUR_S
     merged = [
         upkeep.maintain_log(log, {}, keep_s=WEEK_S, now=now).merged for now in (due - 1, due, due + TIDY_EVERY_S)
     ]
-    assert merged == [0, 0, 6]
+    assert merged == [0, 0, 12]
 
 
 @pytest.mark.parametrize("change", ["no identities", "no recipients", "other recipient", "other signer"])

@@ -180,6 +180,36 @@ def test_removed_object_is_gone_with_empty_directories(store: ObjectStore) -> No
         store.remove("a/b/1")
 
 
+def test_many_objects_are_removed_and_their_neighbours_stay(store: ObjectStore) -> None:
+    for key in ("a/1", "a/12", "a/2", "a/3", "a/4"):
+        store.put(key, [b"x"], ignore)
+    store.remove_many(())
+    store.remove_many(["a/1", "a/2"])
+    store.remove_many(["a/3", "a/missing"])
+    assert ([stored.key for stored in store.ls("")], store.list_hidden_keys("")) == (["a/12", "a/4"], ())
+
+
+@pytest.mark.server
+def test_many_objects_are_removed_with_two_requests(real_s3: S3Store) -> None:
+    keys, requests = [f"a/{number}" for number in range(5)], []
+    for key in keys:
+        real_s3.put(key, [b"x"], ignore)
+    real_s3.client.meta.events.register("before-call.s3", lambda model, **_: requests.append(model.name))
+    real_s3.remove_many(keys)
+    assert requests == ["ListObjectVersions", "DeleteObjects"]
+    assert (real_s3.ls(""), real_s3.list_hidden_keys("")) == ((), ())
+
+
+@pytest.mark.server
+def test_locked_object_among_many_is_not_removed(real_s3: S3Store) -> None:
+    for key in ("a/1", "a/2"):
+        real_s3.put(key, [b"x"], ignore)
+    real_s3.lock("a/2", datetime.now(UTC) + timedelta(minutes=5), "compliance")
+    with pytest.raises(Denied, match="a/2"):
+        real_s3.remove_many(["a/1", "a/2"])
+    assert [stored.key for stored in real_s3.ls("")] == ["a/2"]
+
+
 def test_removed_key_can_be_put_again(store: ObjectStore) -> None:
     store.put("a/object", [b"first"], ignore)
     store.remove("a/object")

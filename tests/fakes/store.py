@@ -1,7 +1,8 @@
 """A store in memory: create-only, all or nothing, and able to lose, damage or refuse things on purpose."""
 
 import hashlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -65,6 +66,11 @@ class MemoryStore:
             raise Denied(f"remove {key}: it is under a lock")
         if self.objects.pop(key, self.hiding.pop(key, None)) is None:
             raise Missing(f"remove {key}: the object does not exist")
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        for key in keys:
+            with suppress(Missing):
+                self.remove(key)
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         if key not in self.objects:
