@@ -91,7 +91,7 @@ robustness: setup  ## restores with a fault or two each, judged by the cluster a
 	@$(BIN)/python -m deploy.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost)
 
-year: setup  ## 15 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, kubespray, cfssl) SEED=1 SEQUENCE=
+year: setup  ## 17 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, kubespray, cfssl) SEED=1 SEQUENCE=
 	@$(BIN)/python -m deploy.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE))
 
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000

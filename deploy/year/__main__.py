@@ -15,7 +15,15 @@ from deploy.robustness.__main__ import raise_interrupt, say
 from deploy.robustness.product import remove_lab
 from deploy.year.labs import LABS, build_spec
 from deploy.year.run import StepResult, begin_run
-from deploy.year.sequence import LENGTH, SequenceError, Step, draw_sequence, format_sequence, parse_sequence
+from deploy.year.sequence import (
+    LENGTH,
+    LOG_KINDS,
+    SequenceError,
+    Step,
+    draw_sequence,
+    format_sequence,
+    parse_sequence,
+)
 
 
 def main() -> int:
@@ -72,7 +80,8 @@ def run_on_new_lab(options: argparse.Namespace, steps: tuple[Step, ...], results
     kept = False
     try:
         lab = up(build_spec(options.name, options.lab, steps), say)
-        for result in begin_run(lab, options.record).run_sequence(steps):
+        continuous = any(step.kind in LOG_KINDS for step in steps)
+        for result in begin_run(lab, options.record, continuous=continuous).run_sequence(steps):
             results.append(result)
             say(format_result(result))
             if kept := options.keep and bool(result.flaws):

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from deploy.lab.spec import Lab, Node
 
 PREFIX = "/quorate-year/"
-SECRETS = "/api/v1/namespaces/default/secrets"
+NAMESPACES = "/api/v1/namespaces"
+SECRETS = NAMESPACES + "/{}/secrets"
 Changes = dict[str, str | None]  # the new value by name; None deletes
 
 
@@ -52,14 +53,20 @@ def write_keys(lab: Lab, node: Node, changes: Changes) -> None:
             etcd.call("POST", "/v3/kv/put", {**key, "value": encode_base64(value.encode())})
 
 
-def write_secrets(lab: Lab, node: Node, changes: Changes) -> None:
+def mark_revision(lab: Lab) -> int:
+    """Write a key that is not judged, and return its revision. It follows all acknowledged writes."""
+    etcd = Caller(lab.nodes[-1].client_url, etcd_identity(lab))
+    return int(etcd.call("POST", "/v3/kv/put", {"key": encode_base64(b"/quorate-mark")})["header"]["revision"])
+
+
+def write_secrets(lab: Lab, node: Node, changes: Changes, namespace: str = "default") -> None:
     api = Caller(node.api_url, api_identity(lab))
     for name, value in changes.items():
-        api.call("DELETE", f"{SECRETS}/{name}", fine=(200, 404))
+        api.call("DELETE", f"{SECRETS.format(namespace)}/{name}", fine=(200, 404))
         if value is not None:
-            api.call("POST", SECRETS, {"metadata": {"name": name}, "stringData": {"value": value}})
+            api.call("POST", SECRETS.format(namespace), {"metadata": {"name": name}, "stringData": {"value": value}})
 
 
-def read_secrets(api: Caller) -> dict[str, str]:
-    secrets = api.call("GET", SECRETS)["items"]
+def read_secrets(api: Caller, namespace: str = "default") -> dict[str, str]:
+    secrets = api.call("GET", SECRETS.format(namespace))["items"]
     return {each["metadata"]["name"]: b64decode(each["data"]["value"]).decode() for each in secrets}

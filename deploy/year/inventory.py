@@ -29,10 +29,12 @@ def list_member_names(lab: Lab) -> tuple[str, ...]:
     return tuple(each["name"] for each in cluster["members"])
 
 
-def complete_inventory(lab: Lab) -> None:
+def complete_inventory(lab: Lab, *, continuous: bool) -> None:
     """Add what the steps need: a schedule, the API servers on other machines, and an authority to sign with."""
     with edit_cluster(lab) as cluster:
         cluster["backup"].update(every="1d", schedule={"cron": format_distant_cron(0)})
+        if continuous:
+            cluster["backup"]["continuous"] = True
         cluster["objectives"]["rpo"] = "2d"
         if lab.outside:
             cluster["kubernetes"]["api_servers"] = [

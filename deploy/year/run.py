@@ -93,6 +93,8 @@ class Run:
         """Judge the next scheduled backup, and then the overview. Tell whether nothing new is wrong."""
         site, count = self.site, len(self.site.flaws)
         try:
+            if site.continuous:
+                site.wait_for_log()  # the follower may be taking the backup of a new chain
             snapshot = run_scheduled_backup(site)
             site.backups.setdefault(site.number, Backup(snapshot, site.expected.data))
             for identity in site.identities[-1:]:
@@ -108,16 +110,16 @@ class Run:
         return StepResult(self.site.number, name, time.monotonic() - began, flaws)
 
 
-def begin_run(lab: Lab, record: Path | None = None) -> Run:
+def begin_run(lab: Lab, record: Path | None = None, *, continuous: bool = False) -> Run:
     """Fill a new lab, start the daemon, and note what works."""
-    complete_inventory(lab)
+    complete_inventory(lab, continuous=continuous)
     product, release = Product(lab, COMMAND_S), get_release(lab.spec)
     product.up()
     data = write_changes(lab, Data(load_base_keys(lab)), 0)
     first = observe_cluster(lab)
     services = first.machines[lab.nodes[0].name].services
     expected = Expected(lab.nodes, release.version, lab.spec.quota_mib << 20, data, services)
-    return Run(Site(product, expected, release, lab.spares, record), first)
+    return Run(Site(product, expected, release, lab.spares, record, continuous), first)
 
 
 def run_scheduled_backup(site: Site) -> str:

@@ -11,7 +11,7 @@ from deploy.year.labs import LABS, MEMBERS, SPARES, count_fixed_members
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-LENGTH = 15
+LENGTH = 17
 KINDS = (
     "backup",
     "maintain",
@@ -25,7 +25,10 @@ KINDS = (
     "edit",
     "restart",
     "restore",
+    "moment",
+    "deletion",
 )
+LOG_KINDS = ("moment", "deletion")  # they need continuous backup
 CHOICES = {"edit": ("schedule", "recipient"), "restart": ("stop", "kill")}
 
 
@@ -67,6 +70,7 @@ class Situation:
             "lose-member": positions if self.members > 1 else (),
             "lose-quorum": ("backup", "member") if self.members > 1 else ("backup",),
             "restore": range(self.steps_done + 1),
+            "deletion": ("",) if "deletion" in list_kinds(self.lab) and self.members >= MEMBERS else (),
         }
         return by_kind.get(kind, ("",))
 
@@ -79,20 +83,26 @@ class Situation:
         )
 
 
+def list_kinds(lab: str) -> tuple[str, ...]:
+    """List the kinds of a lab. A deletion is undone on a member's node, which needs an API server there."""
+    has_api_server = LABS[lab][1] in ("static-pods", "systemd")
+    return tuple(kind for kind in KINDS if kind != "deletion" or has_api_server)
+
+
 def draw_sequence(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]:
-    """Draw steps that are possible one after another. A sequence of 12 or more has every kind."""
+    """Draw steps that are possible one after another. A sequence of 14 or more has every kind of its lab."""
     chance = random.Random(f"{lab} {seed}")
-    while len(steps := tuple(draw_steps(lab, draw_kinds(chance, length), chance))) < length:
+    while len(steps := tuple(draw_steps(lab, draw_kinds(list_kinds(lab), chance, length), chance))) < length:
         continue
     return steps
 
 
-def draw_kinds(chance: random.Random, length: int) -> list[str]:
+def draw_kinds(possible: tuple[str, ...], chance: random.Random, length: int) -> list[str]:
     """Draw every kind once, then a second restore and a second scaling, since those depend most on the past."""
-    if length <= len(KINDS):
-        return chance.sample(KINDS, length)
-    repeatable = [kind for kind in KINDS if kind != "upgrade"]
-    kinds = [*KINDS, "restore", "scale", *chance.choices(repeatable, k=length)][:length]
+    if length <= len(possible):
+        return chance.sample(possible, length)
+    repeatable = [kind for kind in possible if kind != "upgrade"]
+    kinds = [*possible, "restore", "scale", *chance.choices(repeatable, k=length)][:length]
     return chance.sample(kinds, length)
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from deploy.robustness.product import parse_object
 from deploy.year.checker import judge_overview
+from deploy.year.client_data import mark_revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
 REASON = "a step of make year"
 OVERVIEW_S = 60
+LOG_S = 180
 POLL_S = 2.0
 
 
@@ -46,6 +48,7 @@ class Site:
     release: Recipe
     free: tuple[Node, ...]  # machines without a member; the one that has been free longest comes first
     record: Path | None = None  # gets every command and its answer, as lines of JSON
+    continuous: bool = False  # the inventory has `backup.continuous`
     number: int = 0  # of the present step
     backups: dict[int, Backup] = field(default_factory=dict)  # by the number of the step
     identities: list[Path] = field(default_factory=list)  # keys that were added, and have to open new backups
@@ -90,6 +93,17 @@ class Site:
         if not self.wiped:
             self.flaws += [f"`quorate {runbook}` has not compared: {each}" for each in answer["not_compared"]]
         return json.dumps({name: value for name, value in answer.items() if name != "steps"})
+
+    def wait_for_log(self) -> None:
+        """Wait until Quorate can read the moment of all writes so far."""
+        words = ("snapshots", "verify", self.cluster, "--revision", str(mark_revision(self.lab)))
+
+        def judge() -> list[str]:
+            code, answer = self.ask(*words)
+            return [f"`quorate {' '.join(words)}` ends with exit {code}: {describe_answer(answer)}"] if code else []
+
+        if flaws := poll_flaws(judge, LOG_S):
+            raise CommandError(flaws[0])
 
     def check_overview(self, *, lost: Sequence[Node] = (), snapshot: str = "", known: Collection[str] = ()) -> None:
         """Add to the flaws what `quorate` says wrongly."""

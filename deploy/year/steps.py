@@ -11,12 +11,18 @@ from typing import TYPE_CHECKING
 from pyrage import x25519
 
 from deploy.lab.binaries import ETCD
+from deploy.lab.errors import LabError
+from deploy.lab.https import Caller
 from deploy.lab.pki import write_secret
+from deploy.lab.process import poll_until
+from deploy.lab.ready import api_identity
 from deploy.lab.wreck import wipe_data
 from deploy.year import administrator
+from deploy.year.checker import compare_values
+from deploy.year.client_data import NAMESPACES, mark_revision, read_secrets, write_changes, write_secrets
 from deploy.year.inventory import add_members, edit_cluster, format_distant_cron
 from deploy.year.labs import NEXT_ETCD, count_fixed_members
-from deploy.year.site import Backup, poll_flaws
+from deploy.year.site import POLL_S, Backup, poll_flaws
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -26,6 +32,7 @@ if TYPE_CHECKING:
 
 SHARED_MACHINE = ("disk-slow", "far")  # all nodes of a lab share one disk and the processors
 RELOAD_S = 30
+DELETION_S = 180
 
 
 def take_backup(site: Site, _: str) -> None:
@@ -127,6 +134,32 @@ def restore_backup(site: Site, number: str) -> None:
     site.expected = replace(site.expected, data=backup.data)
 
 
+def restore_moment(site: Site, _: str) -> None:
+    """Restore the revision after this step's writes, which no backup has. The writes after it have to go."""
+    revision = mark_revision(site.lab)
+    write_changes(site.lab, site.expected.data, site.number + 2)  # it deletes what this step has added
+    site.wait_for_log()
+    run_restore(site, "--revision", str(revision), gates=("quorum-healthy",))
+
+
+def undo_deletion(site: Site, _: str) -> None:
+    """Create a namespace that no backup has, delete it, and get it back. All other data has to stay."""
+    lab, namespace = site.lab, f"year-{site.number}"
+    secrets = {f"secret-{number}": f"value {number} of {namespace}" for number in range(3)}
+    api, path = Caller(lab.api_nodes[-1].api_url, api_identity(lab)), f"{NAMESPACES}/{namespace}"
+    api.call("POST", NAMESPACES, {"metadata": {"name": namespace}})
+    write_secrets(lab, lab.api_nodes[-1], {**secrets}, namespace)
+    api.call("DELETE", path)
+    if not poll_until(lambda: api.call("GET", path, fine=(200, 404))["kind"] == "Status", DELETION_S, POLL_S):
+        raise LabError(f"the namespace {namespace} is still there {DELETION_S} s after its deletion")
+    site.wait_for_log()
+    words = ("--namespace", namespace, "--on-member", "--confirm", site.cluster)
+    site.require("undelete", site.cluster, *words, outcome="undeleted")
+    for node in lab.api_nodes:
+        found = read_secrets(Caller(node.api_url, api_identity(lab)), namespace)
+        site.flaws += compare_values(f"the API server on {node.name}: Secrets of {namespace}", secrets, found)
+
+
 def run_restore(site: Site, *words: str, gates: tuple[str, ...] = ()) -> None:
     advice = site.run_operation("restore", *words, outcome="restored", gates=(*gates, *list_events_gates(site)))
     site.expected = replace(site.expected, new_cluster=True)
@@ -173,4 +206,6 @@ STEPS: dict[str, Callable[[Site, str], None]] = {
     "edit": edit_inventory,
     "restart": restart_daemon,
     "restore": restore_backup,
+    "moment": restore_moment,
+    "deletion": undo_deletion,
 }

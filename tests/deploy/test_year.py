@@ -35,11 +35,14 @@ SOUND = Observation(
 
 
 @pytest.mark.parametrize("lab", LABS)
-def test_drawn_sequence_has_fifteen_possible_steps_of_every_kind(lab: str) -> None:
+def test_drawn_sequence_has_seventeen_possible_steps_of_every_kind(lab: str) -> None:
     for seed in range(30):
         steps = draw_sequence(lab, seed)
-        assert len(steps) == 15
-        assert {each.kind for each in steps} == set(KINDS) == set(STEPS)
+        assert len(steps) == 17
+        assert {each.kind for each in steps} == set(KINDS) - (
+            {"deletion"} if lab in ("cfssl", "kubespray") else set()
+        )
+        assert set(KINDS) == set(STEPS)
         assert parse_sequence(lab, format_sequence(steps)) == steps
 
 
@@ -55,6 +58,7 @@ def test_seed_decides_the_sequence() -> None:
         ("upgrade,upgrade", "no upgrade is"),
         ("scale:5,migrate:2", "no migrate is"),
         ("scale:1,lose-member:1", "no lose-member is"),
+        ("scale:1,deletion", "no deletion is"),
         ("migrate:1", "possible are migrate:2, migrate:3"),
     ],
 )
