@@ -134,7 +134,7 @@ class GrpcWatchedMember:
         except (asyncio.InvalidStateError, grpc.aio.BaseError) as error:  # the stream has ended before the request
             raise map_grpc_error(error, what) from error
         except asyncio.CancelledError:
-            if (task := asyncio.current_task()) and task.cancelling():
+            if is_task_cancelled():
                 raise
             raise Unreachable(
                 f"{what}: the member has closed the connection"
@@ -187,6 +187,12 @@ class GrpcWatchedMember:
         with map_grpc_errors(f"{method.split('/')[1]} of {self.target.name} ({self.target.url})"):
             response: R = await call(request, timeout=deadline_s, metadata=metadata)
         return response
+
+
+def is_task_cancelled() -> bool:
+    """Ask in a frame of its own. An error that refers to its task is a cycle, which keeps the connection open."""
+    task = asyncio.current_task()
+    return bool(task and task.cancelling())
 
 
 async def read_answers(stream: Any, what: str) -> AsyncIterator[WatchAnswer]:

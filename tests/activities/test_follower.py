@@ -1,5 +1,6 @@
 """The follower on real etcd processes: every fault ends with a whole log, or with a gap that is named."""
 
+import gc
 import os
 import shutil
 import signal
@@ -9,6 +10,7 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
+import grpc
 import pytest
 
 from activities.adapters.local_secrets import LocalSecrets
@@ -337,3 +339,21 @@ def test_follower_reaches_a_member_through_its_node_and_after_a_broken_tunnel(
             followed.wait_until_stored(writer.write_keys(3))
         assert (tmp_path / "sshd" / "sshd.log").read_text().count("Accepted publickey") >= 2
     assert_log_is_whole(followed, writer)
+
+
+@long
+def test_follower_closes_its_connection_to_a_member_that_stops(etcd: EtcdCluster, followed: FollowedCluster) -> None:
+    """etcd waits for open connections, and grpc keeps one open as long as anything refers to one of its calls."""
+    with followed.follow():
+        followed.wait_for_backup()
+        assert etcd.first.process
+        gc.collect()
+        gc.disable()
+        try:
+            etcd.first.process.terminate()
+            etcd.first.process.wait(60)
+            wait_until(
+                lambda: not any(isinstance(each, grpc.aio.StreamStreamCall) for each in gc.get_objects()), 30, 1
+            )
+        finally:
+            gc.enable()
