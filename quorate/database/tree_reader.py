@@ -134,10 +134,8 @@ class TreeReader:
             elements.append((key, page[value_start:stop], offset + value_start))
         if stop > len(page):
             raise Corrupt(OUTSIDE_ERROR)
-        if elements and any(page[stop : stop + 1]):  # bbolt fills the rest of a page with zeros
-            raise Corrupt("its last element is longer than its stated size")
-        if lowest_key and not elements:
-            raise Corrupt("it is empty")
+        if any(page[stop : stop + ELEMENT_BYTES]):  # bbolt fills the rest of a page with zeros
+            raise Corrupt("it has data behind its last element")
         if elements and elements[0][0] < lowest_key:
             raise Corrupt(ORDER_ERROR)
         self._last_key = last_key
