@@ -49,8 +49,7 @@ SLOW_DISK = "strace -f -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay
 
 @pytest.fixture(scope="module", params=["systemd", pytest.param("static-pods", marks=pytest.mark.kubeadm)])
 def quorate(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
-    shape = "kubeadm" if request.param == "static-pods" else "plain"
-    for lab in run_lab(f"sb{shape[0]}", control_plane=request.param, shape=shape):
+    for lab in run_lab(f"sb{request.param[1]}", control_plane=request.param):
         for cli in run_daemon(lab):
             kubectl(cli, "create", "namespace", "shop")
             kubectl(cli, "create", "secret", "generic", "db", "-n", "shop", "--from-literal=password=xyzzy")
