@@ -13,19 +13,15 @@ from deploy.lab.lab import Node
 from deploy.lab.wreck import get_container
 from tests.support.e2e.api_servers import ENCRYPTION_FILE, UNIT_FILE, restart_api_servers, run_on_all_nodes
 from tests.support.e2e.labs import run_daemon, run_lab
+from tests.support.e2e.member_sandbox import list_sandbox_leftovers
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.e2e.rolling_work import edit_cluster, name_release, on_node, run_runbook
+from tests.support.e2e.rolling_work import edit_cluster, on_node
 from tests.support.e2e.shop_namespace import KUBECTL, kubectl
 from tests.support.fast_command import QUORATE
 from tests.support.kms_plugin import run_kms_plugin
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
-LEFTOVERS = """
-systemctl list-units --plain --no-legend 'quorate*'; pgrep -a '^sandbox-' || true
-ls -d /var/lib/quorate/sandbox/data/* /var/lib/quorate/*/claim /etc/tmpfiles.d/quorate* \
-  /run/systemd/system.control/quorate*/* 2>/dev/null || true
-"""
 # A container gets its own cgroups read-only, so its systemd cannot enforce limits as that of a machine does.
 ENABLE_CGROUPS = """
 for each in $(awk '$3 == "cgroup" { print $2 }' /proc/mounts); do mount -o remount,rw,bind "$each"; done
@@ -57,10 +53,6 @@ def quorate(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
             yield cli
 
 
-def list_leftovers(quorate: QuorateCli) -> list[str]:
-    return [line for node in quorate.lab.nodes for line in on_node(quorate, node, LEFTOVERS).splitlines()]
-
-
 def read_etcd_pids(quorate: QuorateCli) -> list[str]:
     return [on_node(quorate, node, "pidof etcd kube-apiserver") for node in quorate.lab.nodes]
 
@@ -88,7 +80,7 @@ def test_backup_is_proved_on_a_follower_without_a_sandbox_in_the_inventory(quora
     result = quorate.json("snapshots", "verify", quorate.cluster, "--restore", "--on-member")
     assert (result["outcome"], result["unserved"], result["notes"]) == ("proved", "", [])
     assert result["facts"]["keys"] == "its node's"
-    assert (list_leftovers(quorate), read_etcd_pids(quorate)) == ([], pids)
+    assert (list_sandbox_leftovers(quorate), read_etcd_pids(quorate)) == ([], pids)
 
 
 def test_sandbox_keeps_its_limits_and_is_not_taken_for_the_member(quorate: QuorateCli, tmp_path: Path) -> None:
@@ -107,7 +99,7 @@ def test_sandbox_keeps_its_limits_and_is_not_taken_for_the_member(quorate: Quora
         quorate.backup()
         (tmp_path / "release").touch()
         assert command.wait(300) == 0, command.communicate()[1]
-    assert list_leftovers(quorate) == []
+    assert list_sandbox_leftovers(quorate) == []
 
 
 def test_sandbox_is_ended_when_the_disk_of_etcd_gets_slow(quorate: QuorateCli, tmp_path: Path) -> None:
@@ -122,7 +114,7 @@ def test_sandbox_is_ended_when_the_disk_of_etcd_gets_slow(quorate: QuorateCli, t
         (tmp_path / "release").touch()
         errors = command.communicate(timeout=300)[1]
     assert (command.returncode, "ended to protect the cluster: a write to disk" in errors) == (4, True), errors
-    assert list_leftovers(quorate) == []
+    assert list_sandbox_leftovers(quorate) == []
 
 
 @pytest.mark.parametrize("event", AFTER_A_CRASH)
@@ -130,7 +122,7 @@ def test_node_removes_the_sandbox_of_a_killed_command(quorate: QuorateCli, tmp_p
     with browse_until_released(quorate, tmp_path) as (command, node):
         os.killpg(command.pid, signal.SIGKILL)
         on_node(quorate, node, AFTER_A_CRASH[event])
-        wait_until(lambda: not list_leftovers(quorate), 60, 1)
+        wait_until(lambda: not list_sandbox_leftovers(quorate), 60, 1)
 
 
 def test_namespace_is_extracted_with_sandbox_member_in_the_inventory(quorate: QuorateCli, tmp_path: Path) -> None:
@@ -141,7 +133,7 @@ def test_namespace_is_extracted_with_sandbox_member_in_the_inventory(quorate: Qu
     with edit_cluster(quorate) as cluster:
         cluster["sandbox"] = "member"
     assert quorate.json(*words)["secrets"] == ["db"]
-    assert list_leftovers(quorate) == []
+    assert list_sandbox_leftovers(quorate) == []
 
 
 def test_moment_of_the_change_log_is_browsed_and_proved(quorate: QuorateCli) -> None:
@@ -159,7 +151,7 @@ def test_moment_of_the_change_log_is_browsed_and_proved(quorate: QuorateCli) -> 
     assert "brief" in listing.stdout, listing.stderr
     proof = quorate.json("snapshots", "verify", *moment, "--restore", "--on-member")
     assert (proof["outcome"], proof["facts"]["moment"]) == ("proved", revision)
-    assert list_leftovers(quorate) == []
+    assert list_sandbox_leftovers(quorate) == []
 
 
 def test_secret_of_a_kms_is_read_with_the_plugin_and_named_as_unread_without_it(
@@ -179,16 +171,4 @@ def test_secret_of_a_kms_is_read_with_the_plugin_and_named_as_unread_without_it(
         assert quorate.json(*words, str(tmp_path / "with"))["secrets"] == ["db", "sealed"]
     result = quorate.json(*words, str(tmp_path / "without"), exit_code=3)
     assert (result["secrets"], "Secret" in result["findings"][0]) == ([], True)
-    assert list_leftovers(quorate) == []
-
-
-def test_upgrade_is_rehearsed_on_a_follower() -> None:
-    for lab in run_lab("sbu", etcd="3.5", next_etcd="3.6", control_plane="none"):
-        for cli in run_daemon(lab):
-            older = cli.backup()["snapshot"]
-            result = run_runbook(cli, "upgrade", *name_release("3.6"), "--on-member")
-            assert result["outcome"] == "upgraded"
-            assert any("quorate_sandbox.slice" in command for _, command in cli.acts(result["operation"]))
-            proof = cli.json("snapshots", "verify", older, "--restore", "--on-member")
-            assert (proof["outcome"], "opened this backup of etcd 3.5" in proof["notes"][0]) == ("proved", True)
-            assert list_leftovers(cli) == []
+    assert list_sandbox_leftovers(quorate) == []
