@@ -8,6 +8,7 @@ import platform
 import shutil
 import signal
 import sys
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -15,9 +16,22 @@ from typing import TYPE_CHECKING, NoReturn
 
 from docker.errors import DockerException
 
-from deploy.bench import catalogue, extract, fleet, maintenance, member_sandbox, wave, write_gaps
+from deploy.bench import (
+    catalogue,
+    extract,
+    fleet,
+    follower,
+    heartbeats,
+    maintenance,
+    member_sandbox,
+    moment,
+    undelete,
+    wave,
+    write_gaps,
+)
 from deploy.bench.backup_and_restore import KINDS, Figures, Shape, measure_shape
 from deploy.bench.rows import HEAD, JUDGED_MIB, format_table, list_rows
+from deploy.bench.sizes import Sizes
 from deploy.demo.narration import StoryError
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError
@@ -33,6 +47,7 @@ if TYPE_CHECKING:
 ALL = (Shape(100), Shape(700), Shape(2048), Shape(700, "systemd"), Shape(700, "static-pods"))
 SIZES = tuple(Shape(mib, members=1) for mib in (700, 2048, 7400))  # the last is as much as etcd's 8 GiB take
 ONLY = ("restore", "backup", "latency", "memory", "ssh", "lost")  # of one lab
+UNDELETE_MIB, ROUNDS = 100, 5
 NEEDED = ("ssh", "scp", "zstd")
 
 
@@ -44,7 +59,7 @@ def main() -> int:
         print(f"bench: the script needs {', '.join(absent)}: apt-get install openssh-client zstd", file=sys.stderr)
         return 2
     say(describe_machine())
-    separate = separate_measurements(asked.mib[0] if asked.mib else JUDGED_MIB)
+    separate = separate_measurements(asked)
     everything = not (asked.only or asked.mib or asked.control_plane)
     try:
         for name, (title, measurement) in separate.items():
@@ -54,7 +69,7 @@ def main() -> int:
             return 0
         for shape in list_shapes(asked):
             say(f"\nbench: {shape}; load average {load_average()}")
-            print_figures(measure_shape(shape, asked.only, asked.times, say))
+            print_figures(measure_shape(shape, asked.only, asked.times or 1, say))
     except (LabError, StoryError, NoAnswerError, DockerException) as error:
         print(f"bench: FAILED: {error}", file=sys.stderr)
         return 1
@@ -64,8 +79,11 @@ def main() -> int:
     return 0
 
 
-def separate_measurements(mib: int) -> dict[str, tuple[str, Measurement]]:
-    """Title and measurement of what has clusters of its own; the last four on databases of that size."""
+def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Measurement]]:
+    """Title and measurement of what has clusters of its own."""
+    mib = asked.mib[0] if asked.mib else JUDGED_MIB
+    sizes = Sizes(mib, asked.log_mib or mib, asked.times or ROUNDS, asked.seconds, asked.clusters, asked.rate)
+    small = sizes if asked.mib else replace(sizes, mib=UNDELETE_MIB)
     return {
         "catalogue": ("ten thousand backups", catalogue.measure_catalogue),
         "fleet": ("a hundred clusters, one daemon", fleet.measure_fleet),
@@ -74,8 +92,12 @@ def separate_measurements(mib: int) -> dict[str, tuple[str, Measurement]]:
         "pod-gaps": ("writes during restarts of static pods", write_gaps.measure_pod_gaps),
         "maintain": (f"maintenance, {mib} MiB", partial(maintenance.measure_defragmentation, mib=mib)),
         "nospace": (f"a full database, {mib} MiB", partial(maintenance.measure_first_write, mib=mib)),
-        "on-member": (f"a proof on a member, {mib} MiB", partial(member_sandbox.measure_member_sandbox, mib=mib)),
+        "on-member": (f"a proof on a member, {mib} MiB", partial(member_sandbox.measure_member_sandbox, sizes=sizes)),
         "extract": (f"one namespace, {mib} MiB", partial(extract.measure_extract, mib=mib)),
+        "follower": ("the follower of a busy cluster", partial(follower.measure_follower, sizes=sizes)),
+        "heartbeats": ("the followers of idle clusters", partial(heartbeats.measure_heartbeats, sizes=sizes)),
+        "moment": (f"a moment, {mib} MiB", partial(moment.measure_moment, sizes=sizes)),
+        "undelete": (f"a deleted namespace, {small.mib} MiB", partial(undelete.measure_undelete, sizes=small)),
     }
 
 
@@ -83,8 +105,14 @@ def build_parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(prog="python -m deploy.bench", description="Figures, beside a shell script.")
     top.add_argument("--mib", type=int, nargs="+", help="sizes; default: all sizes of docs/performance.md")
     top.add_argument("--control-plane", nargs="?", const="systemd", choices=KINDS, help="units if not said which")
-    top.add_argument("--times", type=int, default=1, help="rounds; the median of each figure is shown")
-    top.add_argument("--only", choices=(*ONLY, *separate_measurements(JUDGED_MIB)), default="")
+    top.add_argument(
+        "--times", type=int, help="rounds, of which the median is shown; default: see docs/performance.md"
+    )
+    top.add_argument("--log-mib", type=int, help="moment: the size of the log; default: that of the database")
+    top.add_argument("--seconds", type=float, default=60, help="follower, heartbeats: the length of a round")
+    top.add_argument("--rate", type=int, default=500, help="follower: writes a second")
+    top.add_argument("--clusters", type=int, default=fleet.CLUSTERS, help="heartbeats: the number of etcds")
+    top.add_argument("--only", choices=(*ONLY, *separate_measurements(top.parse_args([]))), default="")
     return top
 
 

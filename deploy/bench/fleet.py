@@ -118,13 +118,13 @@ def run_member(folder: Path) -> Iterator[str]:
         process.wait()
 
 
-def build_inventory(home: Path, urls: list[str]) -> dict[str, Any]:
+def build_inventory(home: Path, urls: list[str], clusters: int = CLUSTERS) -> dict[str, Any]:
     return {
         "apiVersion": "quorate/v1",
         "state_dir": str(home / "state"),
         "temporal": {"binary": str(TEMPORAL.path("temporal"))},
         "stores": {"here": {"directory": str(home / "store")}},
-        "clusters": {f"c{number:03}": build_fleet_cluster(home, urls, number) for number in range(CLUSTERS)},
+        "clusters": {f"c{number:03}": build_fleet_cluster(home, urls, number) for number in range(clusters)},
     }
 
 

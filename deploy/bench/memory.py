@@ -6,7 +6,7 @@ import json
 import re
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -46,9 +46,13 @@ def idle_mib(lab: Lab) -> float:
     return resident_mib(read_daemon_pid(lab))
 
 
+def sample_memory(lab: Lab) -> AbstractContextManager[Sampled]:
+    return sample_process_memory(read_daemon_pid(lab))
+
+
 @contextmanager
-def sample_memory(lab: Lab) -> Iterator[Sampled]:
-    sampled, over, process = Sampled(), threading.Event(), read_daemon_pid(lab)
+def sample_process_memory(process: int) -> Iterator[Sampled]:
+    sampled, over = Sampled(), threading.Event()
 
     def sample() -> None:
         while not over.wait(EVERY_S):

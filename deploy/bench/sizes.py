@@ -1,0 +1,17 @@
+"""How large and how long the measurements of continuous backup are."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Sizes:
+    """The options of the same names."""
+
+    mib: int
+    log_mib: int
+    times: int
+    seconds: float
+    clusters: int
+    rate: int
