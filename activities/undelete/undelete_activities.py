@@ -10,10 +10,10 @@ from activities.engine.services import Services
 from activities.streams.pipeline import run_with_heartbeat
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import DeletedObjects
-from activities.undelete.live_objects import LiveClusters
+from activities.undelete.live_objects import LiveClusters, LiveObjects
 from quorate.advice import Advice
 from quorate.backup.catalogue import Manifest, find_backup
-from quorate.converge import Heartbeat, Receipt
+from quorate.converge import Clock, Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import ObjectName
@@ -72,15 +72,8 @@ class UndeleteActivities:
         return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts)
 
     def _wait_for_deletion(self, task: UndeleteStepInput, tick: Heartbeat) -> dict[str, str]:
-        clock, names = self.services.clock, task.undeletion.creates
-        deadline = clock.monotonic() + task.patience_s
         with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
-            for name in names:
-                while (found := live.read_object(name)) and is_terminating(found):
-                    if clock.monotonic() > deadline:
-                        raise build_stuck_error(name, task.patience_s)
-                    tick(f"{name} is terminating")
-                    clock.sleep(POLL_S)
+            wait_until_gone(live, task.undeletion.creates, task.patience_s, self.services.clock, tick)
         return {}
 
     def _create_objects(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
@@ -91,6 +84,18 @@ class UndeleteActivities:
             done = ObjectCreation(task.undeletion, recreation, live, audit, tick, is_repeated).run()
         self.deleted.forget(task.request)
         return encode_undeleted_objects(done)
+
+
+def wait_until_gone(
+    live: LiveObjects, names: tuple[ObjectName, ...], patience_s: float, clock: Clock, tick: Heartbeat
+) -> None:
+    deadline = clock.monotonic() + patience_s
+    for name in names:
+        while (found := live.read_object(name)) and is_terminating(found):
+            if clock.monotonic() > deadline:
+                raise build_stuck_error(name, patience_s)
+            tick(f"{name} is terminating")
+            clock.sleep(POLL_S)
 
 
 def build_stuck_error(name: ObjectName, waited_s: float) -> DidNotConverge:

@@ -18,7 +18,9 @@ from activities.engine.audited import AuditWriter
 from activities.undelete.cluster_scoped import read_cluster_objects
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.live_objects import LiveObjects
+from activities.undelete.undelete_activities import wait_until_gone
 from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects, Undeletion
+from quorate.errors import DidNotConverge
 from quorate.kubernetes.recreation import Recreation, plan_recreation
 from quorate.remote.command import Ticket
 from tests.support.control_plane_processes import TOKEN, ControlPlane, run_control_plane
@@ -205,3 +207,17 @@ def test_helm_upgrades_its_release_after_the_namespace_is_back(team: Team) -> No
     deploy("{size: large}")
     assert team.read_object("configmap/cache")["data"] == {"size": "large"}
     assert "sh.helm.release.v1.cache.v2" in team.kubectl("get secrets -o name")
+
+
+def test_terminating_namespace_is_awaited_and_named_if_it_is_stuck(team: Team) -> None:
+    team.kubectl("create configmap slow --from-literal=a=1")
+    recreation = team.back_up()
+    team.kubectl("""patch configmap/slow -p '{"metadata": {"finalizers": ["example.com/slow"]}}'""")
+    team.kubectl(f"delete namespace {team.namespace} --wait=false")
+    undeletion = team.plan(recreation)
+    with pytest.raises(DidNotConverge, match=f"namespace/{team.namespace} is still terminating"):
+        wait_until_gone(team.connect(), undeletion.creates, 0, time, print)
+    team.kubectl("""patch configmap/slow --type=merge -p '{"metadata": {"finalizers": null}}'""")
+    wait_until_gone(team.connect(), undeletion.creates, 300, time, print)
+    assert team.plan(recreation) == undeletion
+    assert [each.name for each in team.create(recreation, undeletion).created] == [team.namespace, "slow"]
