@@ -44,6 +44,7 @@ BUMP = 1_000_000_000
 def run_member(minor: str, folder: Path, data: Path | None = None) -> Iterator[EtcdCluster]:
     cluster = prepare_etcd(minor, folder, ("a",), tls=False, data=data)
     cluster.first.argv += [*ETCD_FLAGS, "--heartbeat-interval", "20", "--election-timeout", "100"]
+    cluster.first.argv.append("--unsafe-no-fsync")  # a disk that other tests keep busy must not time a write out
     try:
         cluster.first.start()
         wait_for_member(cluster)
