@@ -43,6 +43,7 @@ from quorate.remote.command import Node, Ticket, has_proxy_command
 from worker.inventory_file import Settings
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
+from worker.runtime.own_outcome import seal_outcome
 from worker.state.left_out_records import LeftOutRecords
 from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_cache import open_store_cache
@@ -392,6 +393,7 @@ class Wiring:
         deleted = DeletedObjects(
             lambda: self.settings.inventory,
             lambda tick: self.open_sandbox_session(warn=tick, track_step=track_nothing, tick=tick),
+            lambda *outcome: seal_outcome(self.settings.operations, self.journals, *outcome),
         )
         return UndeleteActivities(self.services, deleted, LiveClusters(self.kube_apis, self.hosts), self.stores)
 
