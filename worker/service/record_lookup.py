@@ -3,7 +3,7 @@
 import json
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -13,6 +13,7 @@ from quorate.engine.operation_records import get_record_directory
 from quorate.errors import BadInput, Failed, QuorateError
 from quorate.inventory.fields import format_setting_duration
 from quorate.monitoring.record_retention import is_routine_before
+from worker.runtime.own_outcome import seal_outcome
 from worker.state.operation_record import OperationRecord, read_plan
 
 if TYPE_CHECKING:
@@ -114,23 +115,8 @@ def read_stored_record(wiring: "Wiring", cluster: str, operation: str) -> Operat
     return OperationRecord(operation, f"{settings.url}/{prefix}", files) if files else None
 
 
-@contextmanager
-def record_outcome(wiring: "Wiring", operation: str, success: str, fields: dict[str, Any]) -> Iterator[None]:
+def record_outcome(
+    wiring: "Wiring", operation: str, success: str, fields: dict[str, Any]
+) -> AbstractContextManager[None]:
     """Record the outcome of work that this process does itself, and seal its audit trail, also after a failure."""
-    outcome, failure = "failed", dict[str, Any]()
-    try:
-        yield
-        outcome = success
-    except QuorateError as error:
-        failure = {"error": {"kind": error.kind, "message": str(error)}}
-        raise
-    except KeyboardInterrupt:
-        failure = {"error": {"kind": Failed.kind, "message": "it was interrupted"}}
-        raise
-    finally:
-        directory = wiring.settings.operations / operation
-        if directory.exists():
-            partial_file = directory / "outcome.part"
-            partial_file.write_text(json.dumps({**fields, **failure, "operation": operation, "outcome": outcome}))
-            partial_file.rename(directory / "outcome.json")
-            wiring.journals.at(operation).seal()
+    return seal_outcome(wiring.settings.operations, wiring.journals, operation, success, fields)
