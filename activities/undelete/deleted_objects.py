@@ -3,7 +3,10 @@
 import threading
 import time
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
+from secrets import randbits
+from typing import Any
 
 from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SandboxSession
@@ -14,6 +17,7 @@ from quorate.engine.undeletion import UndeleteChoice
 from quorate.errors import BadInput
 from quorate.inventory.models import Inventory
 from quorate.kubernetes.recreation import Recreation, plan_recreation
+from quorate.operation_ids import format_operation_id
 from quorate.runbooks.prove import build_reading_request
 from quorate.runbooks.undelete import get_choice
 
@@ -26,18 +30,24 @@ class DeletedObjects:
 
     get_inventory: Callable[[], Inventory]
     open_session: Callable[[Heartbeat], SandboxSession]
+    record_outcome: Callable[[str, str, dict[str, Any]], AbstractContextManager[None]]
     kept: dict[tuple[str, UndeleteChoice], Recreation] = field(default_factory=dict, repr=False)
 
     def read(self, request: OperationRequest, tick: Heartbeat) -> Recreation:
         key = (request.operation, get_choice(request))
         if (recreation := self.kept.get(key)) is None:
-            session = self.open_session(tick)
-            session.turn = int(time.time())  # above the turns of an earlier session of this operation
-            self.kept[key] = recreation = read_recreation(session, self.get_inventory(), request)
+            self.kept[key] = recreation = self.read_in_session(self.open_session(tick), request)
             timer = threading.Timer(KEPT_S, self.forget, (request,))
             timer.daemon = True
             timer.start()
         return recreation
+
+    def read_in_session(self, session: SandboxSession, request: OperationRequest) -> Recreation:
+        """Read as an operation of its own: a sandbox takes no command of an operation that has released it."""
+        operation = format_operation_id("browse", time.time_ns() // 1_000_000, randbits(80))
+        fields = {"cluster": request.cluster, "snapshot": get_choice(request).snapshot, "exit": 0}
+        with self.record_outcome(operation, "browsed", {**fields, "undelete": request.operation}):
+            return read_recreation(session, self.get_inventory(), replace(request, operation=operation))
 
     def forget(self, request: OperationRequest) -> None:
         self.kept.pop((request.operation, get_choice(request)), None)

@@ -2,15 +2,15 @@
 
 import json
 import time
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
 from quorate.engine.operation_records import get_record_directory
-from quorate.errors import BadInput, Failed, QuorateError
+from quorate.errors import BadInput, QuorateError
 from quorate.inventory.fields import format_setting_duration
 from quorate.monitoring.record_retention import is_routine_before
 from worker.runtime.own_outcome import seal_outcome

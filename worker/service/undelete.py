@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from activities.continuous.fold import open_fold
 from activities.drill.sandbox_session import SESSION_TITLES
 from activities.streams.snapshot_reader import read_snapshot
-from activities.undelete.deleted_objects import read_recreation
 from quorate.backup.catalogue import LATEST, Manifest
 from quorate.continuous.changes import Moment
 from quorate.continuous.deletions import DeletionTarget
@@ -27,8 +26,6 @@ from worker.service.backups.lookup import find_discount_reasons, find_snapshot, 
 from worker.service.backups.moment_lookup import find_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.changes import find_deletion
-from worker.service.inputs import make_operation_id
-from worker.service.record_lookup import record_outcome
 from worker.service.requester import Requester
 from worker.service.requests import build_request
 
@@ -83,14 +80,10 @@ def use_source(request: OperationRequest, source: Source) -> OperationRequest:
 
 
 def read_objects(wiring: Wiring, request: OperationRequest, progress: Progress) -> Recreation:
-    """Read the objects as an operation of its own: the undelete may never start, but Secrets were read."""
-    reading = replace(request, operation=make_operation_id("browse"))
     session = wiring.open_sandbox_session(
         warn=progress.show_note, track_step=progress.track_step, tick=progress.report_activity
     )
-    fields = {"cluster": request.cluster, "snapshot": get_choice(request).snapshot, "exit": 0}
-    with record_outcome(wiring, reading.operation, "browsed", fields):
-        recreation = read_recreation(session, wiring.settings.inventory, reading)
+    recreation = wiring.undelete_activities.deleted.read_in_session(session, request)
     if session.left:
         progress.show_note(session.left)
     return recreation

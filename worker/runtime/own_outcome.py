@@ -1,0 +1,36 @@
+"""The record of work that a process does itself, without a workflow."""
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from quorate.errors import Failed, QuorateError
+
+if TYPE_CHECKING:
+    from activities.adapters.audit_files import FileJournals
+
+
+@contextmanager
+def seal_outcome(
+    root: Path, journals: "FileJournals", operation: str, success: str, fields: dict[str, Any]
+) -> Iterator[None]:
+    """Record the outcome of work that this process does itself, and seal its audit trail, also after a failure."""
+    outcome, failure = "failed", dict[str, Any]()
+    try:
+        yield
+        outcome = success
+    except QuorateError as error:
+        failure = {"error": {"kind": error.kind, "message": str(error)}}
+        raise
+    except KeyboardInterrupt:
+        failure = {"error": {"kind": Failed.kind, "message": "it was interrupted"}}
+        raise
+    finally:
+        directory = root / operation
+        if directory.exists():
+            partial_file = directory / "outcome.part"
+            partial_file.write_text(json.dumps({**fields, **failure, "operation": operation, "outcome": outcome}))
+            partial_file.rename(directory / "outcome.json")
+            journals.at(operation).seal()
