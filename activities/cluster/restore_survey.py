@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from activities.cluster.queries import ask_all
 from activities.cluster.survey import ClusterSurveyor
-from activities.continuous.moment_search import read_moment_survey
+from activities.continuous.moment_search import find_latest_moment, read_moment_survey
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
@@ -94,11 +94,12 @@ class RestoreSurveyor(ClusterSurveyor):
             seen = self._formerly(request, seen)
         if request.options.without:
             seen = self._listed(request, seen)
-        seen = self.add_latest_moment(request.cluster, request.settings, request.store, seen)
         if request.options.moment and not seen.store:
             seen = self._add_moment_survey(request, request.options.moment, seen)
-        elif not (request.options.from_member or request.options.from_kept):
-            seen = self._sealed(request, self._afresh(request, seen))
+        else:
+            seen = self.add_latest_moment(request.cluster, request.settings, request.store, seen)
+            if not (request.options.from_member or request.options.from_kept):
+                seen = self._sealed(request, self._afresh(request, seen))
         seen = self.with_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
         if kubernetes := request.settings.kubernetes:
             why = self.why_no_kubeconfig(kubernetes.kubeconfig)
@@ -115,12 +116,14 @@ class RestoreSurveyor(ClusterSurveyor):
     ) -> ClusterState:
         """Find the moment, and check its backup like one that is restored itself."""
         log = self.open_change_log(request.cluster, request.settings, request.store)
+        index = log.read_index()
         if request.options.snapshot == LATEST:
-            found = log.resolve_moment(choice, seen.counting, seen.related())
+            found = log.resolve_moment(choice, seen.counting, seen.related(), index)
         else:
-            found = log.resolve_moment(
-                choice, (find_backup(seen.manifests, request.options.snapshot, request.cluster, ()),)
-            )
+            backup = find_backup(seen.manifests, request.options.snapshot, request.cluster, ())
+            found = log.resolve_moment(choice, (backup,), index=index)
+        latest = find_latest_moment(log, index, seen.counting, {*seen.related(), found.manifest.cluster_id})
+        seen = replace(seen, latest_moment=latest)
         named = replace(request, options=replace(request.options, snapshot=found.manifest.id))
         seen = self._sealed(named, self._afresh(named, seen))
         found = replace(found, manifest=find_backup(seen.manifests, found.manifest.id, request.cluster, ()))

@@ -1,12 +1,13 @@
 """Survey a whole cluster: query every node and member at the same time, and change nothing."""
 
+import math
 import socket
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from threading import Timer
+from threading import Lock, Timer
 from typing import Any, Self
 from urllib.parse import urlsplit
 
@@ -96,6 +97,7 @@ class SurveyTimeouts:
     closer_s: float | None = None  # the second survey for details
     settle_s: float = 30.0  # wait for members and kubelets that are starting, before a restore is planned
     timeout_s: float = 0.0  # of a longer look; its connections wait as long for each answer
+    log_s: float = 10.0  # the newest moment of the change log; a long log takes minutes to list
 
     def extend(self, timeout_s: float) -> "SurveyTimeouts":
         """Return the limits of a longer look. A read without a leader keeps its limit, since it waits in vain."""
@@ -132,6 +134,7 @@ class ClusterSurveyor:
     read_own_key: Callable[[], str] = str  # the public key with which this machine signs; "" if it has none
     patient: PatientClients | None = None  # to take a longer look by itself after a time-out
     is_logged_in: Callable[[Node], bool] = assume_no_login
+    log_listing_locks: dict[str, Lock] = field(default_factory=dict, repr=False, compare=False)  # by cluster
 
     def survey(self, name: str, cluster: Cluster, store: Store, gone: Collection[str] = ()) -> ClusterState:
         """Query everything in parallel. A part that does not answer hides no other answer.
@@ -217,22 +220,33 @@ class ClusterSurveyor:
         if may_be_electing(whole, read):
             whole = self._elected(cluster, whole)
         whole = self._tooled(cluster, store, self._closer(name, cluster, whole))
-        may_need_restore = cluster.backup.continuous and (not whole.has_quorum or find_impostor_evidence(whole))
+        may_need_restore = not whole.has_quorum or find_impostor_evidence(whole)
         return self.add_latest_moment(name, cluster, store, whole) if may_need_restore else whole
 
     def add_latest_moment(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
-        """Add the newest moment of the change log. A log that cannot be listed prevents no restore of a backup."""
-        if seen.latest_moment or seen.store or not seen.counting:
+        """Add the newest moment of the change log. A log that cannot be listed prevents no restore of a backup.
+
+        A late listing goes on in its thread. So a cluster has one at a time, or a daemon would pile them up.
+        """
+        if not cluster.backup.continuous or seen.is_log_asked or seen.store or not seen.counting:
             return seen
+        limit_s = min(self.patience.store_s or math.inf, max(self.patience.log_s, self.patience.timeout_s))
+        lock = self.log_listing_locks.setdefault(name, Lock())
 
         def find_moment(_: str) -> Moment | None:
-            return find_latest_moment(self.open_change_log(name, cluster, store), seen.counting, seen.related())
+            if not lock.acquire(timeout=limit_s):
+                raise Unreachable("an earlier listing has not ended")
+            try:
+                log = self.open_change_log(name, cluster, store)
+                return find_latest_moment(log, log.read_index(), seen.counting, seen.related())
+            finally:
+                lock.release()
 
-        found = ask_all((STORE_NAME,), find_moment, self.patience.store_s)[STORE_NAME]
+        found = ask_all((STORE_NAME,), find_moment, limit_s)[STORE_NAME]
         if isinstance(found, NoAnswer):
             self.report_progress(f"the change log cannot be listed: {show_on_one_line(found.reason)}")
-            return seen
-        return replace(seen, latest_moment=found)
+            found = None
+        return replace(seen, latest_moment=found, is_log_asked=True)
 
     def open_change_log(self, name: str, cluster: Cluster, store: Store) -> ChangeLog:
         signers = TrustedSigners(self.signatures, cluster.trust, self.read_own_key())

@@ -219,7 +219,13 @@ class ChangeLog:
             except (Corrupt, Archived):
                 continue
             else:
-                notes = (f"A segment does not count: {each}." for each in list(unusable.values())[:3])
+                notes = (
+                    *(
+                        f"A part of the change log is not used: {each}."
+                        for each in list(index.problems.values())[-3:]
+                    ),
+                    *(f"A segment does not count: {each}." for each in list(unusable.values())[:3]),
+                )
                 return ResolvedMoment(found.moment, found.manifest, (*found.notes, *notes))
 
     def build_reader(self, moment: Moment, backup_revision: int) -> TransactionReader:

@@ -3,12 +3,15 @@
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
-from activities.continuous.change_log import ChangeLog
+from activities.continuous.change_log import UNUSABLE, ChangeLog
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Moment, Transaction
+from quorate.continuous.log_index import LogIndex
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.moment_survey import MomentSurvey, survey_moment
 from quorate.errors import QuorateError
+
+CHECKED_SEGMENTS_MAX = 10
 
 
 def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: int) -> MomentSurvey:
@@ -24,10 +27,24 @@ def read_later_transactions(log: ChangeLog, moment: Moment) -> Iterator[Transact
         yield from log.read_transactions(moment.chain, after=moment.revision) if moment.chain else ()
 
 
-def find_latest_moment(log: ChangeLog, backups: Collection[Manifest], lineage: Collection[str]) -> Moment | None:
-    """Find the newest moment by the names in the store. No segment is read, so its hash is unknown."""
-    ranges = [each for each in log.read_index().list_ranges(backups) if not lineage or each.cluster_id in lineage]
-    if not ranges:
-        return None
-    newest = ranges[-1]
-    return Moment(newest.find_backup(newest.last).id, newest.chain, newest.last, "", newest.until, newest.until)
+def find_latest_moment(
+    log: ChangeLog, index: LogIndex, backups: Collection[Manifest], lineage: Collection[str]
+) -> Moment | None:
+    """Find the newest moment by the names in the store. Nobody has signed a name, so its segment is checked.
+
+    Nothing is decrypted, so the hash of the moment is unknown. None if too many segments at the end are unusable.
+    """
+    for _ in range(CHECKED_SEGMENTS_MAX):
+        ranges = [each for each in index.list_ranges(backups) if not lineage or each.cluster_id in lineage]
+        if not ranges:
+            break
+        newest = ranges[-1]
+        chain = index.find_chain(newest.chain)
+        if segment := chain and chain.find_segment(newest.last):
+            try:
+                log.fetch_segment(segment)
+            except UNUSABLE as error:
+                index = index.drop_segments({segment.key: str(error)})
+                continue
+        return Moment(newest.find_backup(newest.last).id, newest.chain, newest.last, "", newest.until, newest.until)
+    return None

@@ -67,7 +67,7 @@ class MomentFinder:
                 for each in found[:-1]
                 if each.chain != found[-1].chain and revision != found[-1].first
             )
-            return self._build_moment(found[-1], revision, notes)
+            return self._build_moment(found[-1], revision, (*notes, *self._describe_repeats(found[-1], revision)))
         same = (each for each in self.backups if each.revision == revision)
         if backup := find_newest_backup(same, self.lineage):
             return build_backup_moment(backup)
@@ -76,6 +76,15 @@ class MomentFinder:
         before = max((each for each in ranges if each.last < revision), key=lambda each: each.last, default=None)
         after = min((each for each in ranges if each.first > revision), key=lambda each: each.first, default=None)
         raise self._explain_unreachable(f"revision {revision}", before, after)
+
+    def _describe_repeats(self, found: RestorableRange, revision: int) -> Iterator[str]:
+        """Name the later chains that have the revision too, but no backup to fold it from."""
+        for chain in self.index.chains[self.index.chains.index(self._get_chain(found)) + 1 :]:
+            if chain.find_segment(revision):
+                yield (
+                    f"The cluster had a revision {revision} again after {format_log_time(chain.beginning.at)}. "
+                    "This is the older one; the newer one has other data, and needs another backup."
+                )
 
     def _choose_time(self, at: float, ranges: list[RestorableRange]) -> ResolvedMoment:
         places = [
@@ -174,7 +183,13 @@ class MomentFinder:
 
     def _explain_empty_log(self) -> BadInput:
         cluster = self.index.cluster
-        if self.index.chains:
+        if others := self.index.list_ranges(self.backups):
+            reason = (
+                f"the change log has the cluster id {others[-1].cluster_id}, and this cluster is "
+                f"{', '.join(sorted(self.lineage))}. If it was set up again, add `--snapshot ID` with the last "
+                f"backup before the moment. For the newest moment, add `--snapshot {others[-1].backups[-1].id}`"
+            )
+        elif self.index.chains:
             reason = "no backup that counts belongs to its change log"
         else:
             reason = next(iter(self.index.problems.values()), "") or (

@@ -37,7 +37,7 @@ class MomentSurvey:
         update: dict[str, object] = {
             "revision": self.moment.revision,
             "size_bytes": self.size_bytes,
-            "created_at": datetime.fromtimestamp(self.moment.not_before, UTC),
+            "created_at": max(self.backup.created_at, datetime.fromtimestamp(self.moment.not_before, UTC)),
         }
         if self.suspicion:
             update |= {"outcome": "suspect", "findings": (self.suspicion,)}

@@ -210,6 +210,8 @@ def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
     moment = find_newer_moment(case.seen, case.newest.revision) if case.newest else None
     if moment is None or case.newest is None:
         return None
+    if moment.backup != case.newest.id and moment.not_after < case.newest.created_at.timestamp():
+        return None  # the log ends before that backup, so its higher revision is one of an earlier history
     age = format_age_limit(max(0.0, case.now.timestamp() - moment.not_before))
     losses = (
         f"every write after {describe_moment_in_utc(moment)}: at most {age} of writes",

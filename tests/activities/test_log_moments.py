@@ -214,3 +214,23 @@ def test_changes_of_a_period_are_read_across_gaps_and_chains(history: History) -
     history.begin_again(prod_manifest(minutes=10, cluster_id="b2", revision=5000), "it was restored")
     revisions = [each.revision for _, each in history.log.read_since(START + 99, START + 602)]
     assert revisions == [199, 200, *range(211, 221), 5001, 5002]
+
+
+def test_latest_names_a_newer_chain_that_does_not_count(history: History) -> None:
+    end = history.begin_again(prod_manifest(minutes=10, revision=5000), "etcd has compacted revisions")
+    history.store.objects[next(key for key in history.store.objects if f"{end.chain}/begin" in key)] = b"?"
+    found = history.resolve(LATEST)
+    assert found.moment.revision == 5000
+    assert any(f"{end.chain} does not count" in each for each in found.notes)
+
+
+def test_log_of_another_cluster_id_is_refused_with_the_command_that_restores_it(history: History) -> None:
+    with pytest.raises(BadInput, match=f"cluster id {FIRST.cluster_id}.* is b2.*--snapshot {SECOND.id}"):
+        history.resolve(LATEST, "b2")
+
+
+def test_revision_that_a_wiped_cluster_has_repeated_names_its_history(history: History) -> None:
+    suspect = prod_manifest(minutes=10, revision=130).model_copy(update={"outcome": "suspect"})
+    history.begin_again(suspect, "it was wiped")
+    found = history.resolve(MomentChoice(revision=170))
+    assert (found.manifest, "had a revision 170 again" in "".join(found.notes)) == (SECOND, True)

@@ -151,3 +151,10 @@ def test_log_is_ranked_against_the_data_of_a_member_by_revision(member_revision:
     ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
     assert [way.id for way in ways] == order
     assert ways[order.index("moment")].command == "quorate restore demo --at latest"
+
+
+def test_log_of_an_earlier_history_is_not_offered_beside_a_newer_backup() -> None:
+    earlier = Moment("demo/earlier", "chain", 5000, "", START - 3600, START - 3600)
+    seen = replace(QUORUM_LOST, latest_moment=earlier)
+    ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
+    assert [way.id for way in ways] == ["from-member", "backup"]
