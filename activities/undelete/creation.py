@@ -8,6 +8,7 @@ from activities.undelete.live_objects import LiveObjects
 from quorate.converge import Heartbeat
 from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects, Undeletion
 from quorate.errors import AlreadyThere, Refusal
+from quorate.kubernetes.claim_volumes import give_up_volume
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.manifest_cleanup import drop_service_addresses
 from quorate.kubernetes.recreation import RecreatedObject, Recreation
@@ -43,7 +44,8 @@ class ObjectCreation:
     tick: Heartbeat
     is_repeated: bool  # an earlier attempt of this operation may have created objects
     failures: dict[ObjectName, str] = field(default_factory=dict)
-    created: set[ObjectName] = field(default_factory=set)  # by this attempt
+    created: dict[ObjectName, str] = field(default_factory=dict)  # the uids of what this attempt has created
+    vanished: set[ObjectName] = field(default_factory=set)  # somebody has deleted them after their creation
     foreign: list[ObjectName] = field(default_factory=list)  # somebody else has created them since the plan
     lost: dict[ObjectName, str] = field(default_factory=dict)
 
@@ -58,6 +60,7 @@ class ObjectCreation:
         self._repeat_for_all(undeletion.creates, self._create_object)
         ours = [name for name in undeletion.creates if name not in self.failures and name not in self.foreign]
         self._repeat_for_all((*ours, *undeletion.completes), self._complete_object)
+        ours = [name for name in ours if name not in self.vanished]
         return UndeletedObjects(
             undeletion.namespace,
             created=tuple(ours),
@@ -97,13 +100,11 @@ class ObjectCreation:
             self._reserve_volume(name, volume)
         manifest = each.manifest
         if name in self.retained and name not in self.volumes:
-            spec = {key: value for key, value in manifest["spec"].items() if key != "volumeName"}
-            manifest = {**manifest, "spec": spec}
+            manifest, _ = give_up_volume(manifest)
         try:
             self._post_manifest(name, manifest)
         except AlreadyThere as error:
             raise Refusal("another object took its name at the same time") from error  # the next round keeps it
-        self.created.add(name)
 
     def _require_dependents(self, name: ObjectName, each: RecreatedObject) -> None:
         """Hold back an object whose controller would put something empty in the place of a rejected object."""
@@ -120,7 +121,7 @@ class ObjectCreation:
         if each.is_default_account and is_untouched_account(present):
             version = {"resourceVersion": present["metadata"]["resourceVersion"]}
             self._patch_object("fill", name, {**each.manifest, "metadata": each.manifest["metadata"] | version})
-            self.created.add(name)
+            self.created[name] = present["metadata"]["uid"]
         elif not (self.is_repeated or is_unfinished(present)):
             self.foreign.append(name)
 
@@ -133,7 +134,9 @@ class ObjectCreation:
     def _post_manifest(self, name: ObjectName, manifest: KubeObject) -> None:
         collection, client = self.live.format_collection(name), self.live.client
         try:
-            self._record_write("create", name, lambda: client.create_object(collection, manifest, CREATING_MANAGER))
+            self.created[name] = self._record_write(
+                "create", name, lambda: client.create_object(collection, manifest, CREATING_MANAGER)
+            )
         except Refusal as error:
             if str(error) != ADDRESS_TAKEN or (plain := drop_service_addresses(manifest)) == manifest:
                 raise
@@ -142,7 +145,11 @@ class ObjectCreation:
     def _complete_object(self, name: ObjectName) -> None:
         """Give an object that an undelete has created its owners, with their present uids, and its field managers."""
         each, present = self.objects.get(name), self.live.read_object(name)
-        if each is None or present is None:
+        if present is None or self.created.get(name) not in {None, present["metadata"]["uid"]}:
+            self.vanished.add(name)
+            self.lost[name] = "it was created, but a controller or a person has deleted it again"
+            return
+        if each is None:
             return
         if has_other_addresses(each.manifest, present):
             self.lost[name] = f"{ADDRESS_TAKEN}, so it has got other ones"
@@ -160,9 +167,11 @@ class ObjectCreation:
     def _patch_object(self, verb: str, name: ObjectName, patch: KubeObject) -> None:
         self._record_write(verb, name, lambda: self.live.client.patch_object(self.live.format_path(name), patch))
 
-    def _record_write(self, verb: str, name: ObjectName, write: Callable[[], KubeObject]) -> None:
+    def _record_write(self, verb: str, name: ObjectName, write: Callable[[], KubeObject]) -> str:
+        """Write with a record in the audit trail, and return the uid of the object."""
         scope = ("--namespace", name.namespace) if name.namespace else ()
-        self.audit.record_call((verb, str(name), *scope), lambda: f"uid {write()['metadata']['uid']}")
+        answer = self.audit.record_call((verb, str(name), *scope), lambda: f"uid {write()['metadata']['uid']}")
+        return answer.removeprefix("uid ")
 
     def _list_omissions(self, reasons: dict[ObjectName, str]) -> tuple[Omission, ...]:
         namespace = self.undeletion.namespace

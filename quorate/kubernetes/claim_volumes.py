@@ -60,14 +60,24 @@ def choose_volume(manifest: KubeObject, volumes: Mapping[str, KubeObject]) -> tu
         return manifest, f"it gets its retained volume {name} again, after that volume is released"
     policy = volumes.get(name, {}).get("spec", {}).get("persistentVolumeReclaimPolicy")
     fate = f"its volume {name} had the reclaim policy {policy}" if policy else f"the backup has no volume {name}"
+    claim, consequence = give_up_volume(manifest)
+    loss = "" if "volumeName" in claim["spec"] else "its data does not come back, because "
+    return claim, f"{loss}{fate}; {consequence}"
+
+
+def give_up_volume(manifest: KubeObject) -> tuple[KubeObject, str]:
+    """Return a claim that cannot have its former volume, and what it gets instead.
+
+    A name that a person wrote stays. Without it the claim could take a free volume with the data of somebody else.
+    """
     annotations = get_annotations(manifest)
     if BOUND_BY_CONTROLLER not in annotations:
-        return manifest, f"{fate}; the claim asks for that volume by name, and waits until it exists and is free"
+        return manifest, "the claim asks for that volume by name, and waits until it exists and is free"
     metadata = drop_fields(manifest["metadata"], {"annotations"})
     if kept := drop_fields(annotations, {BOUND_BY_CONTROLLER}):
         metadata["annotations"] = kept
     unbound = {**manifest, "metadata": metadata, "spec": drop_fields(manifest["spec"], {"volumeName"})}
-    return unbound, f"its data does not come back, because {fate}; {describe_new_volume(unbound)}"
+    return unbound, describe_new_volume(unbound)
 
 
 def describe_new_volume(claim: KubeObject) -> str:

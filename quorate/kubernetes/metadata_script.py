@@ -16,6 +16,7 @@ from quorate.kubernetes.written_fields import LAST_APPLIED
 
 SERVER_SIDE_APPLY = "apply --server-side --force-conflicts --field-manager=quorate"  # this keeps LAST_APPLIED
 UID_MARK = re.compile(r"\\u0000(\d+)\\u0000")  # where the JSON of a patch needs the uid of an owner
+LASTING_UID = "go-template={{if not .metadata.deletionTimestamp}}{{.metadata.uid}}{{end}}"
 HEADER = """\
 #!/bin/sh
 # Run this right after `kubectl apply`. It gives the objects their old owners, field managers and last-applied
@@ -55,12 +56,12 @@ def format_object_commands(each: RecreatedObject) -> Iterator[str]:
 
 
 def format_owner_commands(each: RecreatedObject) -> Iterator[str]:
-    """Look up the present uid of each owner. With a uid that does not exist, Kubernetes would delete the object."""
+    """Look up the present uid of each owner. Kubernetes deletes an object whose owner is gone or is going."""
     lookups = []
     for index, owner in enumerate(each.owners):
         group, kind = get_group_kind(owner)
         target = format_target(each, f"{kind}.{group}".rstrip("."), owner["name"])
-        lookups.append(f"uid{index}=$(kubectl \"$@\" get {target} -o 'jsonpath={{.metadata.uid}}')")
+        lookups.append(f'uid{index}=$(kubectl "$@" get {target} -o \'{LASTING_UID}\') && [ -n "$uid{index}" ]')
     owners = [{**owner, "uid": f"\0{index}\0"} for index, owner in enumerate(each.owners)]
     patch = UID_MARK.sub(r"""'"$uid\1"'""", quote_json({"metadata": {"ownerReferences": owners}}))
     warning = shlex.quote(f"{each.kind}/{each.name} stays without an owner.")

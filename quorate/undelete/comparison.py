@@ -4,9 +4,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.engine.undeletion import ObjectName, Omission, UndeleteChoice, Undeletion, Untouched, VolumeBinding
-from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.claim_volumes import give_up_volume
+from quorate.kubernetes.kinds import KubeObject, get_group_kind
 from quorate.kubernetes.namespace_contents import ObjectRemark
-from quorate.kubernetes.recreation import RecreatedObject, Recreation
+from quorate.kubernetes.recreation import KIND_RANKS, RecreatedObject, Recreation
 
 # The field manager of a new object until it has its owners and its former managers. It marks unfinished work.
 CREATING_MANAGER = "quorate-undelete"
@@ -54,9 +55,10 @@ def name_owners(each: RecreatedObject) -> dict[str, ObjectName]:
 
 
 def index_objects(recreation: Recreation) -> dict[ObjectName, RecreatedObject]:
-    """Return the objects by name in the order of their creation, in which each comes before its owners.
+    """Return the objects by name in the order of their creation, in which a custom resource follows what it owns.
 
     A controller that sees its object at once creates what belongs to it, such as a Secret with a new password.
+    An owner of a ranked kind keeps its place: a token needs its account, and a StatefulSet needs its claims.
     """
     objects = (*recreation.definitions, *recreation.objects)
     dependents = dict[str, list[RecreatedObject]]()
@@ -70,7 +72,7 @@ def index_objects(recreation: Recreation) -> dict[ObjectName, RecreatedObject]:
         if each.old_uid in visited:
             return
         visited.add(each.old_uid)
-        for dependent in dependents.get(each.old_uid, ()) if each.kind not in CONTAINER_KINDS else ():
+        for dependent in () if get_group_kind(each.manifest) in KIND_RANKS else dependents.get(each.old_uid, ()):
             add_object(dependent)
         ordered[name_object(each.manifest)] = each
 
@@ -183,7 +185,7 @@ def choose_volumes(
     recreation: Recreation, creates: tuple[ObjectName, ...], live: LiveState, lasting: LiveState
 ) -> tuple[tuple[VolumeBinding, ...], tuple[Omission, ...]]:
     """Return the claims that get their volumes again, and why the others do not."""
-    binds, lost = list[VolumeBinding](), list[Omission]()
+    objects, binds, lost = index_objects(recreation), list[VolumeBinding](), list[Omission]()
     for claim, name in list_retained_volumes(recreation).items():
         subject, volume = f"the data of {claim}", live.get(name_volume(name))
         if claim in lasting and lasting[claim]["spec"].get("volumeName") != name:
@@ -191,7 +193,8 @@ def choose_volumes(
         elif claim not in creates:
             continue
         elif volume and (obstacle := find_volume_obstacle(claim, name, volume)):
-            lost.append(Omission(subject, f"{obstacle}, so the claim comes back empty"))
+            _, consequence = give_up_volume(objects[claim].manifest)
+            lost.append(Omission(subject, f"{obstacle}; {consequence}"))
         else:
             binds.append(VolumeBinding(claim, name))
             if volume is None:  # another volume may name the same disk by now, so a person has to decide

@@ -6,6 +6,7 @@ INVALID = 422
 ADDRESS_TAKEN = "its port or address is taken, or is outside the cluster's range"
 ADDRESS_PHRASES = ("already allocated", "failed to allocate", "not in the valid range")
 WEBHOOK_DENIAL = "denied the request"
+DENIALS = (WEBHOOK_DENIAL, "denied request")  # of a webhook and of an admission policy; their own text follows
 VALUE_RESOURCES = ("/secrets", "/configmaps")
 MESSAGE_CHARACTERS = 300
 
@@ -20,8 +21,9 @@ def describe_rejection(path: str, status: int, answer: str) -> str:
         return f"the API server answers with status {status}"
     if "/services" in path and any(phrase in message for phrase in ADDRESS_PHRASES):
         return ADDRESS_TAKEN
-    if WEBHOOK_DENIAL in message and any(resource in path for resource in VALUE_RESOURCES):
-        return f"{message.partition(WEBHOOK_DENIAL)[0]}{WEBHOOK_DENIAL}"[:MESSAGE_CHARACTERS]
+    denial = min((each for each in DENIALS if each in message), key=message.index, default="")
+    if denial and any(resource in path for resource in VALUE_RESOURCES):
+        return f"{message.partition(denial)[0]}{denial}"[:MESSAGE_CHARACTERS]
     if status == INVALID and WEBHOOK_DENIAL not in message:
         return f"the API server calls it invalid: {', '.join(fields) or 'no field is named'}"[:MESSAGE_CHARACTERS]
     return message[:MESSAGE_CHARACTERS]

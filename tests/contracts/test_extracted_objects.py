@@ -254,3 +254,18 @@ def test_claim_binds_to_a_volume_that_was_deleted_and_is_created_from_its_file(
     plane.check_shell(*commands["next"])
     wait_for_phase(plane, "-n lost pvc/data", "Bound")
     assert plane.read_object("pv/lost")["spec"]["claimRef"]["name"] == "data"
+
+
+def test_script_gives_no_object_to_an_owner_that_is_being_deleted(plane: ControlPlane, tmp_path: Path) -> None:
+    create_namespace(plane, "going")
+    plane.check_shell("kubectl create -n going configmap owner")
+    uid = plane.read_object("-n going configmap/owner")["metadata"]["uid"]
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}
+    owned = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "ownerReferences": [owner]}}
+    plane.check_shell("kubectl create -n going -f -", json.dumps(owned))
+    commands = extract_namespace(plane, "going", tmp_path / "going")
+    plane.check_shell("""kubectl patch -n going configmap/owner -p '{"metadata":{"finalizers":["a.io/slow"]}}'""")
+    plane.check_shell("kubectl delete -n going secret/db configmap/owner --wait=false")
+    for line in commands["next"]:
+        plane.check_shell(line)
+    assert "ownerReferences" not in plane.read_object("-n going secret/db")["metadata"]

@@ -21,6 +21,7 @@ from activities.undelete.live_objects import LiveObjects
 from activities.undelete.undelete_activities import wait_until_gone
 from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects, Undeletion
 from quorate.errors import DidNotConverge
+from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
 from quorate.kubernetes.recreation import Recreation, plan_recreation
 from quorate.remote.command import Ticket
 from tests.support.control_plane_processes import TOKEN, ControlPlane, run_control_plane
@@ -221,3 +222,53 @@ def test_terminating_namespace_is_awaited_and_named_if_it_is_stuck(team: Team) -
     wait_until_gone(team.connect(), undeletion.creates, 300, time, print)
     assert team.plan(recreation) == undeletion
     assert [each.name for each in team.create(recreation, undeletion).created] == [team.namespace, "slow"]
+
+
+def test_token_that_its_account_owns_is_not_deleted_by_the_token_controller(team: Team) -> None:
+    team.kubectl("create serviceaccount ci")
+    uid = team.read_object("serviceaccount/ci")["metadata"]["uid"]
+    metadata = {
+        "name": "ci",
+        "annotations": {"kubernetes.io/service-account.name": "ci"},
+        "ownerReferences": [{"apiVersion": "v1", "kind": "ServiceAccount", "name": "ci", "uid": uid}],
+    }
+    token = {"apiVersion": "v1", "kind": "Secret", "type": TOKEN_SECRET_TYPE, "metadata": metadata}
+    team.kubectl("create -f -", json.dumps(token))
+    recreation = team.back_up()
+    team.kubectl("delete secret/ci serviceaccount/ci")
+
+    def let_controller_see_token(_name: str) -> None:
+        wait_until(lambda: all(each.get("data") for each in team.plane.read_object(secrets)["items"]), poll_s=0.2)
+
+    secrets = f"-n {team.namespace} secrets"
+    team.create(recreation, tick=let_controller_see_token)
+    assert "token" in team.read_object("secret/ci")["data"]
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_object_that_is_deleted_right_after_its_creation_is_named_as_lost(team: Team, is_replaced: bool) -> None:
+    team.kubectl("create configmap prices --from-literal=tea=1")
+    recreation = team.back_up()
+    team.kubectl("delete configmap prices")
+    theirs = list[object]()
+
+    def delete_once_created(_name: str) -> None:
+        if team.kubectl("delete configmap prices --ignore-not-found") and is_replaced:
+            team.kubectl("create configmap prices --from-literal=tea=2 --field-manager=theirs")
+            theirs.append(team.read_object("configmap/prices"))
+
+    done = team.create(recreation, tick=delete_once_created)
+    assert theirs == ([team.read_object("configmap/prices")] if is_replaced else [])
+    assert (done.created, [each.subject for each in done.lost]) == ((), ["configmap/prices"])
+
+
+def test_claim_that_names_its_volume_takes_no_other_one(team: Team) -> None:
+    team.kubectl("apply -f -", DATABASE.replace("NAME", team.namespace))
+    wait_until(lambda: team.read_object("pvc/data-db-0")["status"]["phase"] == "Bound", poll_s=0.5)
+    recreation = team.back_up()
+    team.kubectl("delete statefulset/db pvc/data-db-0")
+    theirs = json.dumps({"spec": {"claimRef": {"name": "theirs", "uid": None}}})
+    team.kubectl(f"patch pv/{team.namespace} --type=merge -p '{theirs}'")
+    assert team.create(recreation).bound == ()
+    assert team.read_object("pvc/data-db-0")["spec"].get("volumeName") == team.namespace
+    assert team.kubectl(f"get pv/{team.namespace} -o jsonpath={{.spec.claimRef.name}}") == "theirs"

@@ -67,6 +67,12 @@ def test_owner_is_created_after_its_dependents_even_in_a_circle() -> None:
     assert [each.name for each in order] == ["shop", "c", "b", "a"]
 
 
+def test_stateful_set_follows_its_claim_also_if_a_config_map_owns_it() -> None:
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "settings", "uid": "ConfigMap-settings"}
+    database = make_object("StatefulSet", "db", "apps/v1", {"replicas": 1}, ownerReferences=[owner])
+    assert [each.name for each in index_objects(recreate(SETTINGS, CLAIM, database))][-2:] == ["data", "db"]
+
+
 def test_claim_gets_its_retained_volume_and_nothing_is_lost() -> None:
     undeletion, untouched = compare(recreate(CLAIM), make_volume())
     assert ([each.volume for each in undeletion.binds], untouched.lost) == (["disk"], ())
@@ -112,7 +118,11 @@ def test_backup_has_an_object_only_if_kind_namespace_and_name_fit() -> None:
 
 @pytest.mark.parametrize(
     ("status", "message"),
-    [(422, 'data[a]: Invalid value: "xyzzy"'), (400, 'admission webhook "w" denied the request: xyzzy is weak')],
+    [
+        (422, 'data[a]: Invalid value: "xyzzy"'),
+        (400, 'admission webhook "w" denied the request: xyzzy is weak'),
+        (403, "ValidatingAdmissionPolicy 'p' with binding 'b' denied request: xyzzy is weak"),
+    ],
 )
 def test_rejection_of_a_secret_quotes_no_value(status: int, message: str) -> None:
     answer = json.dumps({"message": message, "details": {"causes": [{"field": "data[a]", "message": message}]}})
