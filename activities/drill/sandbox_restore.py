@@ -171,6 +171,8 @@ class SandboxActivities:
         request, manifest = task.request, self._manifest(task, ticket)
         trial, host = request.trial, self._host(task, ticket, self._look(task))
         seen = host.look()
+        if trial.home not in seen.paths:  # a boot of a member's node removes it, with the watch and the limits
+            self._prepare_member(task, ticket, tick)
         with refuse_damaged_programs():
             etcd_version = self._provide_etcd(SandboxPrograms(self.services, request, manifest, ticket, tick), host)
             require_success(host.do(trial.prepare(), tick))

@@ -162,7 +162,8 @@ class SandboxTrial:
         return f"{self.arrivals}/{turn}-{attempt}"
 
     def prepare(self) -> tuple[Command, ...]:
-        return (Command(("install", "-d", "-m", "0700", self.data_dir, self.home)),)
+        """Create the directory. `data_dir` keeps its mode, because other programs of a member's node may use it."""
+        return (Command(("install", "-d", "-m", "0700", self.home)),)
 
     def receive(self, arriving: str, size_bytes: int) -> Command:
         """Receive the snapshot, if there is room for it, for the restored data and for a reserve."""

@@ -17,11 +17,17 @@ from quorate.sandbox.api_server import ENCRYPTION_FLAG, KEY_FLAGS, ApiServerKeys
 from quorate.sandbox.member_limits import IN_SLICE
 
 _KMS_ENDPOINT = r"unix:///[A-Za-z0-9_./-]\+"
+# The cgroup of a login session, or of a pod with a UUID. The uid of a static pod is a hash without separators.
+_FOREIGN_CGROUP = re.compile(r"/user\.slice/|pod[0-9a-f]{8}[-_][0-9a-f]{4}[-_]")
 
 
 def find_node_process(seen: NodeState, program: str) -> NodeProcess | None:
-    """Return the oldest running process of a program, by its id."""
-    running = (each for each in seen.programs.processes if each.program == program)
+    """Return the process of a program that a unit or a static pod runs; of several, that with the lowest id.
+
+    Its program is run as root. So a workload or a user on the node must not supply it by using the same name.
+    """
+    named = (each for each in seen.programs.processes if each.program == program)
+    running = (each for each in named if not _FOREIGN_CGROUP.search(each.cgroup))
     return min(running, key=lambda each: each.pid, default=None)
 
 

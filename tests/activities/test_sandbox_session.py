@@ -3,7 +3,7 @@
 import os
 import subprocess
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -14,10 +14,13 @@ from activities.drill.sandbox_session import SandboxSession, build_session_ticke
 from quorate.errors import Busy, QuorateError, Refusal
 from quorate.node.probe import NodeState, Probe
 from quorate.remote.command import Node
-from quorate.runbooks.prove import ProveStepInput
+from quorate.runbooks.prove import ProveStepInput, build_prove_request
 from quorate.sandbox.cleanup_watch import CleanupWatch
+from quorate.sandbox.member_choice import MemberPlacement
+from quorate.sandbox.member_limits import MemberLimits
 from tests.fakes.machine import FakeHosts, Machine
 from tests.fakes.store import MemoryStore, MemoryStores
+from tests.support.edited_inventory import build_inventory
 from tests.support.journal import MemoryJournal
 from tests.support.manifests import prod_manifest
 from tests.support.prove_workflow import API_SERVER_REQUEST
@@ -75,6 +78,20 @@ def test_busy_sandbox_is_not_touched(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(Busy, match="prove-0"), session(machine).served(API_SERVER_REQUEST):
         pass
     assert (machine.claim, machine.ran) == (("prove-0", 1, 1), [])
+
+
+def test_restore_passes_the_gates_again_after_a_boot_has_emptied_the_node_of_the_member() -> None:
+    manifest, store, machines = prod_manifest(), MemoryStore(), {name: Machine(name) for name in "abc"}
+    store.objects |= {manifest.key: b"compressed", manifest.manifest_key: manifest.encode()}
+    services = memory_services(lambda _: MemoryJournal(), hosts=FakeHosts(machines), stores=MemoryStores(store))
+    sandbox = SandboxActivities(services, build_session_ticket)
+    chosen = sandbox.choose(ProveStepInput(API_SERVER_REQUEST, "choose", 1))
+    members = build_prove_request(build_inventory(sandbox="member"), "demo", "prove-1", "ann").on_member
+    task = ProveStepInput(replace(API_SERVER_REQUEST, on_member=members), "restore", 3)
+    placement = MemberPlacement("b", MemberLimits(2**30, 100, 2**20), manifest.size_bytes)
+    with pytest.raises(Refusal, match="member-room"):  # a fake machine reports no free space
+        sandbox.restore(task.with_backup(replace(chosen, placement=placement)))
+    assert machines["b"].ran == []
 
 
 class TestWatch:

@@ -1,6 +1,8 @@
 """A sandbox on a member goes only to a follower that the cluster can spare, and stays apart from that member."""
 
+import subprocess
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -23,7 +25,7 @@ from quorate.sandbox.member_choice import (
     find_disk_problem,
     parse_node_room,
 )
-from quorate.sandbox.member_files import read_node_keys
+from quorate.sandbox.member_files import find_node_process, read_node_keys
 from quorate.sandbox.member_limits import SLICE, MemberLimits
 from tests.support.edited_inventory import build_inventory
 from tests.support.sandbox_trial import TRIAL
@@ -155,3 +157,26 @@ def test_api_server_gets_the_keys_and_the_kms_socket_of_the_pod_on_its_node() ->
     assert keys.node_files == {ENCRYPTION_FLAG: "/proc/7/root/keys/config"}
     assert keys.words == {"etcd-prefix": "/other"}
     assert "s|unix:///kms/socket|unix:///run/plugin/socket|" in SandboxApiServer(TRIAL, "/api").lay(keys)[-1].argv
+
+
+@pytest.mark.parametrize(
+    "foreign",
+    [
+        "0::/kubepods.slice/kubepods-pod0a1b2c3d_0a1b_4c3d_8e9f_0a1b2c3d4e5f.slice/cri-containerd-1.scope",
+        "4:memory:/kubepods/burstable/pod0a1b2c3d-0a1b-4c3d-8e9f-0a1b2c3d4e5f/1",
+        "0::/user.slice/user-1000.slice/session-3.scope",
+    ],
+)
+@pytest.mark.parametrize("own", ["0::/system.slice/etcd.service", f"0::/kubepods/burstable/pod{'a1' * 16}/2"])
+def test_program_is_never_taken_from_a_workload_or_a_user_of_the_node(foreign: str, own: str) -> None:
+    other, member = NodeProcess("etcd", 5, "/", foreign, ("etcd",)), NodeProcess("etcd", 9, "/", own, ("etcd",))
+    assert find_node_process(NodeState(programs=NodePrograms((other, member))), "etcd") == member
+    assert find_node_process(NodeState(programs=NodePrograms((other,))), "etcd") is None
+
+
+def test_directory_that_the_member_uses_too_keeps_its_mode(tmp_path: Path) -> None:
+    tmp_path.chmod(0o755)
+    trial = replace(TRIAL, data_dir=str(tmp_path))
+    for command in trial.prepare():
+        subprocess.run(command.argv, check=True)
+    assert [each.stat().st_mode & 0o777 for each in (tmp_path, Path(trial.home))] == [0o755, 0o700]
