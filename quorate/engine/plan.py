@@ -158,8 +158,10 @@ class Plan:
             return "no rollback: an undelete deletes nothing. After `abort`, the same command creates the rest"
         if any(each.verb == "nodes.settle" for each in self.list_steps_through(step)):
             return "no rollback: the list of the files that were restored is already removed"
-        if not self.moves_data:
-            return self._describe_lasting_steps(step)
+        return self._describe_possible_writes(step) if self.moves_data else self._describe_lasting_steps(step)
+
+    def _describe_possible_writes(self, step: Step) -> str:
+        """Say why clients may have written to the restored data by this step; "" if none can have."""
         later_admissions = [
             each for each in self.chosen.steps if each.admits and each not in self.list_steps_through(step)
         ]

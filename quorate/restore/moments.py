@@ -17,7 +17,7 @@ from quorate.inventory.models import Cluster
 MOMENT_OPTION, BEFORE_SHRINK_OPTION = "moment", "before-shrink"
 FOLD_STEP = Step(
     "fold",
-    "Fold the change log into a snapshot",
+    "Make a snapshot of the moment from the change log",
     "moment.fold",
     "cluster",
     undo="moment.discard",

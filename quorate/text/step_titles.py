@@ -26,7 +26,6 @@ PLAIN_TITLES = {
     "Remove everything from the sandbox and verify it": "Empty the sandbox and check that it is empty",
     # restore
     "Take the nodes over from who was aborted": "Take over the nodes from the aborted operation",
-    "Fold the change log into a snapshot": "Make a snapshot of the moment from the change log",
     "Give the nodes their restore tools": "Copy the restore tools to the nodes",
     "Let etcd replay a copy of the member's data": "Start a temporary etcd on a copy of the data",
     "Take a snapshot of the member into the store": "Store a snapshot of the member",

@@ -118,7 +118,7 @@ def test_late_api_server_does_not_delay_lease_check_of_others(tmp_path: Path) ->
             return getattr(late, name)
 
     class Two:
-        def at(self, kubeconfig: str, url: str) -> Seen:
+        def at(self, kubeconfig: str, url: str, dial: str = "") -> Seen:
             return Seen(url)
 
     journals = FileJournals(tmp_path, "chain", time.time).at

@@ -6,9 +6,11 @@ from typing import Any
 import pytest
 
 from quorate.cluster.data_source import MemberSource
-from quorate.engine.approved_plan import ApprovedPlan, BundleRef, MemberReplacement, NodePlan
+from quorate.continuous.changes import Moment
+from quorate.engine.approved_plan import ApprovedPlan, BundleRef, MemberReplacement, MomentSource, NodePlan
 from quorate.engine.plan import Gate
 from quorate.engine.plan_differences import compare_plans, find_void_reason
+from quorate.engine.undeletion import Undeletion
 from quorate.inventory.stores import Store
 from quorate.node.block_removed import BlockedAddresses
 from quorate.ssh_signatures import Signer
@@ -90,6 +92,8 @@ def test_plan_difference_covers_every_digest_field(name: str) -> None:
         "absent": BlockedAddresses(("10.0.0.3",), (2379,), "etcd.service"),
         "replaced": MemberReplacement("a", "a1", JOINING_ETCD),
         "bundle": BundleRef("bundle.tar.zst", "0" * 64, "1" * 64),
+        "moment": MomentSource(Moment("demo/b", "chain", 9, "2" * 64, 1.0, 2.0), "manifest.json", "3" * 64),
+        "undeletion": Undeletion("shop", (), None, (), (), ()),
     }
     now = replace(CHOSEN, **{name: parts.get(name) or other[type(value)]})
     (difference,) = compare_plans(CHOSEN, now)

@@ -52,7 +52,7 @@ class FakeApiServer:
     def unreadable_secrets(self) -> str:
         return self.unread
 
-    def at(self, kubeconfig: str, url: str) -> ApiServerClient:
+    def at(self, kubeconfig: str, url: str, dial: str = "") -> ApiServerClient:
         return self
 
 

@@ -208,7 +208,7 @@ def find_due_drills(drills: Iterable[DrillCoverage]) -> Iterator[Finding]:
 def estimate_current_loss(
     wiring: Wiring, context: DiagnosisContext, follower: FollowerState | None
 ) -> LossEstimate | None:
-    """Estimate the loss with the change log and the revision clock; without them, from the age of the backup alone."""
+    """Estimate the loss with the change log and the revision clock, or else from the age of the backup."""
     if (newest := context.newest) is None:
         return None
     try:
