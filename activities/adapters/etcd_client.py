@@ -364,6 +364,8 @@ class GrpcEtcd:
     def auth_enabled(self) -> bool:
         if self.login:
             return bool(self.login.metadata)
+        if self.look().version.startswith("3.5.") and not self.has_cluster_version("3.5"):
+            return self._checks_logins()  # AuthStatus goes through raft, and crashes each member that still has 3.4
         try:
             return self._call("Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, self.call_s).enabled
         except Denied as error:

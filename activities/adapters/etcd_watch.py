@@ -16,7 +16,7 @@ from activities.adapters.etcd_connection import CALL_S, map_grpc_error, map_grpc
 from activities.cluster.tunnels import Tunnels, tunnel_to_member
 from quorate.continuous.changes import Change
 from quorate.continuous.watch import ClusterHead, ClusterSetup, WatchAnswer, WatchedMember
-from quorate.errors import Denied, Failed, Missing, Unreachable
+from quorate.errors import Denied, Failed, Missing, QuorateError, Unreachable
 from quorate.etcd.key_differences import PAGE_KEYS
 from quorate.etcd.members import EtcdTarget
 
@@ -28,7 +28,7 @@ REQUIRE_LEADER = ("hasleader", "true")  # a member without a leader ends the wat
 
 @dataclass(frozen=True, slots=True)
 class GrpcWatchedMembers:
-    """Connects to members, through their nodes if the inventory says so."""
+    """The follower's connections to members. They go through the nodes if the inventory says so."""
 
     etcds: GrpcEtcds
     tunnels: Tunnels
@@ -76,7 +76,23 @@ class GrpcWatchedMember:
     async def read_setup(self) -> ClusterSetup:
         status = await self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
         listed = await self._call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse)
-        return ClusterSetup(tuple(map(build_member, listed.members)), await self._read_auth(), status.dbSizeInUse)
+        is_mixed = status.version.startswith("3.5.") and await self._may_have_3_4_members()
+        auth = await (self._read_auth_names() if is_mixed else self._read_auth())
+        return ClusterSetup(tuple(map(build_member, listed.members)), auth, status.dbSizeInUse)
+
+    async def _may_have_3_4_members(self) -> bool:
+        """Ask a member with 3.5. Its AuthStatus would go through raft, and crash each member that still has 3.4.
+
+        The call changes nothing. etcd accepts a downgrade to 3.4 only if the whole cluster has 3.5.
+        """
+        request = rpc.DowngradeRequest(action=rpc.DowngradeRequest.VALIDATE, version="3.4")
+        try:
+            await self._call("Maintenance/Downgrade", request, rpc.DowngradeResponse)
+        except QuorateError as error:
+            if isinstance(error, Unreachable) and "downgrade" not in str(error):
+                raise
+            return True
+        return False
 
     async def _read_auth(self) -> str:
         """Read the auth revision. etcd 3.4 does not tell it, so there the names of users and roles stand for it."""
@@ -111,14 +127,14 @@ class GrpcWatchedMember:
             yield {each.key: each.mod_revision for each in page.kvs}
             start = page.kvs[-1].key + b"\0" if page.more else b""
 
-    async def watch(self, start_revision: int) -> AsyncGenerator[WatchAnswer, None]:
+    async def watch(self, start_revision: int, *, fragments: bool = True) -> AsyncGenerator[WatchAnswer, None]:
         what = f"Watch of {self.target.name} ({self.target.url})"
         create = rpc.WatchCreateRequest(
             key=RANGE_END_ALL,
             range_end=RANGE_END_ALL,
             start_revision=start_revision,
             progress_notify=True,
-            fragment=True,
+            fragment=fragments,
         )
         stream = self.channel.stream_stream(
             "/etcdserverpb.Watch/Watch",

@@ -22,7 +22,7 @@ POLL_S = 0.1
 
 @dataclass(slots=True)
 class BackupKeeper:
-    """`take_backup` gets the reason, and returns when the backup has ended."""
+    """The keeper of one chain's backups. `take_backup` gets the reason, and returns when the backup has ended."""
 
     recorder: ChainRecorder
     take_backup: Callable[[str], Awaitable[None]]
@@ -36,6 +36,15 @@ class BackupKeeper:
     retry_at: float = -math.inf
     retry_s: float = FAILED_RETRY_S_MIN
     new_setup: asyncio.Event = field(default_factory=asyncio.Event)
+    lost_before: int = field(init=False)  # the segments that the outbox had lost before this keeper began
+
+    def __post_init__(self) -> None:
+        self.lost_before = self.recorder.outbox.lost_segments
+
+    @property
+    def has_lost_segment(self) -> bool:
+        """Tell whether the store lacks a sealed segment for good. The follower then looks into the store again."""
+        return self.recorder.outbox.lost_segments > self.lost_before
 
     @property
     def has_looked(self) -> bool:
@@ -46,8 +55,8 @@ class BackupKeeper:
         self.new_setup.set()
 
     async def keep_restorable(self) -> None:
-        """Run until the chain is no longer the current one in the store."""
-        while self.is_chain_current:
+        """Run until the chain is no longer the current one in the store, or has lost a segment."""
+        while self.is_chain_current and not self.has_lost_segment:
             pause_s = NEEDED_LOOK_S
             try:
                 await self._take_backup_if_needed()

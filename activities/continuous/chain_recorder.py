@@ -18,7 +18,10 @@ BUSY_STORE_POLL_S = 0.05
 
 @dataclass(slots=True)
 class ChainRecorder:
-    """`sealed` is the end of the last sealed segment. No later revision was written before `known_at`."""
+    """The recorder of one chain.
+
+    `sealed` is the end of the last sealed segment. No later revision was written before `known_at`.
+    """
 
     outbox: Outbox
     sealed: LogPosition
@@ -27,6 +30,7 @@ class ChainRecorder:
     clock: Clock
     revision: int = field(init=False)  # the last one that was received
     last_changes: tuple[Change, ...] = ()
+    silent_watches: int = 0  # the watches that were given up since that revision arrived
     buffer: WriteBuffer = field(default_factory=WriteBuffer)
     sealing: WriteBuffer = field(default_factory=WriteBuffer)  # taken from `buffer`, and not yet in the outbox
     readings: HeadReadings = field(default_factory=HeadReadings)
@@ -59,7 +63,7 @@ class ChainRecorder:
             Transaction(revision, changes, not_before, not_after), now=now, every_s=self.every_s
         )
         self.leases.note_changes(changes)
-        self.revision, self.last_changes = revision, changes
+        self.revision, self.last_changes, self.silent_watches = revision, changes, 0
         if self.buffer.due_at < due_at:
             self.due_changed.set()
         if self.buffer.is_full:

@@ -43,7 +43,7 @@ def check_fold_room(directory: Path, backup_size_bytes: int) -> None:
 
 
 class EncryptedFile:
-    """Is written once from start to end, and then read at any offset, also by several threads."""
+    """A file that is written once from start to end, and then read at any offset, also by several threads."""
 
     def __init__(self, descriptor: int, directory: Path) -> None:
         self._descriptor = descriptor

@@ -38,7 +38,7 @@ class NewHistory:
 
 @dataclass(slots=True)
 class Follower:
-    """`state` begins as the last published one, which has the earlier gaps."""
+    """The follower of one cluster. `state` begins as the last published one, which has the earlier gaps."""
 
     targets: tuple[EtcdTarget, ...]
     members: WatchedMembers
@@ -71,10 +71,11 @@ class Follower:
         now, state, keeper, stored = self.clock.time(), self.state, self.keeper, self.outbox.stored
         if keeper:
             recorder = keeper.recorder
+            has_backup = keeper.base.backup is not None if keeper.has_looked else state.has_backup
             state = replace(
                 state,
                 chain=recorder.sealed.chain,
-                has_backup=keeper.base.backup is not None if keeper.has_looked else state.has_backup,
+                has_backup=has_backup and not keeper.has_lost_segment,
                 cluster_revision=max(recorder.revision, recorder.readings.newest_revision),
                 received_revision=recorder.revision,
                 complete_at=recorder.find_complete_time() or state.complete_at,
@@ -136,7 +137,7 @@ class Follower:
         return self.keeper
 
     async def _record_chain(self, keeper: BackupKeeper) -> NewHistory | None:
-        """Record until the chain ends. None if the store has another chain by now."""
+        """Record until the chain ends. None if the follower has to look for the end of the log again."""
         work: tuple[Coroutine[Any, Any, NewHistory | None], ...] = (
             self._watch_members(keeper),
             keeper.recorder.seal_forever(),

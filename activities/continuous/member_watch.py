@@ -1,6 +1,7 @@
 """One connection of a follower: check that the member continues the chain, then record its writes."""
 
 import asyncio
+from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 
@@ -11,12 +12,13 @@ from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Change
 from quorate.continuous.continuation import Contradiction, KeyComparison, compare_head
 from quorate.continuous.head_readings import HeadReading
-from quorate.continuous.watch import ClusterHead, WatchedMember
+from quorate.continuous.watch import ClusterHead, WatchAnswer, WatchedMember
 from quorate.errors import Corrupt, Denied, QuorateError, Unreachable
 
 BUSY_READ_S, IDLE_READ_S = 1.0, 2.0
 SETUP_S = 30.0
 SILENT_S = 10.0  # for a watch that is behind a reading
+SILENT_DOUBLINGS_MAX = 5
 COMPACTED_WAIT_S = 2.0  # for the changes of a compacted revision, which may never come
 LEASES_AT_ONCE = 64
 
@@ -27,6 +29,11 @@ class MemberWatch:
     recorder: ChainRecorder
     keeper: BackupKeeper
     new_leases: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @property
+    def silent_limit_s(self) -> float:
+        """The wait for a revision. It doubles with each attempt, so that a large answer arrives in the end."""
+        return SILENT_S * (1 << min(self.recorder.silent_watches, SILENT_DOUBLINGS_MAX))
 
     async def find_contradiction(self, head: ClusterHead) -> Contradiction | None:
         """Compare the member with the end of the chain. If the next revision has to be read for that, record it."""
@@ -48,13 +55,14 @@ class MemberWatch:
         if not self.recorder.has_changes:
             return replaced if await self._compare_keys(last) is False else None
         is_whole = await self.member.has_revision(last - 1)
-        changes = await self._read_changes(last, SILENT_S if is_whole else COMPACTED_WAIT_S)
+        changes = await self._read_changes(last, self.silent_limit_s if is_whole else COMPACTED_WAIT_S)
         if self.recorder.is_last_revision(changes):
             return None
         if not is_whole:
             reason = f"etcd has compacted revision {last}, and the log cannot be shown to have the same keys"
             return None if await self._compare_keys(last) else Contradiction("compacted", reason)
         if not changes:
+            self.recorder.silent_watches += 1
             raise Unreachable(f"the watch has not delivered revision {last}")
         return replaced
 
@@ -65,10 +73,14 @@ class MemberWatch:
             self._receive(), self._read_heads(), self._ask_leases(), self._read_setups()
         )
 
+    def _open_watch(self, revision: int) -> AsyncGenerator[WatchAnswer, None]:
+        """After a silent watch, ask for whole answers: etcd is slow to divide a large deletion into fragments."""
+        return self.member.watch(revision, fragments=not self.recorder.silent_watches)
+
     async def _read_changes(self, revision: int, wait_s: float) -> tuple[Change, ...]:
         """Read the changes of one revision; none if the member does not deliver them."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(wait_s), aclosing(self.member.watch(revision)) as answers:
+            async with asyncio.timeout(wait_s), aclosing(self._open_watch(revision)) as answers:
                 async for answer in answers:
                     if answer.revisions:
                         return dict(answer.revisions[:1]).get(revision, ())
@@ -101,7 +113,7 @@ class MemberWatch:
 
     async def _receive(self) -> Contradiction:
         recorder = self.recorder
-        async with aclosing(self.member.watch(recorder.revision + 1)) as answers:
+        async with aclosing(self._open_watch(recorder.revision + 1)) as answers:
             async for answer in answers:
                 for revision, changes in answer.revisions:
                     if revision != recorder.revision + 1:
@@ -124,7 +136,7 @@ class MemberWatch:
 
     async def _read_heads(self) -> Contradiction:
         recorder, silent_s = self.recorder, 0.0
-        while silent_s < SILENT_S:
+        while silent_s < self.silent_limit_s:
             received, expected = recorder.revision, recorder.readings.newest_revision
             pause_s = BUSY_READ_S if recorder.buffer.first_write else IDLE_READ_S
             await asyncio.sleep(pause_s)
@@ -132,7 +144,8 @@ class MemberWatch:
             silent_s = silent_s + pause_s if is_silent else 0.0
             if contradiction := await self._read_head():
                 return contradiction
-        raise Unreachable(f"the watch has been silent for {SILENT_S:.0f} s, although the cluster has newer revisions")
+        recorder.silent_watches += 1
+        raise Unreachable(f"the watch has been silent for {silent_s:.0f} s, although the cluster has newer revisions")
 
     async def _ask_leases(self) -> Contradiction:
         leases = self.recorder.leases

@@ -29,7 +29,7 @@ class WaitingSegment:
 
 @dataclass(slots=True)
 class Outbox:
-    """`open_log` blocks, and returns the log with the present credentials."""
+    """The queue of sealed segments. `open_log` blocks, and returns the log with the present credentials."""
 
     open_log: Callable[[], ChangeLog]
     spool: Spool
@@ -38,6 +38,7 @@ class Outbox:
     stored: LogPosition | None = None
     memory_bytes: int = 0
     spooled_bytes: int = 0
+    lost_segments: int = 0  # damaged or removed while they waited in the spool
     store_problem: str = ""
     spool_problem: str = ""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -137,6 +138,7 @@ class Outbox:
             else:
                 self.memory_bytes -= first.size_bytes
         self.stored = first.position if is_stored else self.stored
+        self.lost_segments += not is_stored
         self.changed.set()
 
     def _store_content(self, content: EncodedSegment | Path) -> bool:

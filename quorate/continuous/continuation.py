@@ -1,4 +1,4 @@
-"""Whether a member continues a chain, and when the chain ends."""
+"""Decide whether a member continues a chain, and when the chain ends."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -13,7 +13,7 @@ MINORITY_WAIT_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class Contradiction:
-    """Why a member does not continue the chain."""
+    """The reason why a member does not continue the chain."""
 
     cause: GapCause
     reason: str
@@ -43,7 +43,7 @@ def choose_new_history(heads: Mapping[str, ClusterHead], *, members: int, waited
 
 @dataclass(slots=True)
 class KeyComparison:
-    """Compares the live keys of a cluster with a backup's number of keys, and with the log after that backup."""
+    """A comparison of a cluster's live keys with a backup's number of keys, and with the log after that backup."""
 
     backup_revision: int
     expected_count: int

@@ -32,7 +32,7 @@ SHORTEST_LEASE_S = 1  # etcd raises it to its own minimum, which follows from th
 
 
 class ValueCache(Protocol):
-    """Holds the values of the log while it has room, so that the log need not be read a second time."""
+    """A cache for the values of the log. While it has room, the log need not be read a second time."""
 
     def keep_value(self, value: bytes) -> int:
         """Return the offset of the value. From the first value that has no room on, return 0."""

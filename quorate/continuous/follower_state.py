@@ -1,4 +1,4 @@
-"""What the daemon publishes about the follower of each cluster, for commands, metrics and alerts."""
+"""The state that the daemon publishes for each follower, for commands, metrics and alerts."""
 
 from dataclasses import dataclass
 from typing import Literal

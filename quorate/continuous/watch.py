@@ -1,4 +1,4 @@
-"""What the follower learns from a member, and the interface through which it asks."""
+"""The answers of a member to the follower, and the interface through which the follower asks."""
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import AbstractAsyncContextManager
@@ -19,7 +19,7 @@ class ClusterHead:
 
 @dataclass(frozen=True, slots=True)
 class ClusterSetup:
-    """What a watch does not show. `auth` is only compared with an earlier one; "" is unknown."""
+    """The settings that a watch does not show. `auth` is only compared with an earlier one; "" is unknown."""
 
     members: tuple[ListedMember, ...]
     auth: str
@@ -53,8 +53,11 @@ class WatchedMember(Protocol):
     def read_live_keys(self, revision: int) -> AsyncIterator[dict[bytes, int]]:
         """Yield the keys at a revision in pages, each key with the revision of its last write."""
 
-    def watch(self, start_revision: int) -> AsyncGenerator[WatchAnswer, None]:
-        """Watch all keys. Unreachable if the member ends the watch, as it does when it has no leader."""
+    def watch(self, start_revision: int, *, fragments: bool = True) -> AsyncGenerator[WatchAnswer, None]:
+        """Watch all keys. Unreachable if the member ends the watch, as it does when it has no leader.
+
+        With `fragments`, answers are small, but etcd's time for each grows with the square of its events.
+        """
 
 
 class WatchedMembers(Protocol):

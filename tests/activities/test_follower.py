@@ -1,5 +1,6 @@
 """The follower on real etcd processes: every fault ends with a whole log, or with a gap that is named."""
 
+import asyncio
 import gc
 import os
 import shutil
@@ -13,13 +14,14 @@ from pathlib import Path
 import grpc
 import pytest
 
+from activities.adapters.etcd_watch import GrpcWatchedMembers
 from activities.adapters.local_secrets import LocalSecrets
-from activities.continuous import member_watch, outbox
+from activities.continuous import backup_keeper, member_watch, outbox
 from activities.continuous.spool import Spool
 from quorate.continuous.backup_triggers import NO_BACKUP
 from quorate.continuous.follower_state import FollowerState
-from tests.support.etcd_processes import EtcdCluster, EtcdProcess, make_programs, run_etcd
-from tests.support.etcd_writer import EtcdWriter
+from tests.support.etcd_processes import ETCD_CLIENTS, EtcdCluster, EtcdProcess, make_programs, prepare_etcd, run_etcd
+from tests.support.etcd_writer import EtcdWriter, encode_field
 from tests.support.openssh import openssh
 from tests.support.running_follower import CLUSTER, FollowedCluster
 from tests.support.waiting import wait_until
@@ -357,3 +359,67 @@ def test_follower_closes_its_connection_to_a_member_that_stops(etcd: EtcdCluster
             )
         finally:
             gc.enable()
+
+
+@long
+def test_asking_about_users_in_an_upgrade_does_not_crash_members_with_3_4(
+    followed: FollowedCluster, tmp_path: Path
+) -> None:
+    mixed = prepare_etcd("3.4", tmp_path / "mixed", ("a", "b"), tls=False, data=None)
+    mixed.first.argv[0] = str(make_programs("3.5") / "etcd")
+
+    async def read_auth() -> str:
+        async with GrpcWatchedMembers(ETCD_CLIENTS, followed.tunnels).connect(mixed.first.target) as member:
+            return (await member.read_setup()).auth
+
+    try:
+        mixed.start()
+        auth = asyncio.run(read_auth())
+        with mixed.first.at() as client:
+            assert not client.auth_enabled()
+        assert mixed.members[1].serves()
+        assert auth == "[] []"
+    finally:
+        mixed.kill()
+
+
+@long
+def test_deletion_that_etcd_is_slow_to_send_reaches_the_log(
+    etcd: EtcdCluster, followed: FollowedCluster, writer: EtcdWriter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The time that etcd needs for a fragment grows with the square of its events."""
+    etcd.kill()
+    etcd.first.argv += ["--max-txn-ops", "5000"]
+    etcd.start()
+    for batch in range(8):
+        writer.write({b"/registry/events/default/%040d" % (batch * 5000 + number): b"" for number in range(5000)})
+    with followed.follow():
+        followed.wait_for_backup()
+        for name, seconds in {"SILENT_S": 0.5, "IDLE_READ_S": 0.1}.items():
+            monkeypatch.setattr(member_watch, name, seconds)
+    with followed.follow():
+        wait_until(lambda: bool(followed.state.member), 60)
+        revision = writer.call("KV/DeleteRange", encode_field(1, b"/") + encode_field(2, b"0"))
+        followed.wait_until_stored(revision)
+    with followed.follow():
+        followed.wait_until_stored(writer.write_keys(1))
+    assert ([len(each.changes) for each in followed.read_transactions()], followed.state.gaps) == ([40_000, 1], ())
+
+
+@long
+def test_segment_that_is_lost_from_the_spool_leads_to_a_full_backup(
+    followed: FollowedCluster, writer: EtcdWriter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(backup_keeper, "NEEDED_LOOK_S", 0.2)
+    with followed.follow():
+        followed.wait_for_backup()
+        followed.store.is_away = True
+        writer.write_keys(1)
+        wait_until(lambda: followed.state.spooled_bytes > 0, 60)
+        followed.spool.list_files()[0].unlink()
+        writer.write_keys(1)
+        wait_until(lambda: len(list(followed.spool.directory.glob("*.seg"))) == 1, 60)
+        followed.store.is_away = False
+        wait_until(lambda: len(followed.backup_reasons) > 1, 60)
+        followed.wait_for_backup()
+    assert followed.backup_reasons == [NO_BACKUP, NO_BACKUP]

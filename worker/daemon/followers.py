@@ -34,7 +34,7 @@ log = structlog.get_logger("quorate.daemon")
 
 @dataclass(slots=True)
 class RunningFollower:
-    """`settings` are the parts of the inventory with which the follower was built."""
+    """A follower and its task. `settings` are the parts of the inventory with which it was built."""
 
     settings: object
     follower: Follower
@@ -43,7 +43,7 @@ class RunningFollower:
 
 @dataclass(slots=True)
 class Followers:
-    """Follows the inventory of `wiring`. `take_backup` takes a full backup of a cluster."""
+    """The followers for the inventory of `wiring`. `take_backup` takes a full backup of a cluster."""
 
     wiring: Wiring
     take_backup: Callable[[str], Awaitable[None]]

@@ -14,7 +14,10 @@ from worker.state.follower_states import forget_follower_states
 
 
 class SharedFollowers(AsyncExitStack):
-    """They outlast the daemon's lease, which also ends when Temporal is only away. A second writer does no harm."""
+    """Followers that outlast the daemon's lease.
+
+    The lease also ends when Temporal is only away, and a second writer does no harm.
+    """
 
     def __init__(
         self, inventory: InventoryInForce, operations: OperationsClient, wiring: Wiring, identity: str
