@@ -118,7 +118,7 @@ class PruneActivities:
     def _find_backups_for_moments(
         self, store: ObjectStore, request: PruneRequest, sound: tuple[Manifest, ...]
     ) -> Mapping[str, str]:
-        """By id, why the change log needs a backup. An added backup cannot release the signed one before it."""
+        """Say by id why the change log needs a backup. An added backup cannot release the signed one before it."""
         if not request.keep_s:
             return {}
         signers = self.services.find_signers(request.cluster)

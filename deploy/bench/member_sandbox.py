@@ -1,4 +1,4 @@
-"""What the clients of a cluster notice while a backup is proved on the node of a follower."""
+"""Measure what the clients of a cluster notice while a backup is proved on the node of a follower."""
 
 from __future__ import annotations
 

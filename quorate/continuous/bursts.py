@@ -29,7 +29,7 @@ class BurstAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class BurstPlace:
-    """What the changes of one burst have in common. Keys that are not Kubernetes' have a prefix, which may be ""."""
+    """The part that all changes of a burst share. Keys that are not Kubernetes' have a prefix, which may be ""."""
 
     action: BurstAction
     namespace: str = ""

@@ -1,4 +1,4 @@
-"""What the names and records of a change log say: its chains, its gaps, and the ranges that can be restored."""
+"""The index of a change log, from names and records: its chains, its gaps, and its restorable ranges."""
 
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -50,7 +50,7 @@ def is_worth_merging(group: Collection[SegmentName]) -> bool:
 
 
 def find_superseded_segments(chain: Chain) -> Mapping[SegmentName, list[SegmentName]]:
-    """By segment, the others whose revisions it has too."""
+    """Map each segment to the others whose revisions it contains."""
     superseded: dict[SegmentName, list[SegmentName]] = {}
     cover = iter(chain.cover)
     larger = next(cover, None)
@@ -94,7 +94,7 @@ def list_needed_backups(
 def find_backups_for_moments(
     index: LogIndex, backups: Collection[Manifest], keep_s: float, now: float
 ) -> Mapping[str, str]:
-    """By id, why the log needs a backup."""
+    """Say by id why the log needs a backup."""
     reason = f"the change log needs it for the moments of the last {keep_s / 3600:g} h (backup.continuous.keep)"
     limit = compute_keep_limit(backups, keep_s, now)
     return {each.id: reason for _, each in list_needed_backups(index, backups, limit)}

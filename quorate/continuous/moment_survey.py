@@ -1,4 +1,4 @@
-"""What the change log says about a moment before it is folded: its size, lost keys, and the writes after it."""
+"""Examine a moment in the change log before it is folded: its size, lost keys, and the writes after it."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -38,7 +38,7 @@ ChainId = Annotated[str, Field(pattern=f"^{CHAIN_PATTERN}$")]
 
 @dataclass(frozen=True, slots=True)
 class SegmentName:
-    """What the key of a segment says. Its revisions were written between the two times."""
+    """The fields in the key of a segment. Its revisions were written between the two times."""
 
     cluster: str
     chain: str
