@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     Measurement = Callable[[Say], Iterator[Row]]
 
 ALL = (Shape(100), Shape(700), Shape(2048), Shape(700, "systemd"), Shape(700, "static-pods"))
+JUDGED = (Shape(100), Shape(700), Shape(700, "static-pods"))  # their targets are medians
 SIZES = tuple(Shape(mib, members=1) for mib in (700, 2048, 7400))  # the last is as much as etcd's 8 GiB take
 ONLY = ("restore", "backup", "latency", "memory", "ssh", "lost")  # of one lab
 UNDELETE_MIB, ROUNDS = 100, 5
@@ -69,7 +70,7 @@ def main() -> int:
             return 0
         for shape in list_shapes(asked):
             say(f"\nbench: {shape}; load average {load_average()}")
-            print_figures(measure_shape(shape, asked.only, asked.times or 1, say))
+            print_figures(measure_shape(shape, asked.only, asked.times or count_rounds(shape, asked.only), say))
     except (LabError, StoryError, NoAnswerError, DockerException) as error:
         print(f"bench: FAILED: {error}", file=sys.stderr)
         return 1
@@ -125,6 +126,11 @@ def list_shapes(asked: argparse.Namespace) -> tuple[Shape, ...]:
     if asked.mib or asked.control_plane:
         return tuple(Shape(mib, asked.control_plane or "none") for mib in asked.mib or (700,))
     return ALL
+
+
+def count_rounds(shape: Shape, only: str) -> int:
+    """Return the default number of rounds. Memory and SSH are measured in the first round alone."""
+    return ROUNDS if shape in JUDGED and only not in ("memory", "ssh") else 1
 
 
 def print_figures(figures: Figures) -> None:

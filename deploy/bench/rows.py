@@ -12,7 +12,8 @@ if TYPE_CHECKING:
 
 HEAD = ("what", "to reach", "quorate", "script", "seen", "reached")
 JUDGED_MIB = 700  # the comparison with the script is one at this size
-OUTAGE_RATIO, WHOLE_RATIO, BACKUP_RATIO, LOST_RATIO = 0.25, 1.0, 0.8, 0.8
+JUDGED_BACKUP_MIB = (100, JUDGED_MIB)  # a backup is also judged at the usual size
+OUTAGE_RATIO, WHOLE_RATIO, BACKUP_RATIO, LOST_RATIO = 0.25, 1.0, 0.9, 0.6
 REST_S, REST_API_S = 1.5, 4.5
 WRITTEN_MIB = 1.0  # no temporary file; what it does is on record
 MEMORY_MIB = 64.0 * 1000**2 / 1024**2  # 64 MB
@@ -54,7 +55,7 @@ def list_rows(figures: Figures) -> Iterator[Row]:
 
 def backup_rows(figures: Figures) -> Iterator[Row]:
     if figures.backup_s and figures.usual_backup_s:
-        ratio = get_limit(figures, BACKUP_RATIO)
+        ratio = BACKUP_RATIO if figures.shape.mib in JUDGED_BACKUP_MIB else None
         yield compare_times("backup, encrypted and read back", ratio, figures.backup_s, figures.usual_backup_s)
     elif figures.backup_s:
         size = f"{figures.backed_up_mib:.0f} MiB of database"
@@ -79,7 +80,8 @@ def restore_rows(figures: Figures, ours: Restored, script: Restored) -> Iterator
     rest = ours.from_stop_s - figures.etcd_start_s
     yield Row("from the first stop, without etcd's own start", REST_S, " s", rest, own)
     if ours.api_outage_s is not None and script.api_outage_s is not None:
-        yield compare_times("outage of the API", None, ours.api_outage_s, script.api_outage_s)
+        api_ratio = ratio if figures.shape.control_plane == "static-pods" else None
+        yield compare_times("outage of the API", api_ratio, ours.api_outage_s, script.api_outage_s)
         starts = figures.etcd_start_s + figures.api_start_s
         rest = ours.api_outage_s - starts
         yield Row("outage of the API without both starts", REST_API_S, " s", rest, f"starts {starts:.2f} s")

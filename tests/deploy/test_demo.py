@@ -2,8 +2,8 @@
 
 import pytest
 
-from deploy.bench.__main__ import ALL, build_parser, list_shapes
-from deploy.bench.backup_and_restore import Figures, Shape
+from deploy.bench.__main__ import ALL, build_parser, count_rounds, list_shapes
+from deploy.bench.backup_and_restore import Figures, Restored, Shape
 from deploy.bench.prober import Probes
 from deploy.bench.rows import HEAD, Row, compare_times, format_table, list_rows
 from deploy.bench.step_times import act_spans, describe_moments
@@ -95,11 +95,30 @@ def test_bench_marks_missed_target():
     assert Row("ssh", 5, " ms", 5.0).cells[-1] == "yes"
 
 
-@pytest.mark.parametrize(("mib", "reached"), [(700, "NO"), (100, "-")])
+@pytest.mark.parametrize(("mib", "reached"), [(700, "NO"), (100, "NO"), (2048, "-")])
 def test_bench_compares_backup_time_with_script(mib, reached):
-    figures = Figures(Shape(mib), backup_s=8.1, usual_backup_s=10.0, written_mib=0.5)
+    figures = Figures(Shape(mib), backup_s=9.1, usual_backup_s=10.0, written_mib=0.5)
     backup, *_, written = list_rows(figures)
-    assert (backup.cells[-2:], written.cells[-1]) == (("0.81 x", reached), "yes")
+    assert (backup.cells[-2:], written.cells[-1]) == (("0.91 x", reached), "yes")
+
+
+@pytest.mark.parametrize(("lost_s", "reached"), [(6.0, "yes"), (6.1, "NO")])
+def test_bench_compares_lost_quorum_with_script(lost_s, reached):
+    (row,) = list_rows(Figures(Shape(700), lost_s=lost_s, usual_lost_s=10.0))
+    assert row.cells[-1] == reached
+
+
+@pytest.mark.parametrize(("control_plane", "api_limit"), [("static-pods", 0.25), ("systemd", None)])
+def test_bench_judges_outage_of_api_under_static_pods(control_plane, api_limit):
+    ours, script = Restored(6.0, 6.0, 16.0, 50.0, ""), Restored(27.0, 27.0, 60.0, 90.0, "")
+    rows = list_rows(Figures(Shape(700, control_plane), restore=ours, usual_restore=script))
+    limits = {row.what: row.limit for row in rows}
+    assert (limits["outage of etcd from the first stop"], limits["outage of the API"]) == (0.25, api_limit)
+
+
+def test_bench_takes_five_rounds_of_shapes_with_median_targets():
+    assert [count_rounds(shape, "") for shape in ALL] == [5, 5, 1, 1, 5]
+    assert count_rounds(Shape(100), "ssh") == 1
 
 
 def test_bench_table_is_aligned_markdown():
