@@ -74,11 +74,11 @@ def run_command_line(words: list[str]) -> int:
 def run_app(words: list[str], cli: "CliContext") -> int:
     import typer
 
-    from worker.cli.app import app
+    from worker.cli.app import build_app
     from worker.cli.common.output import print_warning
 
     try:
-        return int(app(words, standalone_mode=False, obj=cli, prog_name="quorate") or 0)
+        return int(build_app(words)(words, standalone_mode=False, obj=cli, prog_name="quorate") or 0)
     except typer.TyperException as error:
         context, message = getattr(error, "ctx", None), error.format_message()
         # A group that is given no command raises its help as the error.

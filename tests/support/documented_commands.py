@@ -8,7 +8,7 @@ from typing import Any
 
 from typer.main import get_command
 
-from worker.cli.app import app
+from worker.cli.app import build_app
 
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`([^`\n]+)`")
@@ -19,7 +19,7 @@ ENDS = {"|", "||", "&&", ";", ">", "2>", "<"}
 
 @cache
 def root() -> Any:
-    return get_command(app)
+    return get_command(build_app())
 
 
 @cache

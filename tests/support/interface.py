@@ -21,7 +21,7 @@ from quorate.restore import gates, replace_gates
 from quorate.scenario.fields import Scenario
 from tests.support.documented_answers import documented_exit_codes, documented_rows
 from tests.support.repository import ROOT
-from worker.cli.app import app
+from worker.cli.app import build_app
 from worker.scenarios import list_shipped_scenarios
 
 PROSE = {"description", "title", "examples"}
@@ -29,7 +29,7 @@ PROSE = {"description", "title", "examples"}
 
 def commands() -> dict[str, Any]:
     """By its words, each command with its arguments in their order and its options by their longest name."""
-    return dict(described(get_command(app), "quorate"))
+    return dict(described(get_command(build_app()), "quorate"))
 
 
 def described(command: Any, words: str) -> Iterator[tuple[str, Any]]:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import typer
 
 from tests.support.repository import ROOT
-from worker.cli.app import app
+from worker.cli.app import build_app
 
 FORBIDDEN_IN_SERVICES = {"input", "SystemExit"}
 
@@ -22,6 +22,7 @@ def list_command_modules(group: typer.Typer) -> Iterator[str]:
 
 
 def test_every_file_in_cli_defines_a_registered_command_or_group() -> None:
+    app = build_app()
     modules = set(list_command_modules(app))
     groups = {each.name for each in app.registered_groups}
     names = {path.stem for path in (ROOT / "worker" / "cli").glob("*.py")} - {"__init__", "app"}

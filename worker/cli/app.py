@@ -1,86 +1,65 @@
 """The command tree. Each command imports its heavy modules itself, so that `--help` answers at once."""
 
+from collections.abc import Sequence
+from importlib import import_module
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from quorate.errors import BadInput
-from worker.cli import (
-    abort,
-    accept,
-    adopt,
-    approve,
-    audit,
-    backup,
-    cancel,
-    changes,
-    config,
-    defrag,
-    doctor,
-    down,
-    drill,
-    freeze,
-    hosts,
-    init,
-    inspect,
-    keys,
-    kit,
-    lay,
-    maintain,
-    migrate,
-    operations,
-    page,
-    plan,
-    preflight,
-    reload,
-    replace_member,
-    report,
-    restore,
-    retry,
-    rollback,
-    rotate_authority,
-    rotate_certificates,
-    scale,
-    schedule,
-    skip,
-    snapshots,
-    start_member,
-    status,
-    thaw,
-    tidy,
-    undelete,
-    up,
-    update_member,
-    upgrade,
-    version,
-    watch,
-)
+from worker.cli import status, version
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm
-from worker.cli.help import show_help
 from worker.cli.views.help_screen import install_help_screens
 from worker.service.inputs import parse_duration_option
 
-app = typer.Typer(
-    name="quorate",
-    help="Quorate backs up, restores and repairs etcd and the Kubernetes control plane that runs on it.\n\n"
-    "Without a command, it shows the state of every cluster and what to do next.",
-    epilog="Run `quorate help COMMAND` to see the options and examples of a command.",
-    subcommand_metavar="[COMMAND]",
-    invoke_without_command=True,
-    context_settings={"help_option_names": ["-h", "--help"]},
-    rich_markup_mode=None,
-    pretty_exceptions_enable=False,
-)
-
-
+# The file of each name has a function of that name, or the group `app`.
+COMMANDS = (
+    "status", "init", "inspect", "backup", "changes", "restore", "plan", "freeze", "thaw", "replace-member",
+    "defrag", "tidy", "lay", "maintain", "rotate-certificates", "rotate-authority", "preflight", "scale",
+    "update-member", "migrate", "upgrade", "start-member", "undelete", "approve", "watch", "retry", "skip",
+    "rollback", "abort", "cancel", "adopt", "accept", "operations", "snapshots", "drill", "keys", "kit", "schedule",
+    "audit", "report", "hosts", "config", "page", "doctor", "up", "reload", "down", "help", "version",
+)  # fmt: skip
 TIMEOUT_S_MAX = 120.0  # a node that needs longer fails the steps of every operation
 OUTPUT_PARAMETERS = ("output", "form")  # names of the parameters that select a command's output format
 
 
-@app.callback()
+def build_app(words: Sequence[str] = ()) -> typer.Typer:
+    """Build the tree for a command line. If that begins with a command, no other command is loaded.
+
+    `help` describes the other commands, so it gets all of them.
+    """
+    app = typer.Typer(
+        name="quorate",
+        help="Quorate backs up, restores and repairs etcd and the Kubernetes control plane that runs on it.\n\n"
+        "Without a command, it shows the state of every cluster and what to do next.",
+        epilog="Run `quorate help COMMAND` to see the options and examples of a command.",
+        subcommand_metavar="[COMMAND]",
+        invoke_without_command=True,
+        context_settings={"help_option_names": ["-h", "--help"]},
+        rich_markup_mode=None,
+        pretty_exceptions_enable=False,
+    )
+    app.callback()(quorate)
+    needs_one_command = bool(words) and words[0] in COMMANDS and words[0] != "help"
+    for name in words[:1] if needs_one_command else COMMANDS:
+        add_command(app, name)
+    install_help_screens(app)
+    return app
+
+
+def add_command(app: typer.Typer, name: str) -> None:
+    python_name = name.replace("-", "_")
+    module = import_module(f"worker.cli.{python_name}")
+    if group := getattr(module, "app", None):
+        app.add_typer(group, name=name)
+    else:
+        app.command(name)(getattr(module, "show_help" if name == "help" else python_name))
+
+
 def quorate(
     ctx: typer.Context,
     config: Annotated[
@@ -130,55 +109,3 @@ def build_defaults(command: Any, output: OutputForm) -> dict[str, Any]:
     if subcommands := getattr(command, "commands", None):
         return {name: build_defaults(each, output) for name, each in subcommands.items()}
     return {each.name: str(output) for each in command.params if each.name in OUTPUT_PARAMETERS}
-
-
-app.command()(status.status)
-app.command()(init.init)
-app.command()(inspect.inspect)
-app.command()(backup.backup)
-app.command()(changes.changes)
-app.command()(restore.restore)
-app.add_typer(plan.app, name="plan")
-app.command()(freeze.freeze)
-app.command()(thaw.thaw)
-app.command()(replace_member.replace_member)
-app.command()(defrag.defrag)
-app.command()(tidy.tidy)
-app.command()(lay.lay)
-app.command()(maintain.maintain)
-app.command()(rotate_certificates.rotate_certificates)
-app.command()(rotate_authority.rotate_authority)
-app.command()(preflight.preflight)
-app.command()(scale.scale)
-app.command()(update_member.update_member)
-app.command()(migrate.migrate)
-app.command()(upgrade.upgrade)
-app.command()(start_member.start_member)
-app.command()(undelete.undelete)
-app.command()(approve.approve)
-app.command()(watch.watch)
-app.command()(retry.retry)
-app.command()(skip.skip)
-app.command()(rollback.rollback)
-app.command()(abort.abort)
-app.command()(cancel.cancel)
-app.command()(adopt.adopt)
-app.command()(accept.accept)
-app.add_typer(operations.app, name="operations")
-app.add_typer(snapshots.app, name="snapshots")
-app.add_typer(drill.app, name="drill")
-app.add_typer(keys.app, name="keys")
-app.add_typer(kit.app, name="kit")
-app.add_typer(schedule.app, name="schedule")
-app.add_typer(audit.app, name="audit")
-app.add_typer(report.app, name="report")
-app.add_typer(hosts.app, name="hosts")
-app.add_typer(config.app, name="config")
-app.command()(page.page)
-app.command()(doctor.doctor)
-app.command()(up.up)
-app.command()(reload.reload)
-app.command()(down.down)
-app.command("help")(show_help)
-app.command()(version.version)
-install_help_screens(app)
