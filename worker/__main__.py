@@ -1,5 +1,6 @@
 """The program `quorate`. Only this module turns errors into messages and exit codes."""
 
+import gc
 import io
 import logging
 import os
@@ -26,6 +27,9 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 DEFECT_EXIT = 1
 DETACHED_EXIT = 130
+# New objects between two garbage collections. Imports create many objects and no garbage, so with Python's 700 the
+# collections take a tenth of a command's start.
+GC_OBJECTS = 50_000
 
 
 def main() -> None:
@@ -33,6 +37,7 @@ def main() -> None:
 
     The cleanup sometimes aborts if threads of grpc or Temporal are alive.
     """
+    gc.set_threshold(GC_OBJECTS)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # for an ASCII locale, as under some cron daemons
     code = run_command_line(sys.argv[1:])

@@ -2,6 +2,7 @@
 
 import asyncio
 import ctypes
+import gc
 import secrets
 import signal
 import time
@@ -41,6 +42,7 @@ from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
 
 M_ARENA_MAX = -8  # malloc.h
+GC_OBJECTS = 700  # Python's default. The larger number of the commands would keep garbage with its buffers for long
 log = structlog.get_logger("quorate.daemon")
 T = TypeVar("T")
 
@@ -51,6 +53,7 @@ def run_daemon(settings: Settings, *, standby: bool = False) -> None:
     configure_logging()
     configure_temporal_logging()
     ctypes.CDLL(None).mallopt(M_ARENA_MAX, 2)  # otherwise every thread keeps an arena: 10 MiB more for a backup
+    gc.set_threshold(GC_OBJECTS)
     with daemon_status.lock_state_directory(settings):
         asyncio.run(serve_inventory(InventoryWatch(InventoryInForce(settings)), standby=standby))
 
