@@ -11,6 +11,7 @@ from typing import Any
 from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SandboxSession
 from activities.undelete.cluster_scoped import read_cluster_objects
+from activities.undelete.handover import ObjectHandover
 from quorate.converge import Heartbeat
 from quorate.engine.operation import OperationRequest
 from quorate.engine.undeletion import UndeleteChoice
@@ -26,17 +27,19 @@ KEPT_S = 900.0  # after a longer wait for an approval, the objects are read agai
 
 @dataclass(frozen=True)
 class DeletedObjects:
-    """Starts the sandbox once for an operation. The objects never leave the memory of this process."""
+    """The objects of each open operation. The sandbox starts only if the command has not handed them over."""
 
     get_inventory: Callable[[], Inventory]
     open_session: Callable[[Heartbeat], SandboxSession]
     record_outcome: Callable[[str, str, dict[str, Any]], AbstractContextManager[None]]
+    handover: ObjectHandover
     kept: dict[tuple[str, UndeleteChoice], Recreation] = field(default_factory=dict, repr=False)
 
     def read(self, request: OperationRequest, tick: Heartbeat) -> Recreation:
         key = (request.operation, get_choice(request))
         if (recreation := self.kept.get(key)) is None:
-            self.kept[key] = recreation = self.read_in_session(self.open_session(tick), request)
+            recreation = self.handover.take_objects(request) or self.read_in_session(self.open_session(tick), request)
+            self.kept[key] = recreation
             timer = threading.Timer(KEPT_S, self.forget, (request,))
             timer.daemon = True
             timer.start()

@@ -15,6 +15,7 @@ class UndeleteChoice:
     moment: Moment | None = None  # the revision that the backup is folded up to
     on_member: bool = False  # the node of a follower is the sandbox
     origin: str = ""  # why the command has chosen this state, for people
+    planning_s: float = 0.0  # the time that the command needed for its plan; the result counts it
 
 
 @dataclass(frozen=True, slots=True, order=True)

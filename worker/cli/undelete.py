@@ -74,7 +74,7 @@ def undelete(
     from worker.cli.views.plan import render_plan
     from worker.service.json.undelete import unchanged_json, undelete_plan_json, undelete_source_json
     from worker.service.operations import PlannedRequest, check_daemon_runs, has_free_daemon
-    from worker.service.undelete import PLANNING_TITLES, build_undelete_request, plan_undelete
+    from worker.service.undelete import PLANNING_TITLES, build_undelete_request, offer_objects, plan_undelete
 
     cli, output = get_cli_context(ctx), shared.output
     with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "undelete")) as fields:
@@ -91,8 +91,8 @@ def undelete(
             cleanup_on_interrupt(REMOVING_NOTICE),
             open_local_progress(output, heading=heading, titles=PLANNING_TITLES, place="sandbox") as progress,
         ):
-            request, plan = plan_undelete(wiring, request, moment, progress, store=store)
-        undeletion = plan.chosen.undeletion
+            planned = plan_undelete(wiring, request, moment, progress, store=store)
+        plan, undeletion = planned.plan, planned.plan.chosen.undeletion
         assert undeletion
         fields.update(undelete_source_json(plan))
         if plan.refusals:
@@ -113,6 +113,7 @@ def undelete(
             return end_dry_run(cli, output, fields, undelete_plan_json(plan, cli.format_advice), advice=advice)
         if not shared.confirm:
             ask_for_name(RUNBOOK.question, cluster, fields)
-        planned = PlannedRequest(request, plan, has_daemon=True)
-        result = follow_planned_operation(cli, wiring.settings, planned, shared, fields)
+        with offer_objects(wiring, planned):
+            confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
+            result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
     return print_result(result, cli, output)

@@ -72,6 +72,7 @@ if TYPE_CHECKING:
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
     from activities.engine.step_tracker import StepTracker
+    from activities.undelete.handover import ObjectHandover
     from activities.undelete.undelete_activities import UndeleteActivities
     from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Plan
@@ -394,8 +395,19 @@ class Wiring:
             lambda: self.settings.inventory,
             lambda tick: self.open_sandbox_session(warn=tick, track_step=track_nothing, tick=tick),
             lambda *outcome: seal_outcome(self.settings.operations, self.journals, *outcome),
+            self.object_handover,
         )
         return UndeleteActivities(self.services, deleted, LiveClusters(self.kube_apis, self.hosts), self.stores)
+
+    @cached_property
+    def object_handover(self) -> "ObjectHandover":
+        from activities.undelete.handover import ObjectHandover
+
+        def decrypt(data: bytes, identity: str) -> bytes:
+            cipher = PyrageCipher(LocalSecrets({"IDENTITY": identity}))
+            return b"".join(cipher.decrypted((data,), ("env:IDENTITY",), "the objects of an undelete"))
+
+        return ObjectHandover(self.settings.state, self.cipher, decrypt)
 
     @cached_property
     def releases(self) -> "LocalReleases":

@@ -1,7 +1,9 @@
 """Find the last state before a deletion, and plan the undelete from it."""
 
+import time
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field, replace
 
 from activities.continuous.fold import open_fold
 from activities.drill.sandbox_session import SESSION_TITLES
@@ -47,6 +49,15 @@ class Source:
     origin: str = ""
 
 
+@dataclass(frozen=True, slots=True)
+class PlannedUndelete:
+    """A plan, its objects, and the request that names their source, so that the daemon uses the same state."""
+
+    request: OperationRequest
+    plan: Plan
+    recreation: Recreation = field(repr=False)
+
+
 def build_undelete_request(
     settings: Settings, cluster: str, requester: Requester, choice: UndeleteChoice, *, store: str = ""
 ) -> OperationRequest:
@@ -59,9 +70,9 @@ def build_undelete_request(
 
 def plan_undelete(
     wiring: Wiring, request: OperationRequest, wanted: MomentChoice | None, progress: Progress, *, store: str = ""
-) -> tuple[OperationRequest, Plan]:
-    """Return the plan, and the request with the source of that plan, so that the daemon reads the same state."""
-    activities = wiring.undelete_activities
+) -> PlannedUndelete:
+    """Find the source, read its objects in the sandbox, and compare them with the cluster."""
+    began, activities = time.monotonic(), wiring.undelete_activities
     with progress.track_step("find"):
         activities.require_api_server(request)
         sources = SourceSearch(wiring, request.cluster, store, progress).iterate_sources(get_choice(request), wanted)
@@ -71,7 +82,14 @@ def plan_undelete(
         source, recreation = earlier, read_objects(wiring, use_source(request, earlier), progress)
     request = use_source(request, source)
     with progress.track_step("compare"):
-        return request, activities.compare(request, source.manifest, recreation)
+        plan = activities.compare(request, source.manifest, recreation)
+    choice = replace(get_choice(request), planning_s=round(time.monotonic() - began, 3))
+    return PlannedUndelete(replace(request, options=UndeleteOptions(choice)), plan, recreation)
+
+
+def offer_objects(wiring: Wiring, planned: PlannedUndelete) -> AbstractContextManager[None]:
+    """Offer the objects to a daemon on this machine, so that it need not start the sandbox again."""
+    return wiring.object_handover.offer_objects(planned.request, planned.recreation)
 
 
 def use_source(request: OperationRequest, source: Source) -> OperationRequest:
