@@ -15,6 +15,11 @@ def start_thread(work: Callable[[], T]) -> "asyncio.Future[T]":
     Unlike `asyncio.to_thread`, any number of them run at the same time, and the end of the loop does not wait for
     them. So Ctrl-C ends a command although a node does not answer.
     """
+    return asyncio.wrap_future(start_detached(work))
+
+
+def start_detached(work: Callable[[], T]) -> "Future[T]":
+    """Start `work` in a thread that does not delay the end of the process."""
     result = Future[T]()
 
     def run() -> None:
@@ -25,4 +30,4 @@ def start_thread(work: Callable[[], T]) -> "asyncio.Future[T]":
 
     result.set_running_or_notify_cancel()
     Thread(target=run, daemon=True).start()
-    return asyncio.wrap_future(result)
+    return result
