@@ -113,8 +113,16 @@ def rebuild_request(request: AnyRequest, inventory: Inventory) -> AnyRequest:
         case DrillRequest():
             # The command has demanded --in-production only if its own inventory says production.
             production = cluster if request.settings.environment == "production" else ""
+            on_member = bool(request.settings.sandbox and request.settings.sandbox.on_member)
             drill = build_drill_request(
-                inventory, cluster, request.scenario, operation, actor, production, request.confirmed
+                inventory,
+                cluster,
+                request.scenario,
+                operation,
+                actor,
+                production,
+                request.confirmed,
+                on_member=on_member,
             )
             return replace(drill, version=request.version)
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from quorate.advice import advise
+from quorate.advice import NO_ADVICE, advise
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.engine.operation import OperationRequest, build_operation_request
 from quorate.engine.options import RestoreOptions
@@ -12,7 +12,7 @@ from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
 from quorate.inventory.stores import Store
 from quorate.runbooks.drill import DrillRequest
-from quorate.runbooks.prove import ProveRequest, build_prove_request
+from quorate.runbooks.prove import ProveRequest, advise_sandbox, build_prove_request
 from quorate.scenario.fields import Scenario
 
 CHANGING_RUNBOOKS = ("restore", "replace-member", "lay")  # they are planned and approved as usual
@@ -26,12 +26,14 @@ def build_drill_request(
     actor: str,
     production: str = "",
     confirmed: str = "",
+    *,
+    on_member: bool = False,
 ) -> DrillRequest:
     """Build the request; Refusal if the drill is not allowed.
 
-    `production` repeats the name of a production cluster.
+    `production` repeats the name of a production cluster. With `on_member`, a follower's node is the sandbox.
     """
-    settings = inventory.cluster(cluster)
+    settings = inventory.cluster(cluster).with_member_sandbox() if on_member else inventory.cluster(cluster)
     check_other_entries(inventory, cluster, scenario)
     check_drill_allowed(scenario, cluster, settings, inventory.stores[settings.backup.store], production)
     return DrillRequest(
@@ -41,7 +43,7 @@ def build_drill_request(
         store=inventory.stores[settings.backup.store],
         scenario=scenario,
         actor=actor,
-        prove=build_drill_prove_request(inventory, cluster, scenario, actor),
+        prove=build_drill_prove_request(inventory, cluster, scenario, actor, on_member=on_member),
         restore=build_drill_restore_request(inventory, cluster, scenario, operation, actor),
         backup=build_drill_backup_request(inventory, cluster, scenario, actor),
         second=next((inventory.stores[name] for name in settings.backup.copies), None),
@@ -78,11 +80,11 @@ def build_drill_restore_request(
 
 
 def build_drill_prove_request(
-    inventory: Inventory, cluster: str, scenario: Scenario, actor: str
+    inventory: Inventory, cluster: str, scenario: Scenario, actor: str, *, on_member: bool
 ) -> ProveRequest | None:
     if not any(stage.run == "prove" for stage in scenario.stages):
         return None
-    return build_prove_request(inventory, cluster, "", actor)
+    return build_prove_request(inventory, cluster, "", actor, on_member=on_member)
 
 
 def check_other_entries(inventory: Inventory, cluster: str, scenario: Scenario) -> None:
@@ -127,17 +129,26 @@ def check_drill_allowed(scenario: Scenario, cluster: str, settings: Cluster, sto
         )
     if lacking := tuple(list_missing_needs(scenario, settings, store)):
         raise Refusal(
-            f"{scenario.scenario} needs {' and '.join(lacking)}, which {cluster} does not have; nothing was started"
+            f"{scenario.scenario} needs {' and '.join(lacking)}, which {cluster} does not have; nothing was started",
+            next=advise_sandbox(cluster, settings)
+            if lacking == list_missing_sandbox(scenario, settings)
+            else NO_ADVICE,
         )
+
+
+def list_missing_sandbox(scenario: Scenario, settings: Cluster) -> tuple[str, ...]:
+    missing = []
+    if scenario.needs.sandbox and settings.sandbox is None:
+        missing.append("a sandbox")
+    if scenario.needs.api_server and not (settings.sandbox and settings.sandbox.api_server):
+        missing.append("an API server for the sandbox (sandbox.api_server)")
+    return tuple(missing)
 
 
 def list_missing_needs(scenario: Scenario, settings: Cluster, store: Store) -> Iterable[str]:
     if len(settings.members) < scenario.needs.members:
         yield f"{scenario.needs.members} members"
-    if scenario.needs.sandbox and settings.sandbox is None:
-        yield "a sandbox"
-    if scenario.needs.api_server and not (settings.sandbox and settings.sandbox.api_server):
-        yield "an API server for the sandbox (sandbox.api_server)"
+    yield from list_missing_sandbox(scenario, settings)
     if scenario.needs.copies and not settings.backup.copies:
         yield "a second store (backup.copies)"
     if any(stage.store == "away" for stage in scenario.stages) and not store.s3:

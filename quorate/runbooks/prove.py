@@ -18,7 +18,7 @@ from quorate.inventory.stores import Store
 from quorate.node.data_directory import NodeClaim
 from quorate.remote.command import Node, build_node
 from quorate.sandbox.etcd_server import SANDBOX_CLAIM, SANDBOX_LOCK_DIR, SandboxTrial, build_sandbox_node
-from quorate.sandbox.member_choice import MemberPlacement, MemberSandbox, SandboxMember
+from quorate.sandbox.member_choice import MEMBERS_MIN, MemberPlacement, MemberSandbox, SandboxMember
 from quorate.sandbox.wording import name_sandbox
 
 PROVE_WORKFLOW = "prove"
@@ -201,13 +201,18 @@ def build_reading_request(
     raise BadInput(
         f"{cluster} has no API server in {name_sandbox(request.node.name)}, which is needed to read objects from a "
         "backup",
-        next=advise_on_member(f"`sandbox: {{api_server: …}}` to clusters.{cluster}"),
+        next=advise_sandbox(cluster, inventory.cluster(cluster)),
     )
 
 
-def advise_on_member(addition: str) -> Advice:
+def advise_sandbox(cluster: str, settings: Cluster) -> Advice:
+    """Advise how a command gets the sandbox that it lacks. A small cluster can spare no member for it."""
+    has_spare_member = len(settings.members) >= MEMBERS_MIN
+    place = "member" if has_spare_member else "{host: ADDRESS}"
+    addition = "{api_server: …}" if settings.sandbox else place
+    repetition = "repeat your command with --on-member, or " if has_spare_member else ""
     return advise(
-        "page", "prove", comment=f"repeat your command with --on-member, or add {addition} in the inventory"
+        "page", "prove", comment=f"{repetition}add `sandbox: {addition}` to clusters.{cluster} in the inventory"
     )
 
 
@@ -239,7 +244,7 @@ def build_sandbox_request(
     if (sandbox := settings.sandbox) is None:
         raise BadInput(
             f"{cluster} has no sandbox, the place where a backup is restored to prove it or to read it",
-            next=advise_on_member(f"`sandbox: member` to clusters.{cluster}"),
+            next=advise_sandbox(cluster, settings),
         )
     images = list_pod_sources(cluster, settings)
     # A member's node has an API server only if the cluster runs one there, or in an image, or one was installed.

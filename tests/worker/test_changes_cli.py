@@ -53,7 +53,10 @@ def test_deleted_namespace_is_one_burst_with_its_command(cli: InProcessCli, log:
     marked = log.delete_namespace("shop")
     log.delete("events/shop/web.1")
     store_log(cli, log)
-    assert list_bursts(cli) == [("written", 1, None), ("namespace-deleted", 3, "undelete demo --namespace shop")]
+    assert list_bursts(cli) == [
+        ("written", 1, None),
+        ("namespace-deleted", 3, "undelete demo --namespace shop --on-member"),
+    ]
     output, text = cli.json("changes", "demo")[1], cli("changes", "demo")[1]
     assert output["bursts"][1]["first_revision"] == marked
     assert "deleted namespace shop: 3 objects in 36 s" in text
@@ -66,8 +69,8 @@ def test_earlier_deletion_of_a_namespace_names_its_revision(cli: InProcessCli, l
     log.delete_namespace("shop")
     store_log(cli, log)
     assert [advice for *_, advice in list_bursts(cli)] == [
-        f"undelete demo --namespace shop --revision {first - 1}",
-        "undelete demo --namespace shop",
+        f"undelete demo --namespace shop --revision {first - 1} --on-member",
+        "undelete demo --namespace shop --on-member",
     ]
 
 
@@ -80,8 +83,8 @@ def test_deleted_object_is_apart_from_what_controllers_delete(cli: InProcessCli,
     store_log(cli, log)
     assert [advice for *_, advice in list_bursts(cli)] == [
         None,
-        f"undelete demo --namespace shop persistentvolumeclaims/data --revision {marked - 1}",
-        f"undelete demo --cluster-scoped clusterroles/reader --revision {role - 1}",
+        f"undelete demo --namespace shop persistentvolumeclaims/data --revision {marked - 1} --on-member",
+        f"undelete demo --cluster-scoped clusterroles/reader --revision {role - 1} --on-member",
     ]
 
 

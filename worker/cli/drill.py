@@ -12,6 +12,7 @@ from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.drills import render_drill_list, render_drill_plan, render_due_drills
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option
@@ -52,6 +53,7 @@ def start(
     *,
     in_production: InProductionOption = "",
     confirm: ConfirmRestoresOption = "",
+    on_member: OnMemberOption = False,
     dry_run: DryRunOption = False,
     wait_timeout: WaitTimeoutOption = LONG_TIMEOUT,
     actor_option: ActorOption = "",
@@ -68,7 +70,13 @@ def start(
     with json_errors(cli, output, fields, after_refusal=advise("drill ls", comment="lists the other scenarios")):
         settings = cli.open_settings()
         request = prepare_drill(
-            settings, scenario, cluster, get_actor(actor_option), in_production=in_production, confirm=confirm
+            settings,
+            scenario,
+            cluster,
+            get_actor(actor_option),
+            in_production=in_production,
+            confirm=confirm,
+            on_member=on_member,
         )
         if dry_run:
             if output is OutputForm.TABLE:

@@ -15,7 +15,14 @@ from worker.service.requester import check_confirmed_name
 
 
 def prepare_drill(
-    settings: Settings, scenario: str, cluster: str, actor: str, *, in_production: str = "", confirm: str = ""
+    settings: Settings,
+    scenario: str,
+    cluster: str,
+    actor: str,
+    *,
+    in_production: str = "",
+    confirm: str = "",
+    on_member: bool = False,
 ) -> DrillRequest:
     """Prepare a drill of a scenario, by its name or its path. Refusal if the drill is not allowed.
 
@@ -34,6 +41,7 @@ def prepare_drill(
         actor,
         production=in_production,
         confirmed=actor if confirm else "",
+        on_member=on_member,
     )
     return replace(request, version=get_version())
 

@@ -10,6 +10,7 @@ from quorate.engine.plan import Gate, Plan, RecoveryOption
 from quorate.engine.step_input import NodeStepInput
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
+from worker.service.sandbox_advice import REHEARSAL_GATE
 
 if TYPE_CHECKING:
     from quorate.runbooks.tidy import LeftoverDecision
@@ -73,7 +74,9 @@ def advise_after_rolling_refusal(plan: Plan) -> NextCommand:
         return NextCommand(advise("inspect", cluster, comment="mend the cluster first"))
     if "node-unreachable" in gates:
         return NextCommand(advise("doctor", cluster, comment="shows why a node does not answer"))
-    return NextCommand(advise("page", gates[0], comment="says what to do"), needs_root_options=False)
+    # Without a sandbox, the front end turns the page of that gate into the typed command with `--on-member`.
+    page = advise("page", gates[0], comment="says what to do")
+    return NextCommand(page, needs_root_options=gates[0] == REHEARSAL_GATE)
 
 
 def advise_inspection(plan: Plan) -> NextCommand:

@@ -22,13 +22,18 @@ def rebuild_command_line(context: "Context", *add: str, verb: str = "", without:
     given_parameters = [
         each for each in parameters if is_given(context, each.name or "") and each.name not in without
     ]
-    arguments = [
-        word for each in given_parameters if each.param_type_name == "argument" for word in list_values(context, each)
-    ]
+    given_arguments = [each for each in given_parameters if each.param_type_name == "argument"]
+    arguments = [word for each in given_arguments if not is_trailing(each) for word in list_values(context, each)]
+    trailing = [word for each in given_arguments if is_trailing(each) for word in ("--", *list_values(context, each))]
     options = [
         word for each in given_parameters if each.param_type_name == "option" for word in format_option(context, each)
     ]
-    return Advice(shlex.join((PROGRAM, *command)), (*arguments, *options, *add))
+    return Advice(shlex.join((PROGRAM, *command)), (*arguments, *options, *add, *trailing))
+
+
+def is_trailing(argument: "Parameter") -> bool:
+    """Tell whether an argument is another program's command line, which follows `--`."""
+    return (argument.metavar or "").startswith("-- ")
 
 
 def is_given(context: "Context", name: str) -> bool:

@@ -14,6 +14,7 @@ from worker.cli.common.command_line import rebuild_command_line
 from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_warning
 from worker.cli.views.format import ViewStyle
 from worker.service.json.values import error_json
+from worker.service.sandbox_advice import complete_advice
 from worker.service.settings import open_settings, read_settings
 
 if TYPE_CHECKING:
@@ -28,14 +29,17 @@ class CliContext:
     config: Path | None = None
     context: typer.Context | None = None
     timeout_s: float = 0.0  # of `--timeout`
+    settings: "Settings | None" = None  # once the command has read them
 
     def open_settings(self) -> "Settings":
         """The settings, for commands that use the state directory. Denied if another account owns it."""
-        return open_settings(self.config)
+        self.settings = open_settings(self.config)
+        return self.settings
 
     def read_settings(self) -> "Settings":
         """The inventory alone, without the state directory."""
-        return read_settings(self.config)
+        self.settings = read_settings(self.config)
+        return self.settings
 
     def build_wiring(self, *, begins_operation: bool = False) -> "Wiring":
         from worker.runtime.wiring import Wiring
@@ -51,7 +55,12 @@ class CliContext:
         return Wiring(self.open_settings(), chain="cli", timeout_s=self.timeout_s)
 
     def format_advice(self, advice: Advice) -> str:
-        """Format a command to run next, with the same inventory and the same `--timeout` as this one."""
+        """Format a command to run next, with the same inventory and the same `--timeout` as this one.
+
+        If it needs a sandbox that the inventory lacks, it gets `--on-member`.
+        """
+        if self.settings and self.context:
+            advice = complete_advice(advice, self.settings.inventory, self.rebuild_command())
         return advice.format_line(config=str(self.config.resolve()) if self.config else "", timeout_s=self.timeout_s)
 
     @property

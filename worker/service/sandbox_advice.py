@@ -1,0 +1,83 @@
+"""Add `--on-member` to an advised command that needs a sandbox which the inventory lacks.
+
+A front end passes all advice through `complete_advice`, so no rule that advises a command has to think of it.
+"""
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from quorate.advice import Advice, advise
+from quorate.errors import BadInput
+
+if TYPE_CHECKING:
+    from quorate.inventory.models import Inventory
+
+ON_MEMBER = "--on-member"
+REHEARSAL_GATE = "no-rehearsal"
+SANDBOX_PAGES = (advise("page", "prove"), advise("page", REHEARSAL_GATE))
+
+
+def complete_advice(advice: Advice, inventory: "Inventory", typed_command: Advice) -> Advice:
+    """Return advice that works with this inventory.
+
+    If `typed_command` has failed for lack of a sandbox, it takes the place of the page about the sandbox.
+    """
+    if advice.with_comment("") in SANDBOX_PAGES and needs_member(typed_command, inventory):
+        advice = typed_command.with_comment("uses the node of a follower as the sandbox")
+    if advice.then:
+        advice = replace(advice, then=complete_advice(advice.then, inventory, typed_command))
+    if not needs_member(advice, inventory):
+        return advice
+    words = advice.arguments
+    end = words.index("--") if "--" in words else len(words)
+    return replace(advice, arguments=(*words[:end], ON_MEMBER, *words[end:]))
+
+
+def needs_member(advice: Advice, inventory: "Inventory") -> bool:
+    """Tell whether a command is refused for lack of a sandbox, and a member's node would take its place."""
+    words = (*advice.command.split(), *advice.arguments)
+    words = words[: words.index("--")] if "--" in words else words
+    if not advice.runs_quorate or ON_MEMBER in words:
+        return False
+    match words[1:]:
+        case ("undelete", target, *_) | ("snapshots", "extract" | "browse", target, *_):
+            return has_spare_member(inventory, target) and not can_read_objects(inventory, get_cluster_name(target))
+        case ("snapshots", "verify", target, *options) if "--restore" in options:
+            pass
+        case ("upgrade", target, *options) if REHEARSAL_GATE not in options:
+            pass
+        case ("drill", "start", scenario, target, *_):
+            return has_spare_member(inventory, target) and is_drill_without_sandbox(inventory, target, scenario)
+        case _:
+            return False
+    return has_spare_member(inventory, target) and inventory.cluster(get_cluster_name(target)).sandbox is None
+
+
+def get_cluster_name(target: str) -> str:
+    """Return the cluster of a snapshot id, or the name itself."""
+    return target.partition("/")[0]
+
+
+def has_spare_member(inventory: "Inventory", target: str) -> bool:
+    from quorate.sandbox.member_choice import MEMBERS_MIN
+
+    settings = inventory.clusters.get(get_cluster_name(target))
+    return settings is not None and len(settings.members) >= MEMBERS_MIN
+
+
+def can_read_objects(inventory: "Inventory", cluster: str) -> bool:
+    from quorate.runbooks.prove import build_reading_request
+
+    with suppress(BadInput):
+        return bool(build_reading_request(inventory, cluster, "", ""))
+    return False
+
+
+def is_drill_without_sandbox(inventory: "Inventory", cluster: str, scenario: str) -> bool:
+    from quorate.drill.authorization import list_missing_sandbox
+    from worker.scenarios import find_scenario
+
+    with suppress(BadInput):
+        return bool(list_missing_sandbox(find_scenario(scenario), inventory.cluster(cluster)))
+    return False
