@@ -258,12 +258,20 @@ class SandboxActivities:
         kept = choose_stored_tool(
             store, manifest.version, seen.architecture, self.services.find_signers(request.cluster)
         )
+        no_image = ""
         if (kept is None or kept.unsigned) and programs.can_send(RESTORE_TOOL):
-            return programs.send(RESTORE_TOOL, (wanted,))
+            try:
+                return programs.send(RESTORE_TOOL, (wanted,))
+            except Refusal as error:  # Kubernetes' own images of etcd 3.6.0 to 3.6.4 have no tool
+                no_image = f"; {error}"
         if kept is None:
+            advice = advise("doctor", comment=f"after you installed one there as {request.restore_tool}")
+            if request.placement:  # a restore lacks the tool too
+                advice = advise("page", "no-restore-tool", comment="says how to give the cluster one")
             raise Refusal(
-                f"neither {name_sandbox(request.node.name)} nor the store has a restore tool of etcd {wanted}",
-                next=advise("doctor", comment=f"after you installed one there as {request.restore_tool}"),
+                f"neither {name_sandbox(request.node.name)} nor the store has a restore tool of etcd {wanted}"
+                f"{no_image}",
+                next=advice,
             )
         if kept.unsigned:
             raise Refusal(

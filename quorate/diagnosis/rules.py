@@ -23,6 +23,7 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_deleted_data
 from quorate.diagnosis.merge import merge_findings
 from quorate.diagnosis.remedies import attach_remedies
+from quorate.diagnosis.restore_tools import diagnose_restore_tools
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.probe import NodeState
 from quorate.node.process_kind import FROZEN_STATE
@@ -164,7 +165,6 @@ def diagnose_restore_proofs(case: DiagnosisContext) -> Iterator[Finding]:
         advice = advise("snapshots verify", case.name, "--restore")
         if case.settings.sandbox is None:
             evidence = f"{evidence}; the inventory has no sandbox to restore one in"
-            advice = advice.with_arguments("--on-member")
         yield Finding("restore-unproved", "WARN", message, evidence, advice)
 
 
@@ -192,6 +192,7 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     diagnose_clock_skew,
     diagnose_certificates,
     diagnose_backups,
+    diagnose_restore_tools,
     diagnose_restore_proofs,
     *control_plane.CONTROL_PLANE_RULES,
 )

@@ -1,0 +1,41 @@
+"""Report nodes on which a restore would be refused for lack of a restore tool."""
+
+from collections.abc import Iterator
+
+from quorate.advice import advise
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.finding import Finding
+from quorate.etcd.members import get_minor_version
+from quorate.node.restore_tool import describe_missing_tool, find_restore_tool
+
+
+def diagnose_restore_tools(case: DiagnosisContext) -> Iterator[Finding]:
+    """Report the problem while the members run. If the store cannot be read, it is unknown whether it has a tool."""
+    if case.settings.distribution or case.seen.store or case.claim:
+        return
+    nodes_by_problem: dict[str, list[str]] = {}
+    for name in sorted(case.seen.reachable.keys() & case.seen.answering.keys()):
+        if problem := find_tool_problem(case, name):
+            nodes_by_problem.setdefault(problem, []).append(name)
+    if nodes_by_problem:
+        yield Finding(
+            "no-restore-tool",
+            "WARN",
+            "a restore would be refused, because a node has no usable restore tool",
+            "; ".join(f"{', '.join(names)}: {problem}" for problem, names in nodes_by_problem.items()),
+            advise("page", "no-restore-tool", comment="says how to give the cluster one"),
+        )
+
+
+def find_tool_problem(case: DiagnosisContext, name: str) -> str:
+    node, version = case.seen.reachable[name], case.seen.answering[name].version
+    if not node.architecture:  # the node was not asked for its tools
+        return ""
+    tool = find_restore_tool(case.settings.etcd, node)
+    if not tool.version:
+        return describe_missing_tool(case.settings.etcd, node)
+    if tool.stored:
+        return "no trusted key has signed the tool in the store" if tool.stored.unsigned else ""
+    if not tool.image and get_minor_version(tool.version) != get_minor_version(version):
+        return f"{tool.path} has version {tool.version}, but etcd has version {version}"
+    return ""
