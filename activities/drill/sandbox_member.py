@@ -24,16 +24,12 @@ from quorate.sandbox.member_choice import (
     NodeRoom,
     build_member_refusal,
     build_room_query,
-    can_judge_disk,
     choose_sandbox_member,
-    find_disk_problem,
-    find_spare_problem,
     list_member_gates,
     parse_node_room,
 )
 from quorate.sandbox.member_limits import MemberLimits, build_stop_command, compute_memory_bytes
-
-BAD_READINGS_MAX = 3  # in a row; a single slow write or an election ends nothing
+from quorate.sandbox.member_watch import MemberWatch
 
 
 @dataclass(frozen=True)
@@ -57,7 +53,8 @@ class SandboxMembers:
         room = survey.rooms[name]
         disk = self.read_disk_stats(name)
         usual_s = compute_mean_fsync_s(NO_FSYNCS, disk) if disk and has_enough_fsyncs(NO_FSYNCS, disk) else None
-        return MemberPlacement(name, limits, snapshot_bytes, usual_s, isinstance(room, NodeRoom) and room.has_cgroups)
+        assert isinstance(room, NodeRoom), "a node that does not answer is not chosen"
+        return MemberPlacement(name, limits, snapshot_bytes, usual_s, room.has_cgroups, room.write_limit)
 
     def find_own_placement(self) -> MemberPlacement | None:
         """Find the node whose sandbox this operation has claimed. One that does not answer cleans up by itself."""
@@ -113,9 +110,6 @@ class MemberGuard:
 
     members: SandboxMembers
     reason: str = ""  # why the sandbox was ended
-    last_disk: DiskStats | None = None
-    slow_readings: int = 0
-    needed_readings: int = 0
 
     @contextmanager
     def guard_member(self) -> Iterator[None]:
@@ -141,13 +135,15 @@ class MemberGuard:
 
     def _watch(self, placement: MemberPlacement, is_over: threading.Event) -> None:
         services, request = self.members.services, self.members.request
-        next_sign_at = 0.0
+        watch, next_sign_at = MemberWatch(placement), 0.0
         while not is_over.is_set():
             if not self.reason and services.clock.monotonic() >= next_sign_at:
                 with suppress(QuorateError):
                     list(services.hosts.read(request.node, CleanupWatch(request.trial).sign()))
                     next_sign_at = services.clock.monotonic() + ALIVE_SIGN_S
-            self.reason = self.reason or self._judge_disk(placement) or self._judge_cluster(placement)
+            self.reason = self.reason or watch.judge_reading(
+                self.members.read_disk_stats(placement.member), self.members.read_statuses()
+            )
             # The stop takes no lock, because a restore may hold it. It is repeated for a process that starts later.
             if self.reason and not is_over.is_set():
                 with suppress(QuorateError):
@@ -155,19 +151,3 @@ class MemberGuard:
                         request.node, build_stop_command(request.trial.claim), self.members.ticket
                     )
             is_over.wait(ALIVE_SIGN_S if self.reason else WINDOW_S)
-
-    def _judge_disk(self, placement: MemberPlacement) -> str:
-        before, now = self.last_disk, self.members.read_disk_stats(placement.member)
-        if before is None or now is None or now.fsyncs < before.fsyncs:
-            self.last_disk = now
-            return ""
-        if not can_judge_disk(before, now):
-            return ""
-        problem = find_disk_problem(placement, before, now)
-        self.last_disk, self.slow_readings = now, self.slow_readings + 1 if problem else 0
-        return problem if self.slow_readings >= BAD_READINGS_MAX else ""
-
-    def _judge_cluster(self, placement: MemberPlacement) -> str:
-        problem = find_spare_problem(placement.member, self.members.read_statuses())
-        self.needed_readings = self.needed_readings + 1 if problem else 0
-        return problem if self.needed_readings >= BAD_READINGS_MAX else ""

@@ -10,6 +10,7 @@ from deploy.bench.own_lab import own_lab
 from deploy.bench.prober import run_prober
 from deploy.bench.rows import Row
 from deploy.bench.write_latency import QUIET_S, summarize_times, time_call, typical_waits
+from deploy.lab.cgroups import enable_cgroups
 from deploy.lab.lab import LabSpec, load
 
 if TYPE_CHECKING:
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 def measure_member_sandbox(say: Say, sizes: Sizes) -> Iterator[Row]:
     """Compare writes to etcd and through the API servers before a proof with those during it."""
     with own_lab(LabSpec("bench-member", control_plane="systemd"), say) as (lab, quorate, folder):
+        enable_cgroups(lab)
         load(lab, sizes.mib)
         quorate.read("up", "--detach")
         quorate.read("backup", lab.name)

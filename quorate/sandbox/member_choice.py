@@ -1,29 +1,33 @@
-"""Choose the follower whose node serves as the sandbox, and decide when the sandbox has to leave it."""
+"""Choose the follower whose node serves as the sandbox."""
 
+import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.advice import advise
 from quorate.backup.member_choice import is_corrupt
 from quorate.errors import NoAnswer, Refusal
-from quorate.etcd.disk_latency import DiskStats, compute_mean_fsync_s, has_enough_fsyncs, is_disk_slow
 from quorate.etcd.members import EtcdStatus, EtcdTarget, compute_quorum
 from quorate.node.free_space import MIB, compute_staging_bytes, format_mib
 from quorate.remote.command import Command, Node
-from quorate.sandbox.member_limits import MemberLimits
+from quorate.sandbox.member_limits import MemberLimits, WriteLimit, find_write_limit
 
 MEMBERS_MIN = 3  # a smaller cluster has no quorum without one of its members
 MEMORY_RESERVE_BYTES = 512 * MIB  # stays available to the node when the sandbox is at its limit
 PROGRAMS_BYTES = 256 * MIB  # for the copies of etcd, its restore tool and kube-apiserver
 EVICTION_PERCENT = 15  # by default a kubelet evicts pods if less than this of its disk is free
+KUBELET_CONFIG = "/var/lib/kubelet/config.yaml"
 LAG_ENTRIES_MAX = 5000  # etcd itself refuses writes if it has so many entries to apply
-STALLED_S = 1.0  # a few fsyncs that take so long together are enough to call a disk slow
 
 _READ_ROOM = r"""
 p=$1; while [ ! -d "$p" ]; do p=$(dirname "$p"); done
-stat -f -c 'disk %a %b %S' -- "$p"; sed -n 's/^MemAvailable: *\([0-9]*\).*/memory \1/p' /proc/meminfo
+stat -f --printf 'disk %a %b %S\nfilesystem %T\n' -- "$p"
+sed -n 's/^MemAvailable: *\([0-9]*\).*/memory \1/p' /proc/meminfo
 [ -e /sys/fs/cgroup/system.slice/memory.max ] || [ -e /sys/fs/cgroup/memory/system.slice ] || echo cgroups missing
-pidof -s kubelet >/dev/null && echo kubelet runs
+grep -qsw io /sys/fs/cgroup/cgroup.controllers && echo throttle v2
+[ -w /sys/fs/cgroup/blkio/blkio.throttle.write_bps_device ] && echo throttle v1
+pidof -s kubelet >/dev/null && echo kubelet runs $(
+  sed -nE 's/^ +"?(nodefs|imagefs)\.available"?: *"?([0-9]+(\.[0-9]+)?)%.*/\1=\2/p' "$4" 2>/dev/null)
 [ -f "$2" ] && read -r holder _ <"$2" && echo "member $holder"
 [ -f "$3" ] && read -r holder _ <"$3" && echo "sandbox $holder"
 true
@@ -63,6 +67,7 @@ class MemberPlacement:
     snapshot_bytes: int
     usual_fsync_s: float | None = None  # of the member's etcd before the sandbox; None if it is unknown
     has_cgroups: bool = True  # without its controllers systemd accepts the limits of a slice, but cannot enforce them
+    write_limit: WriteLimit = WriteLimit.ALL
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,10 +77,11 @@ class NodeRoom:
     free_bytes: int
     disk_bytes: int
     memory_bytes: int
-    has_kubelet: bool = False
+    eviction_percent: float = 0.0  # of the disk; if less is free, the node's kubelet evicts pods
     member_holder: str = ""
     sandbox_holder: str = ""
     has_cgroups: bool = True
+    write_limit: WriteLimit = WriteLimit.UPLOAD
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,18 +94,32 @@ class MemberSurvey:
 
 
 def describe_placement(placement: MemberPlacement) -> str:
-    unwatched = "; the latency of its disk is unknown" if placement.usual_fsync_s is None else ""
-    limits = f"at most {placement.limits}"
+    """Name the member and the limits, and say which of them its node cannot enforce."""
+    limits = placement.limits
+    memory, rate = f"{format_mib(limits.memory_bytes)} of memory", f"{format_mib(limits.write_bytes_s)}/s"
     if not placement.has_cgroups:
-        limits = (
-            f"a low priority and at most {format_mib(placement.limits.memory_bytes)} of memory for each process, "
-            "because systemd has no cgroup controllers there"
-        )
-    return f"{placement.member}, with {limits}{unwatched}"
+        parts = [
+            f"a low priority, at most {memory} for each process, and an upload of at most {rate}",
+            "processor and other disk writes have no limit, because systemd has no cgroup controllers there",
+        ]
+    elif placement.write_limit is WriteLimit.UPLOAD:
+        parts = [
+            f"at most {memory}, {limits.cpu_percent} % of a core, and an upload of {rate}",
+            "other disk writes have no limit, because the kernel cannot limit them in that directory",
+        ]
+    else:
+        parts = [f"at most {memory}, {limits.cpu_percent} % of a core, and {rate} of disk writes"]
+        if placement.write_limit is WriteLimit.SYNCED:
+            parts.append("with cgroup v1, what the kernel writes in the background has no limit")
+    if placement.usual_fsync_s is None:
+        parts.append("the latency of its disk is unknown")
+    return f"{placement.member}, with {'; '.join(parts)}"
 
 
-def build_room_query(directory: str, *, member_claim: str, sandbox_claim: str) -> Command:
-    return Command(("sh", "-c", _READ_ROOM, "room", directory, member_claim, sandbox_claim))
+def build_room_query(
+    directory: str, *, member_claim: str, sandbox_claim: str, kubelet_config: str = KUBELET_CONFIG
+) -> Command:
+    return Command(("sh", "-c", _READ_ROOM, "room", directory, member_claim, sandbox_claim, kubelet_config))
 
 
 def parse_node_room(output: str) -> NodeRoom:
@@ -110,11 +130,21 @@ def parse_node_room(output: str) -> NodeRoom:
         free_bytes=free_blocks * block_bytes,
         disk_bytes=blocks * block_bytes,
         memory_bytes=int(rows.get("memory", "0")[0]) * 1024,
-        has_kubelet="kubelet" in rows,
+        eviction_percent=parse_eviction_percent(rows["kubelet"][1:]) if "kubelet" in rows else 0.0,
         has_cgroups="cgroups" not in rows,
         member_holder=rows.get("member", [""])[0],
         sandbox_holder=rows.get("sandbox", [""])[0],
+        write_limit=find_write_limit(
+            cgroup_version=rows.get("throttle", [""])[0], filesystem=rows.get("filesystem", [""])[0]
+        ),
     )
+
+
+def parse_eviction_percent(thresholds: list[str]) -> float:
+    """Return the highest of a kubelet's thresholds, such as `nodefs=10`. The default counts unless both are known."""
+    pairs = [each.split("=") for each in thresholds]
+    has_both = {signal for signal, _ in pairs} == {"nodefs", "imagefs"}
+    return max([0.0 if has_both else EVICTION_PERCENT, *(float(percent) for _, percent in pairs)])
 
 
 def choose_sandbox_member(survey: MemberSurvey, limits: MemberLimits, snapshot_bytes: int) -> str:
@@ -148,7 +178,7 @@ def list_member_gates(name: str, survey: MemberSurvey, limits: MemberLimits, sna
         yield f"member-needed: the node of {name} does not answer: {room}"
     elif isinstance(status, EtcdStatus):
         # A defragmentation writes a second copy of the member's database.
-        reserve_bytes = max(status.db_bytes, room.disk_bytes * EVICTION_PERCENT // 100 if room.has_kubelet else 0)
+        reserve_bytes = max(status.db_bytes, math.ceil(room.disk_bytes * room.eviction_percent / 100))
         needed_bytes = compute_staging_bytes(snapshot_bytes) + PROGRAMS_BYTES
         if room.free_bytes < needed_bytes + reserve_bytes:
             yield (
@@ -170,9 +200,13 @@ def find_other_operation(survey: MemberSurvey) -> str:
     return ""
 
 
+def find_leader(statuses: MemberStatuses) -> EtcdStatus | None:
+    return next((each for each in statuses.values() if isinstance(each, EtcdStatus) and each.leads), None)
+
+
 def find_spare_problem(name: str, statuses: MemberStatuses) -> str:
     """Say why the cluster cannot spare a member; "" if it follows, and the others have a quorum without it."""
-    leader = next((each for each in statuses.values() if isinstance(each, EtcdStatus) and each.leads), None)
+    leader = find_leader(statuses)
     if leader is None:
         return "no member answers as the leader"
     status = statuses[name]
@@ -200,19 +234,3 @@ def is_healthy_voter(status: EtcdStatus | NoAnswer, leader: EtcdStatus) -> bool:
         and not (status.learner or is_corrupt(status))
         and leader.raft_index - status.raft_applied < LAG_ENTRIES_MAX
     )
-
-
-def can_judge_disk(before: DiskStats, now: DiskStats) -> bool:
-    """Whether there were enough fsyncs between two readings, or a few that took very long."""
-    return has_enough_fsyncs(before, now) or (
-        now.fsyncs > before.fsyncs and now.fsyncs_s - before.fsyncs_s >= STALLED_S
-    )
-
-
-def find_disk_problem(placement: MemberPlacement, before: DiskStats, now: DiskStats) -> str:
-    """Say how slow the member's disk has become between two readings; "" if it is not slow."""
-    mean_s, usual_s = compute_mean_fsync_s(before, now), placement.usual_fsync_s or 0.0
-    if not is_disk_slow(usual_s, mean_s):
-        return ""
-    earlier = f", and took {1000 * usual_s:.1f} ms before" if usual_s else ""
-    return f"a write to disk takes the etcd of {placement.member} {1000 * mean_s:.0f} ms{earlier}"

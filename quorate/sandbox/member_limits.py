@@ -1,6 +1,7 @@
 """The limits of a sandbox on a member's node. All of its processes share one slice of systemd."""
 
 from dataclasses import dataclass
+from enum import StrEnum
 
 from quorate.node.data_directory import NodeClaim
 from quorate.node.free_space import MIB
@@ -12,6 +13,16 @@ NICE = 10
 IN_SLICE = ("systemd-run", "--quiet", "--scope", "--collect", f"--slice={SLICE}", f"--nice={NICE}")
 WEIGHT = 25  # for processor and disk, when they are scarce; other slices have 100
 ETCD_MEMORY_BYTES, API_SERVER_MEMORY_BYTES = 512 * MIB, 1024 * MIB
+# As `stat -f` names them, which calls ext4 `ext2/ext3`. Only these tell the kernel which cgroup has written a page.
+THROTTLED_FILESYSTEMS = frozenset({"ext2/ext3", "xfs", "btrfs", "f2fs"})
+
+
+class WriteLimit(StrEnum):
+    """The writes for which a node enforces the limit. systemd accepts the setting on every node."""
+
+    ALL = "all"
+    SYNCED = "synced"  # cgroup v1 limits a process that calls fsync, but not the kernel's background threads
+    UPLOAD = "upload"  # Quorate itself sends the snapshot slowly
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,11 +53,12 @@ class MemberLimits:
         )
         return Command(("systemctl", "set-property", "--runtime", SLICE, *properties), given=(directory,))
 
-    def __str__(self) -> str:
-        return (
-            f"{self.memory_bytes // MIB} MiB of memory, {self.cpu_percent} % of a core, "
-            f"{self.write_bytes_s // MIB} MiB/s of disk writes"
-        )
+
+def find_write_limit(*, cgroup_version: str, filesystem: str) -> WriteLimit:
+    """Find what a node enforces. `cgroup_version` is that of its controller for disks; "" if it has none."""
+    if not cgroup_version or filesystem not in THROTTLED_FILESYSTEMS:
+        return WriteLimit.UPLOAD
+    return WriteLimit.ALL if cgroup_version == "v2" else WriteLimit.SYNCED
 
 
 def compute_memory_bytes(snapshot_bytes: int, *, with_api_server: bool) -> int:

@@ -1,15 +1,21 @@
 """The node of a follower serves as the sandbox, and the cluster goes on as before."""
 
+import json
 import os
+import shlex
 import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from deploy.lab.cgroups import enable_cgroups
+from deploy.lab.etcd_release import get_release, restore_tool
 from deploy.lab.lab import Node
+from deploy.lab.machine import NodeFile, pack_files
 from deploy.lab.wreck import get_container
 from tests.support.e2e.api_servers import ENCRYPTION_FILE, UNIT_FILE, restart_api_servers, run_on_all_nodes
 from tests.support.e2e.labs import run_daemon, run_lab
@@ -17,17 +23,13 @@ from tests.support.e2e.member_sandbox import list_sandbox_leftovers
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.rolling_work import edit_cluster, on_node
 from tests.support.e2e.shop_namespace import KUBECTL, kubectl
-from tests.support.fast_command import QUORATE
+from tests.support.fast_command import QUORATE, run_quorate
 from tests.support.kms_plugin import run_kms_plugin
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
-# A container gets its own cgroups read-only, so its systemd cannot enforce limits as that of a machine does.
-ENABLE_CGROUPS = """
-for each in $(awk '$3 == "cgroup" { print $2 }' /proc/mounts); do mount -o remount,rw,bind "$each"; done
-systemctl daemon-reexec
-"""
 READ_MEMORY_LIMIT = "cd /sys/fs/cgroup; cat quorate_*/memory.max memory/quorate_*/memory.limit_in_bytes 2>&- || true"
+READ_WRITE_LIMIT = "cd /sys/fs/cgroup; cat quorate_*/io.max blkio/quorate_*/*.write_bps_device 2>&- || true"
 KMS_SOCKET = "/tmp/kms.sock"  # the sandbox has a /tmp of its own, which must not hide it
 KMS_CONFIGURATION = f"""
 apiVersion: apiserver.config.k8s.io/v1
@@ -57,6 +59,14 @@ def read_etcd_pids(quorate: QuorateCli) -> list[str]:
     return [on_node(quorate, node, "pidof etcd kube-apiserver") for node in quorate.lab.nodes]
 
 
+def follow_advice(quorate: QuorateCli, *words: str, exit_code: int) -> dict[str, Any]:
+    """Run a command that is refused, and then the one that it advises, word for word."""
+    advice = quorate.json(*words, exit_code=exit_code)["error"]["next"]
+    done = run_quorate(*shlex.split(advice, comments=True)[1:], timeout_s=420)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return dict(json.loads(done.stdout))
+
+
 @contextmanager
 def browse_until_released(quorate: QuorateCli, folder: Path) -> Iterator[tuple["subprocess.Popen[str]", Node]]:
     """Keep a session open until the file `release` exists, and yield the command and the node of its sandbox."""
@@ -75,18 +85,20 @@ def browse_until_released(quorate: QuorateCli, folder: Path) -> Iterator[tuple["
 
 def test_backup_is_proved_on_a_follower_without_a_sandbox_in_the_inventory(quorate: QuorateCli) -> None:
     pids = read_etcd_pids(quorate)
-    refused = quorate.run("snapshots", "verify", quorate.cluster, "--restore")
-    assert (refused.returncode, "--on-member" in refused.stderr) == (2, True)
-    result = quorate.json("snapshots", "verify", quorate.cluster, "--restore", "--on-member")
+    result = follow_advice(quorate, "snapshots", "verify", quorate.cluster, "--restore", exit_code=2)
     assert (result["outcome"], result["unserved"], result["notes"]) == ("proved", "", [])
     assert result["facts"]["keys"] == "its node's"
     assert (list_sandbox_leftovers(quorate), read_etcd_pids(quorate)) == ([], pids)
 
 
+def test_drill_uses_a_follower_as_its_sandbox(quorate: QuorateCli) -> None:
+    result = follow_advice(quorate, "drill", "start", "restore-sandbox", quorate.cluster, exit_code=4)
+    assert (result["outcome"], list_sandbox_leftovers(quorate)) == ("passed", [])
+
+
 def test_sandbox_keeps_its_limits_and_is_not_taken_for_the_member(quorate: QuorateCli, tmp_path: Path) -> None:
     pids = read_etcd_pids(quorate)
-    for each in quorate.lab.nodes:
-        on_node(quorate, each, ENABLE_CGROUPS)
+    enable_cgroups(quorate.lab)
     with browse_until_released(quorate, tmp_path) as (command, node):
         assert read_etcd_pids(quorate) == pids
         for program in ("sandbox-etcd", "sandbox-kube-apiserver"):
@@ -95,6 +107,10 @@ def test_sandbox_keeps_its_limits_and_is_not_taken_for_the_member(quorate: Quora
         limits = on_node(quorate, node, "systemctl show -p MemoryMax -p CPUQuotaPerSecUSec quorate_sandbox.slice")
         assert "infinity" not in limits
         assert 2**30 < int(on_node(quorate, node, READ_MEMORY_LIMIT)) < 2**31
+        assert str(50 * 2**20) in on_node(quorate, node, READ_WRITE_LIMIT)
+        # With cgroup v1, the limit on writes does not pass to the cgroups below the slice.
+        cgroups = on_node(quorate, node, "cat /proc/$(pidof sandbox-etcd)/cgroup").splitlines()
+        assert all(each.endswith("/quorate_sandbox.slice") for each in cgroups if ":blkio:" in each), cgroups
         assert "sandbox-" not in quorate.run("inspect", quorate.cluster, "-o", "json").stdout
         quorate.backup()
         (tmp_path / "release").touch()
@@ -172,3 +188,20 @@ def test_secret_of_a_kms_is_read_with_the_plugin_and_named_as_unread_without_it(
     result = quorate.json(*words, str(tmp_path / "without"), exit_code=3)
     assert (result["secrets"], "Secret" in result["findings"][0]) == ([], True)
     assert list_sandbox_leftovers(quorate) == []
+
+
+@pytest.mark.kubeadm
+def test_image_without_a_restore_tool_is_a_finding_until_a_backup_has_stored_one() -> None:
+    for lab in run_lab("sbk", control_plane="static-pods", shape="kubeadm"):
+        for cli in run_daemon(lab):
+            proof = ("snapshots", "verify", cli.cluster, "--restore", "--on-member")
+            cli.backup()
+            assert "no-restore-tool" in cli.run("-o", "json").stdout
+            assert "page no-restore-tool" in cli.json(*proof, exit_code=4)["error"]["next"]
+            tool = NodeFile(restore_tool(lab.spec), get_release(lab.spec).path("etcdutl").read_bytes(), 0o755)
+            get_container(lab, lab.nodes[0]).put_archive("/", pack_files([tool]))
+            cli.backup()
+            on_node(cli, lab.nodes[0], f"rm {tool.path}")
+            assert "no-restore-tool" not in cli.run("-o", "json").stdout
+            assert cli.json(*proof)["outcome"] == "proved"
+            assert list_sandbox_leftovers(cli) == []

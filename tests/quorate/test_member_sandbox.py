@@ -9,7 +9,6 @@ import pytest
 
 from quorate.admission.requests import admit_request
 from quorate.errors import BadInput, NoAnswer, Refusal
-from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.inventory.models import Cluster
 from quorate.node.probe import NodeState
@@ -20,9 +19,9 @@ from quorate.sandbox.member_choice import (
     MemberPlacement,
     MemberSurvey,
     NodeRoom,
-    can_judge_disk,
+    build_room_query,
     choose_sandbox_member,
-    find_disk_problem,
+    describe_placement,
     parse_node_room,
 )
 from quorate.sandbox.member_files import find_node_process, read_node_keys
@@ -87,23 +86,51 @@ class TestChoice:
             choose_member(a=replace(ROOM, member_holder="maintain-1"))
 
     def test_sandbox_never_fills_a_disk_to_where_the_kubelet_evicts(self) -> None:
-        room = replace(ROOM, has_kubelet=True)
+        room = replace(ROOM, eviction_percent=15)
         with pytest.raises(Refusal, match=r"member-room: b has 10240 MiB .* must leave 15360 MiB"):
             choose_member(b=room, c=room)
 
     def test_answer_of_a_node_is_parsed_and_silence_means_nothing_free(self) -> None:
         output = "disk 2 10 4096\nmemory 3\nkubelet runs\nsandbox browse-1\n"
-        assert parse_node_room(output) == NodeRoom(8192, 40960, 3072, has_kubelet=True, sandbox_holder="browse-1")
+        assert parse_node_room(output) == NodeRoom(8192, 40960, 3072, eviction_percent=15, sandbox_holder="browse-1")
         assert parse_node_room("") == NodeRoom(0, 0, 0)
 
 
 @pytest.mark.parametrize(
-    ("now", "is_slow"), [(DiskStats(110, 1.05), False), (DiskStats(110, 1.5), True), (DiskStats(101, 3.0), True)]
+    ("thresholds", "percent"),
+    [
+        ("", 15),
+        ("evictionHard:\n  nodefs.available: 5%\n", 15),
+        ("evictionHard:\n  nodefs.available: 20%\n  imagefs.available: 1Gi\n", 20),
+        ('evictionHard:\n  imagefs.available: "2.5%"\n  nodefs.available: 0%\n  nodefs.inodesFree: 50%\n', 2.5),
+    ],
 )
-def test_disk_is_slow_after_many_slow_writes_or_one_that_stalls(now: DiskStats, is_slow: bool) -> None:
-    before = DiskStats(100, 1.0)
-    assert can_judge_disk(before, now)
-    assert bool(find_disk_problem(PLACEMENT, before, now)) is is_slow
+def test_room_of_a_node_respects_the_thresholds_of_its_kubelet(
+    tmp_path: Path, thresholds: str, percent: float
+) -> None:
+    (tmp_path / "config.yaml").write_text(thresholds)
+    (tmp_path / "pidof").symlink_to("/bin/true")
+    query = build_room_query(
+        str(tmp_path), member_claim="", sandbox_claim="", kubelet_config=f"{tmp_path}/config.yaml"
+    )
+    output = subprocess.check_output(query.argv, env={"PATH": f"{tmp_path}:/usr/bin:/bin"}, text=True)
+    assert parse_node_room(output).eviction_percent == percent
+
+
+@pytest.mark.parametrize(
+    ("answer", "ending"),
+    [
+        ("throttle v2\nfilesystem ext2/ext3", "100 % of a core, and 50 MiB/s of disk writes"),
+        ("throttle v1\nfilesystem xfs", "what the kernel writes in the background has no limit"),
+        ("throttle v2\nfilesystem zfs", "the kernel cannot limit them in that directory"),
+        ("filesystem xfs", "the kernel cannot limit them in that directory"),
+        ("cgroups missing\nthrottle v2\nfilesystem xfs", "systemd has no cgroup controllers there"),
+    ],
+)
+def test_output_says_which_limit_the_node_cannot_enforce(answer: str, ending: str) -> None:
+    room = parse_node_room(answer)
+    placement = replace(PLACEMENT, has_cgroups=room.has_cgroups, write_limit=room.write_limit)
+    assert describe_placement(placement).endswith(ending)
 
 
 class TestInventory:
