@@ -65,11 +65,22 @@ class PyrageCipher:
         if not keys:
             cause = f"there is no key in {', '.join(identities)}" if identities else "no identity is configured"
             raise Denied(f"{what} is encrypted, but {cause} to decrypt it")
+        if isinstance(chunks, tuple) and len(chunks) == 1:
+            return decrypt_at_once(chunks[0], keys, what)
         return stream_through(chunks, lambda source, sink: pyrage.decrypt_io(source, sink, keys), what)
 
     def pair(self) -> KeyPair:
         made = pyrage.x25519.Identity.generate()
         return KeyPair(str(made.to_public()), str(made))
+
+
+def decrypt_at_once(data: bytes, keys: list[Any], what: str) -> Iterator[bytes]:
+    """Decrypt data that is in memory. For a segment of the change log, a thread costs more than the decryption."""
+    try:
+        plain = pyrage.decrypt(data, keys)
+    except (pyrage.DecryptError, OSError) as error:
+        raise map_age_error(error, what) from error
+    yield plain
 
 
 def build_recipients(recipients: tuple[str, ...]) -> list[Any]:

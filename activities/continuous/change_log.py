@@ -23,9 +23,9 @@ from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index, read_small_object
 from quorate.backup.manifest_signature import find_manifest_problem
 from quorate.backup.signers import TrustedSigners, sign_line
-from quorate.continuous.changes import Moment, Transaction, TransactionReader
+from quorate.continuous.changes import KeyTotals, Moment, Transaction, TransactionReader
 from quorate.continuous.log_index import Chain, LogIndex, build_log_index, select_cover
-from quorate.continuous.log_moments import MomentFinder, ResolvedMoment
+from quorate.continuous.log_moments import MomentFinder, ResolvedMoment, advise_revision
 from quorate.continuous.log_records import (
     RECORD_KEY,
     RECORD_NAMESPACE,
@@ -42,6 +42,7 @@ from quorate.continuous.segment import (
     LogPosition,
     SegmentHeader,
     SegmentName,
+    build_first_position,
     compute_first_hash,
     format_log_prefix,
     parse_segment_key,
@@ -86,7 +87,7 @@ class ChangeLog:
         number = 1 + max((get_chain_number(each.id) for each in self.read_index().chains), default=0)
         chain = format_chain_id(number, now, cluster_id)
         self._write_record("begin", chain, first=revision, last=revision, now=now, reason=reason, backup=backup)
-        return LogPosition(chain, cluster_id, revision, compute_first_hash(chain), not_after=now)
+        return build_first_position(chain, cluster_id, revision, now)
 
     def end_chain(self, position: LogPosition, *, now: float, reason: str) -> None:
         revision = position.revision
@@ -145,8 +146,7 @@ class ChangeLog:
         for name in sorted(chain.segments, key=lambda each: each.last, reverse=True):
             with suppress(*UNUSABLE):
                 return self.fetch_segment(name).header.position
-        first_hash = compute_first_hash(chain.id)
-        return LogPosition(chain.id, chain.cluster_id, chain.base_revision, first_hash, not_after=chain.beginning.at)
+        return build_first_position(chain.id, chain.cluster_id, chain.base_revision, chain.beginning.at)
 
     def read_index(self) -> LogIndex:
         """List the log, and read its small records. No segment is fetched."""
@@ -226,24 +226,44 @@ class ChangeLog:
                     ),
                     *(f"A segment does not count: {each}." for each in list(unusable.values())[:3]),
                 )
-                return ResolvedMoment(found.moment, found.manifest, (*found.notes, *notes))
+                return ResolvedMoment(found.moment, found.manifest, (*found.notes, *notes), index)
 
-    def build_reader(self, moment: Moment, backup_revision: int) -> TransactionReader:
-        """Build the reader of the changes between a backup and a moment. It checks the hash of the moment."""
+    def build_reader(self, moment: Moment, backup_revision: int, index: LogIndex | None = None) -> TransactionReader:
+        """Build the reader of the changes between a backup and a moment. It checks the hash of the moment.
+
+        At a damaged segment, Corrupt offers the last moment before it.
+        """
 
         def read_transactions() -> Iterator[Transaction]:
-            if moment.revision <= backup_revision:
+            reached, last = backup_revision, moment.revision
+            if last <= reached:
                 return
-            for transaction, chain_hash in self.read_records(moment.chain, backup_revision, moment.revision):
-                if transaction.revision == moment.revision and chain_hash.hex() != moment.chain_hash:
-                    raise Corrupt(f"the change log of {self.cluster} up to revision {moment.revision} has changed")
-                yield transaction
+            try:
+                for transaction, chain_hash in self.read_records(moment.chain, reached, last, index):
+                    reached = transaction.revision
+                    if reached == last and chain_hash.hex() != moment.chain_hash:
+                        raise Corrupt(f"the change log of {self.cluster} up to revision {last} has changed")
+                    yield transaction
+            except Corrupt as error:
+                if reached < last:
+                    error.advice = advise_revision(self.cluster, reached, "the last moment before the damage")
+                raise
 
         return read_transactions
 
-    def read_transactions(self, chain: str, *, after: int, until: int = 0) -> Iterator[Transaction]:
+    def read_transactions(
+        self, chain: str, *, after: int, until: int = 0, index: LogIndex | None = None
+    ) -> Iterator[Transaction]:
         """Read the transactions after a revision, up to `until` or to the end. Corrupt names a gap."""
-        return (transaction for transaction, _ in self.read_records(chain, after, until))
+        return (transaction for transaction, _ in self.read_records(chain, after, until, index))
+
+    def read_totals(self, name: SegmentName, revision: int) -> KeyTotals | None:
+        """Read the totals of the chain at a revision of a segment, or just before it; None if it has none."""
+        header, compressed = self._open_segment(name)
+        if not (totals := header.start.totals):
+            return None
+        transactions = (each for each, _ in decode_body(header, compressed) if each.revision <= revision)
+        return totals.add_changes(change for each in transactions for change in each.changes)
 
     def read_since(self, since: float, until: float = math.inf) -> Iterator[tuple[Chain, Transaction]]:
         """Read what may have been written between two times, in all chains. Listed gaps are passed over."""
@@ -314,8 +334,9 @@ class ChangeLog:
         pool = ThreadPoolExecutor(READERS, "segments")
         waiting: deque[tuple[SegmentName, Future[tuple[SegmentHeader, bytes]]]] = deque()
         try:
-            for name in names:
-                while len(waiting) >= AHEAD_SEGMENTS or (
+            for count, name in enumerate(names):
+                ahead_max = min(AHEAD_SEGMENTS, 1 + count // 2)  # a reader that stops early has fetched little
+                while len(waiting) >= ahead_max or (
                     waiting and name.size_bytes + sum(each.size_bytes for each, _ in waiting) > AHEAD_BYTES
                 ):
                     yield waiting.popleft()
@@ -401,15 +422,13 @@ def select_path(segments: Sequence[SegmentName], after: int, until: int) -> list
 def continue_chain(
     header: SegmentHeader, compressed: bytes, after: int, known_hash: bytes
 ) -> Iterator[tuple[Transaction, bytes]]:
-    """Yield the records after a revision. Corrupt unless the segment has the known hash at that revision."""
-    previous_hash = bytes.fromhex(header.hash_before)
-    for record in decode_body(header, compressed):
-        revision = record[0].revision
-        if revision == after + 1 and known_hash and previous_hash != known_hash:
-            raise Corrupt(f"{header.name.key} does not continue the changes up to revision {after}")
-        if revision > after:
-            yield record
-        previous_hash = record[1]
+    """Return the records after a revision. Corrupt unless the segment has the known hash at that revision."""
+    records, chain_hash = decode_body(header, compressed), bytes.fromhex(header.hash_before)
+    for _ in range(after + 1 - header.first):
+        _, chain_hash = next(records)
+    if known_hash and chain_hash != known_hash:
+        raise Corrupt(f"{header.name.key} does not continue the changes up to revision {after}")
+    return records
 
 
 def open_change_log(

@@ -3,28 +3,54 @@
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
-from activities.continuous.change_log import UNUSABLE, ChangeLog
+from activities.continuous.change_log import UNUSABLE, ChangeLog, select_path
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.changes import Moment, Transaction
+from quorate.continuous.changes import KeyTotals, Moment, Transaction
 from quorate.continuous.log_index import LogIndex
 from quorate.continuous.log_moments import ResolvedMoment
-from quorate.continuous.moment_survey import MomentSurvey, survey_moment
+from quorate.continuous.moment_survey import MomentSurvey, may_have_shrunk, survey_moment, survey_moment_by_totals
 from quorate.errors import QuorateError
 
 CHECKED_SEGMENTS_MAX = 10
+SHORT_LOG_SEGMENTS, SHORT_LOG_BYTES = 32, 4 << 20  # a plan reads such a log, and so finds damage before the approval
 
 
 def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: int) -> MomentSurvey:
-    """Read the log from the backup to the moment, and a little further. Corrupt if the first part is damaged."""
-    earlier = log.build_reader(found.moment, found.manifest.revision)()
-    later = read_later_transactions(log, found.moment)
+    """Survey a moment. Corrupt if the log from the backup to the moment is read, and is damaged.
+
+    A long log is read only if its totals cannot rule out that too many keys are gone. The fold checks all of it.
+    """
+    index = found.index or log.read_index()
+    later = read_later_transactions(log, found.moment, index)
+    totals = read_long_log_totals(log, found, index)
+    if totals and not may_have_shrunk(found.manifest, totals, shrink_percent):
+        return survey_moment_by_totals(found, totals, later)
+    earlier = log.build_reader(found.moment, found.manifest.revision, index)()
     return survey_moment(found, earlier=earlier, later=later, shrink_percent=shrink_percent)
 
 
-def read_later_transactions(log: ChangeLog, moment: Moment) -> Iterator[Transaction]:
+def read_long_log_totals(log: ChangeLog, found: ResolvedMoment, index: LogIndex) -> KeyTotals | None:
+    """Read the totals between the backup and the moment from two segments.
+
+    None if the log is short, or if one of the two is unusable or has no totals.
+    """
+    after, until = found.manifest.revision, found.moment.revision
+    chain = index.find_chain(found.moment.chain)
+    path = select_path(chain.segments, after, until) if chain else []
+    is_short = len(path) <= SHORT_LOG_SEGMENTS and sum(each.size_bytes for each in path) <= SHORT_LOG_BYTES
+    if is_short or path[-1].last < until:
+        return None
+    try:
+        at_backup, at_moment = log.read_totals(path[0], after), log.read_totals(path[-1], until)
+    except UNUSABLE:
+        return None
+    return at_moment.subtract(at_backup) if at_backup and at_moment else None
+
+
+def read_later_transactions(log: ChangeLog, moment: Moment, index: LogIndex) -> Iterator[Transaction]:
     """Read on after the moment as far as the log is sound. Later damage is no reason to refuse the moment."""
     with suppress(QuorateError):
-        yield from log.read_transactions(moment.chain, after=moment.revision) if moment.chain else ()
+        yield from log.read_transactions(moment.chain, after=moment.revision, index=index) if moment.chain else ()
 
 
 def find_latest_moment(

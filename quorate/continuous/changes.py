@@ -1,10 +1,12 @@
 """The writes of a cluster as the change log holds them, and a moment of that log."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 
-@dataclass(frozen=True, slots=True)
+# Nothing changes a Change or a Transaction. They are not frozen, because a fold builds millions of them, and a
+# frozen dataclass is several times slower to build.
+@dataclass(slots=True, unsafe_hash=True)
 class Change:
     """One put or one deletion of a key, with the fields of etcd's `KeyValue`. A deletion has only its key."""
 
@@ -19,7 +21,7 @@ class Change:
         return self.version == 0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class Transaction:
     """All changes of one revision, in etcd's order.
 
@@ -32,6 +34,31 @@ class Transaction:
     not_before: float
     not_after: float
     leases: tuple[tuple[int, int], ...] = ()  # id and granted seconds of each lease that the follower had not seen
+
+
+@dataclass(frozen=True, slots=True)
+class KeyTotals:
+    """The keys that a chain has created and deleted so far. `created_bytes` covers names and first values."""
+
+    created: int = 0
+    deleted: int = 0
+    created_bytes: int = 0
+
+    def add_changes(self, changes: Iterable[Change]) -> "KeyTotals":
+        created, deleted, created_bytes = self.created, self.deleted, self.created_bytes
+        for change in changes:
+            if change.version == 1:
+                created += 1
+                created_bytes += len(change.key) + len(change.value)
+            elif not change.version:
+                deleted += 1
+        is_same = created == self.created and deleted == self.deleted
+        return self if is_same else KeyTotals(created, deleted, created_bytes)
+
+    def subtract(self, earlier: "KeyTotals") -> "KeyTotals":
+        return KeyTotals(
+            self.created - earlier.created, self.deleted - earlier.deleted, self.created_bytes - earlier.created_bytes
+        )
 
 
 # Reads the transactions after a backup up to a moment, in order. Each call begins again, so that none is kept.

@@ -1,6 +1,7 @@
 """The last record of every live key, from a backup and the changes after it.
 
-The index keeps no value, so its memory follows the number of keys and not their size.
+The index keeps only the newest values of the log, up to a limit. So its memory follows the number of keys and not
+their size.
 """
 
 import struct
@@ -27,6 +28,12 @@ REVISION_LIMIT = 1 << 63
 # value cache, which is 0 if the value is not there.
 ENTRY = struct.Struct(">QQQQQIQ")
 
+# The last put of each key that was written lately, with its revision and position. A cluster writes the same keys
+# again and again, so most puts are replaced here, and are never packed, hashed or written to the value cache.
+RecentPuts = dict[bytes, tuple[Change, int, int]]
+RECENT_BYTES_MAX = 16 << 20
+RECENT_PUT_BYTES = 400  # of memory for each of them, beside its value
+
 
 class KeyIndex:
     """The keys of a backup. `apply_log` moves them to a later revision.
@@ -39,6 +46,8 @@ class KeyIndex:
         self.deleted: dict[bytes, bytes] = {}  # the tombstones of `revision`, or the record of its bump
         self.granted_s: dict[int, int] = {}  # of the leases that the log names
         self.revision = 1
+        self._recent: RecentPuts = {}
+        self._recent_bytes = 0
         self._tick = tick
         self._hash_values = hash_values
         reader = TreeReader(read)
@@ -65,13 +74,45 @@ class KeyIndex:
             raise BadInput(
                 f"revision {revision} is earlier than the backup, which has revision {self.backup_revision}"
             )
+        changes = tuple[Change, ...]()
         for transaction in read_revisions(read_transactions, self.backup_revision, revision, self._tick):
-            self.revision = transaction.revision
-            self.deleted.clear()
+            self.revision, changes = transaction.revision, transaction.changes
             for lease, granted_s in transaction.leases:  # the follower logs the shortest time until it knows better
                 self.granted_s[lease & UINT64_MASK] = max(granted_s, self.granted_s.get(lease & UINT64_MASK, 0))
-            for position, change in enumerate(transaction.changes):
-                self._apply_change(change, position, keep_value(change.value))
+            for position, change in enumerate(changes):
+                self._apply_change(change, position)
+            if self._recent_bytes > RECENT_BYTES_MAX:
+                self._pack_recent_puts(keep_value)
+        self._pack_recent_puts(keep_value)
+        if changes:
+            self.deleted = {
+                change.key: pack_change(change, self.revision, position, keep_value(b""))
+                for position, change in enumerate(changes)
+                if change.is_deletion
+            }
+
+    def _apply_change(self, change: Change, position: int) -> None:
+        key = change.key
+        if replaced := self._recent.pop(key, None):
+            before = replaced[0]
+            self._recent_bytes -= len(before.value) + RECENT_PUT_BYTES
+            create_revision, version = before.create_revision, before.version
+        elif entry := self.live.pop(key, None):
+            create_revision, version = ENTRY.unpack_from(entry)[2:4]
+        else:
+            create_revision, version = self.revision, 0
+        if change.version == version + 1 and change.create_revision == create_revision and key:
+            self._recent[key] = change, self.revision, position
+            self._recent_bytes += len(change.value) + RECENT_PUT_BYTES
+        elif change.version or not version:  # else it deletes a key that exists
+            raise self._explain_mismatch(change, create_revision, version)
+
+    def _pack_recent_puts(self, keep_value: Callable[[bytes], int]) -> None:
+        """Move the recent puts into `live`, in the order of their revisions."""
+        for key, (change, revision, position) in self._recent.items():
+            entry = pack_change(change, revision, position, keep_value(change.value))
+            self.live[key] = entry + sha256(change.value).digest() if self._hash_values else entry
+        self._recent, self._recent_bytes = {}, 0
 
     def _add_records(self, leaf: list[Element]) -> None:
         live, deleted = self.live, self.deleted
@@ -103,30 +144,19 @@ class KeyIndex:
         if not 0 < self.revision < REVISION_LIMIT:
             raise Corrupt(f"the database has the revision {self.revision}, which etcd cannot reach")
 
-    def _apply_change(self, change: Change, position: int, offset: int) -> None:
-        key, before = change.key, self.live.get(change.key)
-        if not change.version:
-            if before is None:
-                raise self._build_mismatch(key, "is deleted, but it does not exist")
-            del self.live[key]
-            self.deleted[key] = pack_change(change, self.revision, position, offset)
-            return
-        create_revision, version = ENTRY.unpack_from(before)[2:4] if before else (self.revision, 0)
-        if change.version != version + 1:
-            raise self._build_mismatch(key, f"has version {change.version}, but it must have {version + 1}")
-        if change.create_revision != create_revision:
-            raise self._build_mismatch(
-                key, f"has the create revision {change.create_revision}, but it must have {create_revision}"
-            )
-        if not key:
-            raise self._build_mismatch(key, "is empty")
-        entry = pack_change(change, self.revision, position, offset)
-        self.live[key] = entry + sha256(change.value).digest() if self._hash_values else entry
-
-    def _build_mismatch(self, key: bytes, problem: str) -> Corrupt:
+    def _explain_mismatch(self, change: Change, create_revision: int, version: int) -> Corrupt:
+        """Say why a change cannot follow a record with this create revision and version."""
+        if change.is_deletion:
+            problem = "is deleted, but it does not exist"
+        elif change.version != version + 1:
+            problem = f"has version {change.version}, but it must have {version + 1}"
+        elif change.create_revision != create_revision:
+            problem = f"has the create revision {change.create_revision}, but it must have {create_revision}"
+        else:
+            problem = "is empty"
         return Corrupt(
             f"the change log does not fit the backup of revision {self.backup_revision}: at revision "
-            f"{self.revision}, the key {format_key(key)} {problem}"
+            f"{self.revision}, the key {format_key(change.key)} {problem}"
         )
 
 

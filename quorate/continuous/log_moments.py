@@ -1,9 +1,9 @@
 """Choose the moment of the change log that a time, a revision or `latest` means."""
 
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
-from quorate.advice import advise
+from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.continuous.changes import Moment, Transaction
 from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange, format_log_time
@@ -22,6 +22,7 @@ class ResolvedMoment:
     moment: Moment
     manifest: Manifest
     notes: tuple[str, ...] = ()
+    index: LogIndex | None = field(default=None, compare=False, repr=False)  # so that the log is listed only once
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,10 +172,15 @@ class MomentFinder:
         elif before and (backup := self._find_backup_after(before)):
             nearest.append(f"the backup {backup.id}")
         problems = "".join(f" {each}." for each in list(self.index.problems.values())[:3])
+        if before:
+            advice = advise_revision(cluster, before.last, "the last moment before it")
+        else:
+            assert after, "the log has a range"
+            advice = advise_revision(cluster, after.first, "the first moment after it")
         return BadInput(
             f"{cluster} cannot be restored to {wanted}, because {reason}.{problems} "
             f"The nearest that can be restored: {' and '.join(nearest)}",
-            next=advise("snapshots ls", cluster),
+            next=advice,
         )
 
     def _find_gap_after(self, found: RestorableRange) -> Gap | None:
@@ -203,6 +209,11 @@ class MomentFinder:
 
     def _is_related(self, cluster_id: str) -> bool:
         return not self.lineage or cluster_id in self.lineage
+
+
+def advise_revision(cluster: str, revision: int, comment: str) -> Advice:
+    """Offer another moment. The command line puts the command that was typed in place of `plan restore`."""
+    return advise("plan restore", cluster, "--revision", str(revision), comment=comment)
 
 
 def list_time_matches(chain: Chain, at: float, *, is_last: bool) -> Iterator[TimeMatch]:

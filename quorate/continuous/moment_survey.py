@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from itertools import islice
 
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.changes import Moment, Transaction
+from quorate.continuous.changes import KeyTotals, Moment, Transaction
 from quorate.continuous.heartbeats import is_heartbeat_key
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.text.control_characters import show_on_one_line
@@ -75,10 +75,10 @@ class KeyTally:
 
     @property
     def has_shrunk(self) -> bool:
-        """Whether too many keys are gone. False if the backup has not counted its keys."""
+        """True if too many keys are gone. False if the backup has not counted its keys."""
         if "" not in self._backup.keys or not self._most_keys:
             return False
-        return self._keys <= 0 or 100 * (self._most_keys - self._keys) > self._shrink_percent * self._most_keys
+        return is_shrink(self._keys, self._most_keys, self._shrink_percent)
 
     def describe_shrink(self) -> str:
         if not self.has_shrunk:
@@ -88,6 +88,23 @@ class KeyTally:
             f"{100 - 100 * self._keys / self._most_keys:.0f} % are gone, {self._shrink_percent} % may be "
             f"(backup.shrink_percent); revision {self.revision_before_shrink} is the last one before the deletions"
         )
+
+
+def is_shrink(keys: int, most_keys: int, shrink_percent: int) -> bool:
+    return keys <= 0 or 100 * (most_keys - keys) > shrink_percent * most_keys
+
+
+def may_have_shrunk(backup: Manifest, totals: KeyTotals, shrink_percent: int) -> bool:
+    """Tell from the totals since a backup if too many keys can be gone, in whatever order they came and went."""
+    most_keys = backup.keys.get("", 0) + totals.created
+    return "" in backup.keys and is_shrink(most_keys - totals.deleted, most_keys, shrink_percent)
+
+
+def survey_moment_by_totals(found: ResolvedMoment, totals: KeyTotals, later: Iterable[Transaction]) -> MomentSurvey:
+    """Survey a moment that cannot have shrunk, from the totals since its backup."""
+    average_bytes = totals.created_bytes // max(totals.created, 1) + RECORD_OVERHEAD_BYTES
+    size_bytes = found.manifest.size_bytes + max(totals.created - totals.deleted, 0) * average_bytes
+    return MomentSurvey(found.moment, found.manifest, size_bytes, list_lost_writes(later), found.notes)
 
 
 def survey_moment(
@@ -101,20 +118,20 @@ def survey_moment(
     tally = KeyTally(found.manifest, shrink_percent)
     for transaction in earlier:
         tally.add_transaction(transaction)
-    lost_writes: list[str] = []
-    for transaction in islice(later, LATER_REVISIONS_MAX):
-        lost_writes += islice(describe_writes(transaction), LOST_WRITES_MAX - len(lost_writes))
-        if len(lost_writes) == LOST_WRITES_MAX:
-            break
     return MomentSurvey(
         moment=found.moment,
         backup=found.manifest,
         size_bytes=tally.size_bytes,
-        lost_writes=tuple(lost_writes),
+        lost_writes=list_lost_writes(later),
         notes=found.notes,
         suspicion=tally.describe_shrink(),
         revision_before_shrink=tally.revision_before_shrink,
     )
+
+
+def list_lost_writes(later: Iterable[Transaction]) -> tuple[str, ...]:
+    lines = (line for each in islice(later, LATER_REVISIONS_MAX) for line in describe_writes(each))
+    return tuple(islice(lines, LOST_WRITES_MAX))
 
 
 def describe_writes(transaction: Transaction) -> Iterator[str]:

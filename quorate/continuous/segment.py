@@ -8,14 +8,14 @@ import math
 import re
 import struct
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import astuple, dataclass, field
 from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
 
 from quorate.audit import canonical_json
 from quorate.backup.catalogue import HexId, NonNegativeCount, Sha256Hex, StoredModel
-from quorate.continuous.changes import Change, Transaction
+from quorate.continuous.changes import Change, KeyTotals, Transaction
 from quorate.errors import Corrupt
 from quorate.ssh_signatures import ARMOR_END
 
@@ -32,8 +32,11 @@ RECORD_HEAD = struct.Struct(">ddII")  # not_before, not_after, number of leases,
 LEASE = struct.Struct(">qq")  # id, granted seconds
 CHANGES_HEAD = struct.Struct(">qI")  # revision, number of changes
 CHANGE_HEAD = struct.Struct(">IIqqq")  # bytes of the key and of the value, create_revision, version, lease
+FIRST_HEADS = struct.Struct(CHANGES_HEAD.format + CHANGE_HEAD.format[1:])  # the two, read at once
+FIRST_HEADS_BYTES = FIRST_HEADS.size
 
 ChainId = Annotated[str, Field(pattern=f"^{CHAIN_PATTERN}$")]
+StoredTotals = tuple[NonNegativeCount, NonNegativeCount, NonNegativeCount]  # the fields of KeyTotals
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +75,7 @@ class LogPosition:
     chain_hash: str
     last_digest: str = ""  # of the changes of `revision`; "" while the chain has none
     not_after: float = 0.0
+    totals: KeyTotals | None = None  # None if they are unknown; all later segments then lack them
 
     def matches(self, changes: Sequence[Change]) -> bool | None:
         """Tell whether these are the stored changes of `revision`; None if the chain has no changes yet."""
@@ -97,6 +101,8 @@ class SegmentHeader(StoredModel):
     encrypted: bool
     body_bytes: NonNegativeCount
     body_sha256: Sha256Hex
+    totals_before: StoredTotals | None = None
+    totals: StoredTotals | None = None
 
     @property
     def name(self) -> SegmentName:
@@ -105,7 +111,16 @@ class SegmentHeader(StoredModel):
     @property
     def position(self) -> LogPosition:
         """The end of the chain after this segment."""
-        return LogPosition(self.chain, self.cluster_id, self.last, self.hash, self.last_digest, self.name.not_after)
+        totals = KeyTotals(*self.totals) if self.totals else None
+        return LogPosition(
+            self.chain, self.cluster_id, self.last, self.hash, self.last_digest, self.name.not_after, totals
+        )
+
+    @property
+    def start(self) -> LogPosition:
+        """The end of the chain before this segment, without its digest and its time."""
+        totals = KeyTotals(*self.totals_before) if self.totals_before else None
+        return LogPosition(self.chain, self.cluster_id, self.first - 1, self.hash_before, totals=totals)
 
     def encode(self) -> bytes:
         return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
@@ -136,6 +151,11 @@ def compute_first_hash(chain: str) -> str:
     return hashlib.sha256(chain.encode()).hexdigest()
 
 
+def build_first_position(chain: str, cluster_id: str, revision: int, now: float) -> LogPosition:
+    """Build the end of a chain that has no changes yet."""
+    return LogPosition(chain, cluster_id, revision, compute_first_hash(chain), not_after=now, totals=KeyTotals())
+
+
 def encode_changes(revision: int, changes: Sequence[Change]) -> bytes:
     """Encode the part of a record that the hash of the chain covers."""
     parts = [CHANGES_HEAD.pack(revision, len(changes))]
@@ -149,7 +169,7 @@ class RecordEncoder:
     """Encodes the transactions that follow a position, and then builds their header."""
 
     def __init__(self, start: LogPosition) -> None:
-        self._start, self._revision = start, start.revision
+        self._start, self._revision, self._totals = start, start.revision, start.totals
         self._hash, self._digest = bytes.fromhex(start.chain_hash), b""
         self._earliest, self._latest = math.inf, 0.0
 
@@ -160,6 +180,7 @@ class RecordEncoder:
             changes = encode_changes(each.revision, each.changes)
             self._revision, self._digest = each.revision, hashlib.sha256(changes).digest()
             self._hash = hashlib.sha256(self._hash + self._digest).digest()
+            self._totals = self._totals and self._totals.add_changes(each.changes)
             self._earliest = min(self._earliest, each.not_before, each.not_after)
             self._latest = max(self._latest, each.not_after)
             head = RECORD_HEAD.pack(each.not_before, each.not_after, len(each.leases), len(changes))
@@ -181,6 +202,8 @@ class RecordEncoder:
             encrypted=encrypted,
             body_bytes=len(body),
             body_sha256=hashlib.sha256(body).hexdigest(),
+            totals_before=astuple(self._start.totals) if self._start.totals else None,
+            totals=astuple(self._totals) if self._totals else None,
         )
 
 
@@ -204,19 +227,22 @@ def split_segment(data: bytes, what: str) -> tuple[SegmentHeader, bytes, bytes]:
 def decode_records(chunks: Iterable[bytes], header: SegmentHeader) -> Iterator[tuple[Transaction, bytes]]:
     """Yield each transaction with the hash of the chain after it. Corrupt if they do not fit the header."""
     what, revision, chain_hash = header.name.key, header.first - 1, bytes.fromhex(header.hash_before)
-    sha256, data, offset = hashlib.sha256, b"", 0
+    sha256, unpack_head, head_bytes, last = hashlib.sha256, RECORD_HEAD.unpack_from, RECORD_HEAD.size, header.last
+    data, offset = b"", 0
     for chunk in chunks:
         data, offset = data[offset:] + chunk, 0
-        while offset + RECORD_HEAD.size <= len(data):
-            not_before, not_after, lease_count, size_bytes = RECORD_HEAD.unpack_from(data, offset)
-            start = offset + RECORD_HEAD.size + lease_count * LEASE.size
-            if start + size_bytes > len(data):
+        data_bytes = len(data)
+        while (start := offset + head_bytes) <= data_bytes:
+            not_before, not_after, lease_count, size_bytes = unpack_head(data, offset)
+            if lease_count:
+                start += lease_count * LEASE.size
+            if start + size_bytes > data_bytes:
                 break
-            leases = tuple(LEASE.iter_unpack(data[offset + RECORD_HEAD.size : start])) if lease_count else ()
+            leases = tuple(LEASE.iter_unpack(data[offset + head_bytes : start])) if lease_count else ()
             offset, revision = start + size_bytes, revision + 1
             encoded = data[start:offset]
             chain_hash = sha256(chain_hash + sha256(encoded).digest()).digest()
-            if revision >= header.last and (revision > header.last or chain_hash.hex() != header.hash):
+            if revision >= last and (revision > last or chain_hash.hex() != header.hash):
                 raise Corrupt(f"{what} has other changes than its header says")
             changes = decode_changes(encoded, revision, what)
             yield Transaction(revision, changes, not_before, not_after, leases), chain_hash
@@ -225,6 +251,11 @@ def decode_records(chunks: Iterable[bytes], header: SegmentHeader) -> Iterator[t
 
 
 def decode_changes(data: bytes, revision: int, what: str) -> tuple[Change, ...]:
+    if len(data) >= FIRST_HEADS_BYTES:  # nearly every revision has one change, and that needs no loop
+        found, count, key_bytes, value_bytes, create_revision, version, lease = FIRST_HEADS.unpack_from(data)
+        value_at = FIRST_HEADS_BYTES + key_bytes
+        if count == 1 and found == revision and value_at + value_bytes == len(data):
+            return (Change(data[FIRST_HEADS_BYTES:value_at], data[value_at:], create_revision, version, lease),)
     changes, offset = [], CHANGES_HEAD.size
     try:
         found, count = CHANGES_HEAD.unpack_from(data)

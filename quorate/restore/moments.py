@@ -71,8 +71,15 @@ def describe_lost_writes(survey: MomentSurvey, seen: ClusterState) -> Iterator[s
 
 
 def find_newer_moment(seen: ClusterState, revision: int) -> Moment | None:
-    """Return the newest moment of the change log if it is after this revision."""
-    return seen.latest_moment if seen.latest_moment and seen.latest_moment.revision > revision else None
+    """Return the newest moment of the change log if it is after this revision.
+
+    Its time comes from the name of a segment. If the plan has read the same revision, the time is taken from there.
+    """
+    latest = seen.latest_moment
+    if latest is None or latest.revision <= revision:
+        return None
+    read = seen.moment_survey.moment if seen.moment_survey else latest
+    return read if (read.chain, read.revision) == (latest.chain, latest.revision) else latest
 
 
 def describe_saved_writes(backup: Manifest, seen: ClusterState) -> Iterator[str]:

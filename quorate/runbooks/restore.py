@@ -21,6 +21,7 @@ from quorate.cluster.revision_loss import describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
+from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
@@ -470,8 +471,9 @@ def describe_losses(origin: RestoreOrigin, source: MemberSource | None, seen: Cl
     if isinstance(origin, MemberHoldings) and source:
         return tuple(describe_member_losses(source, origin, seen))
     assert isinstance(origin, Manifest), "what is no member's is a backup"
-    since_backup, *others = describe_backup_losses(origin, seen)
     survey = seen.moment_survey
+    point = describe_moment_in_utc(survey.moment) if survey else ""
+    since_backup, *others = describe_backup_losses(origin, seen, point=point)
     details = moments.describe_lost_writes(survey, seen) if survey else moments.describe_saved_writes(origin, seen)
     return (since_backup, *details, *others)
 
@@ -568,16 +570,19 @@ def build_snapshot_ref(manifest: Manifest, identities: tuple[str, ...]) -> Snaps
     )
 
 
-def describe_backup_losses(manifest: Manifest, seen: ClusterState, now: float = 0.0) -> tuple[str, ...]:
+def describe_backup_losses(
+    manifest: Manifest, seen: ClusterState, now: float = 0.0, *, point: str = ""
+) -> tuple[str, ...]:
     """Describe what the restore takes back. etcd records no times, so the interval is an upper bound.
 
-    The interval ends at `now`, or else at the time of the survey.
+    The interval ends at `now`, or else at the time of the survey. `point` names a moment that is restored.
     """
     now = now or seen.now
     until = f": at most {format_age_limit(now - manifest.created_at.timestamp())} of writes" if now else ""
     if until and seen.has_quorum:
         until += " so far"
-    out = [f"every write after {manifest.created_at:%Y-%m-%d %H:%M:%S}Z (revision {manifest.revision}){until}"]
+    point = point or f"{manifest.created_at:%Y-%m-%d %H:%M:%S}Z (revision {manifest.revision})"
+    out = [f"every write after {point}{until}"]
     if lost := describe_lost_revisions(seen, manifest.cluster_id, manifest.revision):
         out.append(lost)
     if seen.has_quorum:

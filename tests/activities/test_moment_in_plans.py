@@ -8,6 +8,7 @@ from threading import Event
 import pytest
 
 from activities.cluster.survey import SurveyTimeouts
+from activities.continuous.moment_search import read_moment_survey
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.segment import LOG_FOLDER
 from quorate.engine.options import RestoreOptions
@@ -92,4 +93,10 @@ def test_moment_with_an_unknown_time_loses_no_more_than_its_backup(logged: Logge
         del logged.store.objects[key]
     (write,) = make_transactions(logged.backup.revision, 1, start=backup_at.timestamp())
     write_log(logged.log, logged.backup, [replace(write, not_before=(backup_at - timedelta(days=3)).timestamp())])
-    assert f"every write after {backup_at:%Y-%m-%d %H:%M:%S}Z" in logged.make_plan(MomentChoice()).losses[0]
+    survey = read_moment_survey(logged.log, logged.log.resolve_moment(MomentChoice()), 50)
+    assert survey.origin.created_at == backup_at
+
+
+def test_plan_of_a_moment_lists_the_log_once(logged: LoggedCluster) -> None:
+    logged.make_plan(MomentChoice(revision=logged.backup.revision + 5), is_continuous=False)
+    assert logged.store.log_listings == 1

@@ -101,6 +101,11 @@ def test_wrong_age_identity_is_distinguished_from_damaged_data(age: PyrageCipher
     for wrong in (changed, whole[:100_000], whole[:-23], b"", b"no age at all"):
         with pytest.raises(Corrupt, match="its content was changed"):
             AGAIN(age.decrypted(pieces(wrong), (own,), "it"))
+        with pytest.raises(Corrupt):
+            AGAIN(age.decrypted((wrong,), (own,), "it"))
+    with pytest.raises(Denied, match="none of the identities"):
+        AGAIN(age.decrypted((whole,), (other,), "it"))
+    assert AGAIN(age.decrypted((whole,), (own,), "it")) == TEXT
 
 
 def test_unusable_age_identity_file_is_named_without_content(age: PyrageCipher, tmp_path: Path) -> None:

@@ -1,6 +1,8 @@
 """The commands and steps that turn a moment into a snapshot, with a backup and writes of real etcd."""
 
 import hashlib
+import json
+import shlex
 from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
@@ -136,6 +138,32 @@ def test_damaged_segment_is_an_error_and_writes_no_file(cli: InProcessCli, logge
     code, _, error = cli("snapshots", "pull", "demo", "--revision", "30", str(cli.root / "moment.db"))
     assert (code, "gap" in error) == (7, True), error
     assert not (cli.root / "moment.db").exists()
+
+
+@pytest.mark.parametrize("command", ["snapshots pull demo FILE", "snapshots verify demo", "plan restore demo"])
+@pytest.mark.parametrize("choice", ["--at latest", "--revision 25"])
+def test_damage_before_the_moment_is_named_and_the_next_command_takes_the_moment_before_it(
+    cli: InProcessCli, command: str, choice: str
+) -> None:
+    damaged = sorted((cli.root / "store").rglob("*.seg"))[1]
+    damaged.write_bytes(damaged.read_bytes()[:-1])
+    words = command.replace("FILE", str(cli.root / "moment.db")).split()
+    code, failed = cli.json(*words, *choice.split())
+    assert (code, damaged.name in failed["error"]["message"]) == (7, True)
+    _, _, _, *offered = shlex.split(failed["error"]["next"], comments=True)
+    assert offered == [*words, "--output", "json", "--revision", "12"]
+    assert json.loads(cli(*offered)[1])["moment"]["revision"] == 12
+
+
+def test_pull_inside_a_gap_offers_the_same_command_for_the_moment_before_it(
+    cli: InProcessCli, logged: LoggedCluster
+) -> None:
+    sorted((cli.root / "store").rglob("*.seg"))[1].unlink()
+    at, file = format_utc_time(logged.backup.created_at.timestamp() + 15), cli.root / "moment.db"
+    code, _, error = cli("snapshots", "pull", "demo", "--at", at, str(file))
+    assert (code, f"snapshots pull demo {file} --revision 12  # the last moment before it" in error) == (2, True), (
+        error
+    )
 
 
 def test_plan_of_latest_and_of_its_printed_command_have_one_digest(cli: InProcessCli, logged: LoggedCluster) -> None:

@@ -13,7 +13,7 @@ from quorate.continuous.moment_survey import MomentSurvey, survey_moment
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.plan import Plan
-from quorate.restore.moments import offer_moment_before_shrink
+from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
 from quorate.runbooks.restore import plan_restore
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.manifests import BACKUP_TIME, manifest
@@ -71,8 +71,15 @@ def test_plan_names_the_first_lost_writes_without_values_or_heartbeats() -> None
     writes = [each.strip() for each in losses if each.startswith("  ")]
     assert writes[0] == "2026-11-21 10:45:03Z  revision 44  delete /two\\u000alines"
     assert len(writes) == 5
-    assert "(revision 42)" in losses[0]
     assert "secret value" not in "".join(losses)
+
+
+def test_plan_shows_one_time_for_its_revision() -> None:
+    survey = survey_log(LOG, 42)
+    by_name = replace(survey.moment, chain_hash="", not_before=START + 70, not_after=START + 70)
+    seen = replace(CLUSTER_DOWN, moment_survey=survey, latest_moment=by_name)
+    assert plan_moment(survey).losses[0] == "every write after revision 42, written by 2026-11-21 10:46:00Z"
+    assert find_newer_moment(seen, BACKUP.revision) == survey.moment
 
 
 def test_moment_is_folded_before_anything_is_staged_or_stopped() -> None:

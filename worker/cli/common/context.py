@@ -11,6 +11,7 @@ import typer
 from quorate.advice import NO_ADVICE, Advice
 from quorate.errors import QuorateError, Refusal
 from worker.cli.common.command_line import rebuild_command_line
+from worker.cli.common.moment_options import MOMENT_PARAMETERS, find_offered_revision
 from worker.cli.common.output import OutputForm, get_colours, get_columns, print_json, print_warning
 from worker.cli.views.format import ViewStyle
 from worker.service.json.values import error_json
@@ -57,8 +58,12 @@ class CliContext:
     def format_advice(self, advice: Advice) -> str:
         """Format a command to run next, with the same inventory and the same `--timeout` as this one.
 
-        If it needs a sandbox that the inventory lacks, it gets `--on-member`.
+        If it needs a sandbox that the inventory lacks, it gets `--on-member`. If it offers another moment, it
+        becomes the typed command with that revision.
         """
+        if (revision := find_offered_revision(advice)) and self.context and "at" in self.context.params:
+            typed = self.rebuild_command("--revision", revision, without=(*MOMENT_PARAMETERS, "confirm"))
+            advice = typed.with_comment(advice.comment)
         if self.settings and self.context:
             advice = complete_advice(advice, self.settings.inventory, self.rebuild_command())
         return advice.format_line(config=str(self.config.resolve()) if self.config else "", timeout_s=self.timeout_s)

@@ -5,6 +5,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from quorate.advice import PROGRAM, Advice
+
 if TYPE_CHECKING:
     from quorate.continuous.moment_choice import MomentChoice
 
@@ -29,3 +31,11 @@ def read_moment_choice(at: str | None, revision: int | None) -> "MomentChoice | 
     from quorate.continuous.moment_choice import parse_moment_choice
 
     return parse_moment_choice(at, revision, now=time.time())
+
+
+def find_offered_revision(advice: Advice) -> str:
+    """Return the revision if the advice offers a moment in place of one that cannot be restored; else ""."""
+    match (*advice.command.split(), *advice.arguments):
+        case (program, "plan", "restore", _, "--revision", revision) if program == PROGRAM:
+            return revision
+    return ""
