@@ -345,8 +345,11 @@ class Drill(DrillStages):
         if not result or not result.snapshot or self.bundle_snapshot:  # files from a bundle take back no writes
             return
         snapshot = result.snapshot
+        moment = self.observations.restored.moment if self.observations.restored else None
         incident_at = self.observations.declared or self.observations.began
-        task = DrillStepInput(self.request, "lost", self.take_turn(), snapshot=snapshot, declared=incident_at)
+        task = DrillStepInput(
+            self.request, "lost", self.take_turn(), snapshot=snapshot, declared=incident_at, moment=moment
+        )
         try:
             loss = await self.run_step(
                 "lost", DRILL_STEP_BY_KEY["lost"].title, "drill.lost", task, DataLoss, LOOK_STEP_S

@@ -11,6 +11,7 @@ from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlr
 with workflow.unsafe.imports_passed_through():
     from quorate.audit import canonical_json
     from quorate.backup.catalogue import LATEST
+    from quorate.continuous.moment_choice import MomentChoice
     from quorate.drill.checks import (
         check_backup_failure,
         check_backup_outcome,
@@ -20,7 +21,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.drill.targets import replace_store_endpoint
     from quorate.engine.operation import OperationProgress, OperationResult, StepRecord
     from quorate.engine.operation_records import RecordFile
-    from quorate.engine.options import LayOptions, ReplacementOptions
+    from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions
     from quorate.engine.recovery_times import Check
     from quorate.engine.runbook import Lock
     from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
@@ -147,6 +148,8 @@ class DrillStages:
             request = replace(request, options=LayOptions(victim, self.bundle_snapshot))
         elif stage.run == "replace-member":
             request = replace(request, options=ReplacementOptions(victim, LATEST))
+        elif stage.at and request.settings.backup.continuous:
+            request = replace(request, options=RestoreOptions(moment=MomentChoice()))
         if stage.store == "second":
             assert self.request.second
             request = replace(request, store=self.request.second)

@@ -6,8 +6,9 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from quorate.advice import advise
+    from quorate.continuous.moment_choice import MomentChoice
     from quorate.engine.approved_plan import Step
-    from quorate.engine.operation import OperationRequest, OperationResult
+    from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import Plan
     from quorate.restore.data_locations import describe_data_locations
@@ -30,6 +31,14 @@ class Restore(PlannedOperation):
         options = self.request.options
         has_moment = isinstance(options, RestoreOptions) and options.moment
         return FOLD_STEP.patience_s if has_moment else super().get_planning_s()
+
+    async def plan_again(self, approved_plan: Plan) -> OperationError | None:
+        """Look for the approved moment again, because `latest` may be another one after the wait."""
+        if source := approved_plan.chosen.moment:
+            choice = MomentChoice(revision=source.moment.revision)
+            options = replace(self.request.options, snapshot=source.moment.backup, moment=choice)
+            self.request = replace(self.request, options=options)
+        return await super().plan_again(approved_plan)
 
     def update_plan(self, plan: Plan, step: Step) -> Plan:
         """Once a member's data was taken, or a moment was folded, continue with that snapshot."""

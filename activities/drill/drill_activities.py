@@ -23,6 +23,7 @@ from quorate.engine.recovery_times import Check
 from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV
 from quorate.etcd.membership import order_leader_last
+from quorate.etcd.revision_clock import estimate_loss
 from quorate.monitoring.metrics import estimate_snapshot_loss
 from quorate.node.client_firewall import NFT_PATH
 from quorate.node.data_directory import NodeClaim
@@ -264,6 +265,10 @@ class DrillActivities:
         if found is None:
             return DataLoss()
         ticks = self.ticks.since(request.cluster, found.created_at.timestamp())
+        if task.moment:  # the later revisions may all be heartbeats, so there is no lower bound
+            since = max(task.moment.not_before, found.created_at.timestamp())
+            loss = estimate_loss(ticks, found.cluster_id, task.moment.revision, since, task.declared)
+            return DataLoss(0.0, loss.most_s)
         loss = estimate_snapshot_loss(found, ticks, task.declared)
         if request.restore is None and request.settings.backup.continuous:  # a restore has lost what it has lost
             loss = estimate_loss_with_log(loss, self.follower_states.get(request.cluster), self.services.clock.time())

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from quorate.backup.request import BackupRequest
+from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.recovery_times import Check, CreatedResource, DrillVerdict, ProbeResult, RecoveryTimes
@@ -122,6 +123,7 @@ class DrillStepInput:
     wanted: tuple[SteadyCheck, ...] = ()
     snapshot: str = ""
     declared: float = 0.0
+    moment: Moment | None = None  # that was restored; `snapshot` is then its backup
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, ValidationError, model_validator
 
 from quorate.engine.recovery_times import ProbeSurface
-from quorate.inventory.fields import Duration, MemberName, ResourceName, StrictModel
+from quorate.inventory.fields import Duration, MemberName, ResourceName, StrictModel, is_unset
 from quorate.inventory.mistakes import list_field_mistakes, raise_mistakes, read_mapping
 
 SteadyCheck = Literal["quorum", "every-member", "no-alarms", "same-data", "every-apiserver"]
@@ -43,7 +43,7 @@ class Stage(StrictModel):
     The cluster has to become steady again afterwards. `store` selects the store of the operation: the first, its
     first copy, or the first at an unreachable address, where the operation has to fail. With `spoil` a damaged copy
     of the newest backup is proved first. It has to be refused and the sound backup used instead; the damaged copy is
-    removed again.
+    removed again. With `at: latest`, a restore takes the newest moment if the cluster has continuous backup.
     """
 
     title: str = Field(min_length=1, max_length=120)
@@ -53,6 +53,7 @@ class Stage(StrictModel):
     spoil: Literal["newest"] | None = None
     run: StageRunbook | None = None
     store: Literal["first", "second", "away"] = "first"
+    at: Literal["latest"] | None = Field(default=None, exclude_if=is_unset)
     expect: tuple[FaultExpectation, ...] = ()
 
     @model_validator(mode="after")
@@ -65,6 +66,8 @@ class Stage(StrictModel):
             raise ValueError("expected store: away only with run: backup")
         if self.store == "second" and self.run != "restore":
             raise ValueError("expected store: second only with run: restore")
+        if self.at and (self.run != "restore" or self.mistake):
+            raise ValueError("expected at: latest only with run: restore, and without a mistake")
         if (self.run == "lay") != (self.fault is not None and self.fault.kind == "lose-api"):
             raise ValueError("expected run: lay with the fault lose-api, and with nothing else")
         if self.fault and self.fault.kind == "lose-api" and self.fault.at == "majority":

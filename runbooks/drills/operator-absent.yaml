@@ -14,6 +14,7 @@ stages:
   - title: A majority is killed and loses its data, and another person approves the restore
     fault: {kind: wipe, at: majority}
     run: restore
+    at: latest
 proof:
   - check: restored
   - check: rto
