@@ -53,7 +53,7 @@ def test_sandbox_stays_while_the_disk_recovers(windows: list[Window]) -> None:
 
 @pytest.mark.parametrize(
     "windows",
-    [[SLOW] * 3, [(2, 0.1, 2)] * 12, [(1, 2.0, 1)] * 3, [HANG] * 4, [HANG, ONE_STALL] * 2],
+    [[SLOW] * 3, [(2, 0.1, 2)] * 12, [(1, 2.0, 1)] * 3, [HANG] * 4, [HANG, ONE_STALL] * 3],
     ids=["busy", "few-writes", "seconds-each", "hangs", "hangs-again-and-again"],
 )
 def test_sandbox_ends_if_the_disk_stays_slow(windows: list[Window]) -> None:
