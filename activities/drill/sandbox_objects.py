@@ -27,7 +27,12 @@ NAMESPACES = "/api/v1/namespaces"
 VOLUMES = "/api/v1/persistentvolumes"
 DEFINITION = ObjectKind("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition")
 DEFINITIONS = f"/apis/{DEFINITION.api_version}/{DEFINITION.plural}"
-SERVICES = ObjectKind("", "v1", "services", "Service")
+# Kinds that are read with a wanted one. Endpoints of a Service without a selector were written by a person. A
+# StatefulSet replaces each missing claim with an empty one.
+RELATED_KINDS = {
+    "Endpoints": ObjectKind("", "v1", "services", "Service"),
+    "StatefulSet": ObjectKind("", "v1", "persistentvolumeclaims", "PersistentVolumeClaim"),
+}
 ELSEWHERE = "another API server serves it, and its data is not in this etcd"
 
 
@@ -46,7 +51,7 @@ class NamespaceObjects:
         with ThreadPoolExecutor(AT_ONCE, "objects") as pool:
             built_in, elsewhere = self._find_built_in_kinds({kind.group for kind in custom}, pool)
             asked = parse_object_selectors(words, (*built_in, *custom))
-            lists = tuple(add_services(asked) if asked else (ObjectSelector(kind) for kind in (*built_in, *custom)))
+            lists = add_related_kinds(asked) or tuple(map(ObjectSelector, (*built_in, *custom)))
             answers = tuple(pool.map(lambda each: self._list_kind(each, namespace), lists))
         objects = tuple(each for items, _ in answers for each in items)
         for each in asked:
@@ -114,11 +119,9 @@ def add_kind(kind: ObjectKind, item: KubeObject) -> KubeObject:
     return {"apiVersion": kind.api_version, "kind": kind.name, **item}
 
 
-def add_services(asked: tuple[ObjectSelector, ...]) -> Iterator[ObjectSelector]:
-    """Add Services where Endpoints are wanted: a Service without a selector means that a person wrote them."""
-    yield from dict.fromkeys(asked)
-    if any(each.kind.name == "Endpoints" for each in asked):
-        yield ObjectSelector(SERVICES)
+def add_related_kinds(asked: tuple[ObjectSelector, ...]) -> tuple[ObjectSelector, ...]:
+    related = (ObjectSelector(RELATED_KINDS[each.kind.name]) for each in asked if each.kind.name in RELATED_KINDS)
+    return tuple(dict.fromkeys((*asked, *related)))
 
 
 def parse_answer(answer: ApiAnswer) -> KubeObject:

@@ -8,7 +8,7 @@ from activities.undelete.live_objects import LiveObjects
 from quorate.converge import Heartbeat
 from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects, Undeletion
 from quorate.errors import AlreadyThere, Refusal
-from quorate.kubernetes.claim_volumes import give_up_volume
+from quorate.kubernetes.claim_volumes import give_up_volume, is_claim_of
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.manifest_cleanup import drop_service_addresses
 from quorate.kubernetes.recreation import RecreatedObject, Recreation
@@ -19,11 +19,11 @@ from quorate.undelete.comparison import (
     build_reservation_patch,
     find_volume_obstacle,
     has_other_addresses,
+    index_bound_claims,
     index_objects,
     is_terminating,
     is_unfinished,
     is_untouched_account,
-    list_retained_volumes,
     name_owners,
     name_volume,
 )
@@ -51,8 +51,8 @@ class ObjectCreation:
 
     def __post_init__(self) -> None:
         self.objects = index_objects(self.recreation)
-        self.volumes = {each.claim: each.volume for each in self.undeletion.binds}
-        self.retained = list_retained_volumes(self.recreation)
+        self.claims = index_bound_claims(self.recreation)
+        self.approved_claims = {each.claim for each in self.undeletion.binds}
 
     def run(self) -> UndeletedObjects:
         """Create all objects without owners, then add the owners: the garbage collector never sees a former uid."""
@@ -92,15 +92,11 @@ class ObjectCreation:
             self.live.expect_definition(each.manifest)
         self._require_dependents(name, each)
         # The volume is read before the claim. So its patch fails if a new claim gets the volume in between.
-        volume = self.live.read_object(name_volume(self.volumes[name])) if name in self.volumes else None
+        volume = self.live.read_object(name_volume(self.claims[name].volume)) if name in self.claims else None
         if present := self.live.read_object(name):
             self._keep_object(name, each, present)
             return
-        if volume:
-            self._reserve_volume(name, volume)
-        manifest = each.manifest
-        if name in self.retained and name not in self.volumes:
-            manifest, _ = give_up_volume(manifest)
+        manifest = self._prepare_claim(name, volume) if name in self.claims else each.manifest
         try:
             self._post_manifest(name, manifest)
         except AlreadyThere as error:
@@ -110,7 +106,7 @@ class ObjectCreation:
         """Hold back an object whose controller would put something empty in the place of a rejected object."""
         for other in self.failures:
             is_owned = other in self.objects and each.old_uid in name_owners(self.objects[other])
-            is_claimed = (name.kind, other.kind) == ("StatefulSet", CLAIM_KIND) and f"-{name.name}-" in other.name
+            is_claimed = other.kind == CLAIM_KIND and is_claim_of(other.name, each.manifest)
             if other != name and (is_owned or is_claimed):
                 raise Refusal(f"it waits for {other}, which its controller would replace with a new one")
 
@@ -125,11 +121,19 @@ class ObjectCreation:
         elif not (self.is_repeated or is_unfinished(present)):
             self.foreign.append(name)
 
-    def _reserve_volume(self, claim: ObjectName, volume: KubeObject) -> None:
-        name = volume["metadata"]["name"]
-        if obstacle := find_volume_obstacle(claim, name, volume):
+    def _prepare_claim(self, claim: ObjectName, volume: KubeObject | None) -> KubeObject:
+        """Reserve the volume if the plan says so, and return the manifest. Refusal if the plan no longer fits."""
+        former = self.claims[claim]
+        obstacle = find_volume_obstacle(claim, former.volume, volume) if volume else ""
+        if claim not in self.approved_claims:
+            if volume and not obstacle:
+                raise Refusal(f"its volume {former.volume} was rescued after the plan, so the next plan binds it")
+            return give_up_volume(former.manifest)[0]
+        if obstacle:
             raise Refusal(obstacle)
-        self._patch_object("reserve", name_volume(name), build_reservation_patch(claim, volume))
+        if volume:
+            self._patch_object("reserve", name_volume(former.volume), build_reservation_patch(claim, volume))
+        return former.manifest
 
     def _post_manifest(self, name: ObjectName, manifest: KubeObject) -> None:
         collection, client = self.live.format_collection(name), self.live.client

@@ -1,13 +1,15 @@
 """Decide which volume a PersistentVolumeClaim gets when it is created again."""
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.kubernetes.kinds import KubeObject, get_annotations
+from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind
 from quorate.kubernetes.manifest_cleanup import clean_object, drop_fields
 
 CLAIM = ("", "PersistentVolumeClaim")
+STATEFUL_SET = ("apps", "StatefulSet")
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"  # on a claim: Kubernetes has chosen `volumeName`
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"  # it takes precedence over `storageClassName`
 
@@ -33,6 +35,37 @@ class RetainedVolume:
             {"op": "test", "path": "/spec/claimRef/name", "value": self.claim},
             {"op": "remove", "path": "/spec/claimRef/uid"},
         ]
+
+
+@dataclass(frozen=True, slots=True)
+class BoundClaim:
+    """A claim that had a volume. Only the present state of that volume says whether the claim can get it again."""
+
+    manifest: KubeObject  # with the name of the volume, whatever its reclaim policy was
+    was_retained: bool
+    remark: str  # the sentence of `choose_volume`, which knows only the backup
+
+    @property
+    def volume(self) -> str:
+        return str(self.manifest["spec"]["volumeName"])
+
+
+@dataclass(frozen=True, slots=True)
+class UnselectedClaim:
+    """A claim of a StatefulSet that is created again without it."""
+
+    name: str
+    namespace: str
+    stateful_set: str
+
+
+def is_claim_of(claim: str, workload: KubeObject) -> bool:
+    """Tell whether the workload is a StatefulSet that creates a claim of this name if the claim is missing."""
+    if get_group_kind(workload) != STATEFUL_SET:
+        return False
+    templates = workload["spec"].get("volumeClaimTemplates") or ()
+    prefixes = (f"{each['metadata'].get('name')}-{workload['metadata']['name']}-" for each in templates)
+    return any(re.fullmatch(f"{re.escape(prefix)}[0-9]+", claim) for prefix in prefixes)
 
 
 def find_retained_volume(claim: KubeObject, volumes: Mapping[str, KubeObject]) -> RetainedVolume | None:
@@ -63,6 +96,12 @@ def choose_volume(manifest: KubeObject, volumes: Mapping[str, KubeObject]) -> tu
     claim, consequence = give_up_volume(manifest)
     loss = "" if "volumeName" in claim["spec"] else "its data does not come back, because "
     return claim, f"{loss}{fate}; {consequence}"
+
+
+def list_bound_claims(claims: Iterable[KubeObject], volumes: Mapping[str, KubeObject]) -> Iterator[BoundClaim]:
+    for manifest in map(clean_object, claims):
+        if remark := choose_volume(manifest, volumes)[1]:
+            yield BoundClaim(manifest, find_retained_volume(manifest, volumes) is not None, remark)
 
 
 def give_up_volume(manifest: KubeObject) -> tuple[KubeObject, str]:

@@ -8,7 +8,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.kubernetes.claim_volumes import CLAIM, RetainedVolume, choose_volume, find_retained_volume
+from quorate.kubernetes.claim_volumes import (
+    CLAIM,
+    STATEFUL_SET,
+    BoundClaim,
+    RetainedVolume,
+    UnselectedClaim,
+    choose_volume,
+    find_retained_volume,
+    is_claim_of,
+    list_bound_claims,
+)
 from quorate.kubernetes.kinds import KubeObject, ObjectSelector, get_group_kind
 from quorate.kubernetes.manifest_cleanup import clean_object, describe_cleanup
 from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
@@ -41,7 +51,7 @@ KIND_ORDER = (
     ("apps", "ReplicaSet"),
     ("apps", "Deployment"),
     ("autoscaling", "HorizontalPodAutoscaler"),
-    ("apps", "StatefulSet"),
+    STATEFUL_SET,
     ("batch", "Job"),
     ("batch", "CronJob"),
     ("networking.k8s.io", "Ingress"),
@@ -83,7 +93,7 @@ class RecreatedObject:
 
     @property
     def is_default_account(self) -> bool:
-        """Whether Kubernetes creates an object of this name in a new namespace, without the settings of this one."""
+        """True if Kubernetes creates an object of this name in a new namespace, without the settings of this one."""
         return (get_group_kind(self.manifest), self.name) == (("", "ServiceAccount"), "default")
 
     def build_metadata_patch(self, new_uid_by_old_uid: Mapping[str, str]) -> dict[str, Any]:
@@ -106,6 +116,8 @@ class Recreation:
     left_out: tuple[ObjectRemark, ...] = ()
     changed: tuple[ObjectRemark, ...] = ()
     unread: tuple[ObjectRemark, ...] = ()
+    bound_claims: tuple[BoundClaim, ...] = ()
+    unselected_claims: tuple[UnselectedClaim, ...] = ()
 
     @property
     def kinds(self) -> dict[str, int]:
@@ -157,7 +169,7 @@ def plan_recreation(contents: NamespaceContents, wanted: tuple[ObjectSelector, .
         changed.append(make_remark(contents.namespace, f"{DELETED_REASON}; use an earlier backup"))
 
     needed = (definitions[kind] for kind in sorted(definitions.keys() & set(map(get_group_kind, kept))))
-    claims = (each for each in kept if get_group_kind(each) == CLAIM)
+    claims = [each for each in kept if get_group_kind(each) == CLAIM]
     return Recreation(
         objects=tuple(objects),
         definitions=tuple(build_recreated_object(each, clean_object(each)) for each in needed),
@@ -165,7 +177,20 @@ def plan_recreation(contents: NamespaceContents, wanted: tuple[ObjectSelector, .
         left_out=tuple(left_out),
         changed=tuple(changed),
         unread=contents.unread,
+        bound_claims=tuple(list_bound_claims(claims, contents.volumes)),
+        unselected_claims=tuple(list_unselected_claims(contents.objects, kept)),
     )
+
+
+def list_unselected_claims(objects: Iterable[KubeObject], kept: list[KubeObject]) -> Iterator[UnselectedClaim]:
+    """List the claims that are not kept, although their StatefulSet is."""
+    kept_uids = {each["metadata"]["uid"] for each in kept}
+    stateful_sets = [each for each in kept if get_group_kind(each) == STATEFUL_SET]
+    for each in drop_duplicates(objects):
+        metadata = each["metadata"]
+        if get_group_kind(each) == CLAIM and metadata["uid"] not in kept_uids:
+            owners = (owner["metadata"]["name"] for owner in stateful_sets if is_claim_of(metadata["name"], owner))
+            yield from (UnselectedClaim(metadata["name"], metadata["namespace"], owner) for owner in owners)
 
 
 def build_recreated_object(each: KubeObject, manifest: KubeObject) -> RecreatedObject:
@@ -184,7 +209,7 @@ def describe_lost_metadata(each: KubeObject, kept_uids: set[str]) -> Iterator[st
 
 
 def has_plain_status(each: KubeObject, definition: KubeObject | None) -> bool:
-    """Whether the status of a custom resource is a field like any other, which a creation sets too."""
+    """Tell whether the status of a custom resource is a field like any other, which a creation sets too."""
     version = each["apiVersion"].rpartition("/")[2]
     versions = definition["spec"]["versions"] if definition else ()
     return "status" in each and any(

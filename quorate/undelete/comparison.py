@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.engine.undeletion import ObjectName, Omission, UndeleteChoice, Undeletion, Untouched, VolumeBinding
-from quorate.kubernetes.claim_volumes import give_up_volume
+from quorate.kubernetes.claim_volumes import STATEFUL_SET, BoundClaim, UnselectedClaim, give_up_volume
 from quorate.kubernetes.kinds import KubeObject, get_group_kind
 from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.kubernetes.recreation import KIND_RANKS, RecreatedObject, Recreation
@@ -45,6 +45,10 @@ def name_volume(volume: str) -> ObjectName:
     return ObjectName("v1", "PersistentVolume", "", volume)
 
 
+def name_claim(claim: UnselectedClaim) -> ObjectName:
+    return ObjectName("v1", CLAIM_KIND, claim.namespace, claim.name)
+
+
 def name_owners(each: RecreatedObject) -> dict[str, ObjectName]:
     """Name the owners of an object by their former uids. The namespace is ignored for a kind that has none."""
     namespace = name_object(each.manifest).namespace
@@ -81,16 +85,16 @@ def index_objects(recreation: Recreation) -> dict[ObjectName, RecreatedObject]:
     return ordered
 
 
-def list_retained_volumes(recreation: Recreation) -> dict[ObjectName, str]:
-    """Return the name of each retained volume by its claim."""
-    return {ObjectName("v1", CLAIM_KIND, each.namespace, each.claim): each.name for each in recreation.volumes}
+def index_bound_claims(recreation: Recreation) -> dict[ObjectName, BoundClaim]:
+    return {name_object(each.manifest): each for each in recreation.bound_claims}
 
 
 def list_compared_names(recreation: Recreation) -> tuple[ObjectName, ...]:
-    """List what `compare_objects` has to know of the cluster: the objects, their namespaces and their volumes."""
+    """List what `compare_objects` has to know of the cluster: the objects, their namespaces, claims and volumes."""
     names = tuple(index_objects(recreation))
     namespaces = (name_namespace(name.namespace) for name in names if name.namespace)
-    return tuple(dict.fromkeys((*names, *namespaces, *(name_volume(each.name) for each in recreation.volumes))))
+    volumes = (name_volume(each.volume) for each in recreation.bound_claims)
+    return tuple(dict.fromkeys((*names, *namespaces, *volumes, *map(name_claim, recreation.unselected_claims))))
 
 
 def list_defined_resources(definition: KubeObject) -> dict[tuple[str, str], Resource]:
@@ -143,8 +147,11 @@ def find_volume_obstacle(claim: ObjectName, name: str, volume: KubeObject) -> st
     holder = volume["spec"].get("claimRef") or {}
     if holder and (holder.get("namespace"), holder.get("name")) != (claim.namespace, claim.name):
         return f"its volume {name} now belongs to the claim {holder.get('name')} in {holder.get('namespace')}"
-    if is_terminating(volume) or volume["spec"].get("persistentVolumeReclaimPolicy") != "Retain":
-        return f"its volume {name} is no longer retained"
+    if is_terminating(volume):
+        return f"its volume {name} is being deleted"
+    policy, is_reserved = volume["spec"].get("persistentVolumeReclaimPolicy"), holder and not holder.get("uid")
+    if policy != "Retain" and not is_reserved:  # Kubernetes may have begun to erase it
+        return f"its volume {name} has the reclaim policy {policy} (to rescue the data, set it to Retain first)"
     return ""
 
 
@@ -172,6 +179,7 @@ def compare_objects(
     lost = (
         *(Omission(name.format_outside(choice.namespace), reasons[name]) for name in missing if name in reasons),
         *volume_losses,
+        *describe_missing_claims(recreation, creates, lasting),
         *convert_remarks(select_changes(recreation, creates)),
         *convert_remarks(recreation.unread),
     )
@@ -184,16 +192,24 @@ def compare_objects(
 def choose_volumes(
     recreation: Recreation, creates: tuple[ObjectName, ...], live: LiveState, lasting: LiveState
 ) -> tuple[tuple[VolumeBinding, ...], tuple[Omission, ...]]:
-    """Return the claims that get their volumes again, and why the others do not."""
-    objects, binds, lost = index_objects(recreation), list[VolumeBinding](), list[Omission]()
-    for claim, name in list_retained_volumes(recreation).items():
+    """Return the claims that get their volumes again, and why the others do not.
+
+    The volume in the cluster decides, because a person may have changed its policy after the backup.
+    """
+    binds, lost = list[VolumeBinding](), list[Omission]()
+    for claim, former in index_bound_claims(recreation).items():
+        name = former.volume
         subject, volume = f"the data of {claim}", live.get(name_volume(name))
-        if claim in lasting and lasting[claim]["spec"].get("volumeName") != name:
-            lost.append(Omission(subject, f"a new claim has this name; the former one had the volume {name}"))
-        elif claim not in creates:
-            continue
-        elif volume and (obstacle := find_volume_obstacle(claim, name, volume)):
-            _, consequence = give_up_volume(objects[claim].manifest)
+        if volume:
+            obstacle = find_volume_obstacle(claim, name, volume)
+        else:
+            obstacle = "" if former.was_retained else f"its volume {name} was not retained, and is deleted"
+        if claim not in creates:
+            is_replaced = claim in lasting and lasting[claim]["spec"].get("volumeName") != name
+            if is_replaced and (former.was_retained or not obstacle):
+                lost.append(Omission(subject, f"a new claim has this name; the former one had the volume {name}"))
+        elif obstacle:
+            _, consequence = give_up_volume(former.manifest)
             lost.append(Omission(subject, f"{obstacle}; {consequence}"))
         else:
             binds.append(VolumeBinding(claim, name))
@@ -203,11 +219,26 @@ def choose_volumes(
     return tuple(binds), tuple(lost)
 
 
+def describe_missing_claims(
+    recreation: Recreation, creates: tuple[ObjectName, ...], lasting: LiveState
+) -> Iterator[Omission]:
+    """Name the claims that a StatefulSet replaces with empty ones, because they are neither there nor created."""
+    created = {name.name for name in creates if (name.group, name.kind) == STATEFUL_SET}
+    for each in recreation.unselected_claims:
+        if each.stateful_set in created and name_claim(each) not in lasting:
+            yield Omission(
+                f"the data of {name_claim(each)}",
+                f"this claim is missing too, so statefulset.apps/{each.stateful_set} creates an empty one; "
+                f"to bring it back, add `pvc/{each.name}` to the command",
+            )
+
+
 def select_changes(recreation: Recreation, creates: tuple[ObjectName, ...]) -> Iterator[ObjectRemark]:
-    """Select the remarks on objects that are created. `choose_volumes` knows more about retained volumes."""
+    """Select the remarks on objects that are created. `choose_volumes` knows more about volumes."""
     created = {(name.kind, name.name) for name in creates}
+    volume_remarks = {each.remark for each in recreation.bound_claims}
     for each in recreation.changed:
-        if (each.kind, each.name) in created and not (each.kind == CLAIM_KIND and "retained volume" in each.reason):
+        if (each.kind, each.name) in created and each.reason not in volume_remarks:
             yield each
 
 

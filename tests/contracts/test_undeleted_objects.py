@@ -52,6 +52,8 @@ spec:
   replicas: 0
   selector: {matchLabels: {app: db}}
   template: {metadata: {labels: {app: db}}, spec: {containers: [{name: db, image: db}]}}
+  volumeClaimTemplates:
+    - {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
 """
 
 
@@ -75,8 +77,8 @@ class Team:
     def read_object(self, name: str) -> dict[str, dict[str, object]]:
         return dict(self.plane.read_object(f"-n {self.namespace} {name}"))
 
-    def back_up(self) -> Recreation:
-        return plan_recreation(*NamespaceObjects(cast("ServedBackup", self.plane)).read(self.namespace, ()))
+    def back_up(self, *words: str) -> Recreation:
+        return plan_recreation(*NamespaceObjects(cast("ServedBackup", self.plane)).read(self.namespace, words))
 
     def connect(self, token: str = TOKEN) -> LiveObjects:
         path, url = self.folder / "kubeconfig", f"https://127.0.0.1:{self.plane.port}"
@@ -114,6 +116,34 @@ def test_volume_that_is_taken_after_the_plan_stays_with_its_new_claim(team: Team
     assert [each.subject for each in done.failed] == ["persistentvolumeclaim/data-db-0", "statefulset.apps/db"]
     assert team.kubectl(f"get pv/{team.namespace} -o jsonpath={{.spec.claimRef.name}}") == "theirs"
     assert team.kubectl("get statefulset,pvc -o name") == ""
+
+
+def test_volume_that_is_rescued_after_the_backup_comes_back_to_its_claim(team: Team) -> None:
+    """The rescue comes after the first plan, which would give the claim another volume."""
+    own_class = f"storageClassName: {team.namespace}"
+    text = DATABASE.replace("volumeName: NAME", own_class).replace("NAME", team.namespace)
+    team.kubectl("apply -f -", text.replace("Policy: Retain", f"Policy: Delete\n  {own_class}"))
+    wait_until(lambda: team.read_object("pvc/data-db-0")["status"]["phase"] == "Bound", poll_s=0.5)
+    recreation = team.back_up()
+    team.kubectl("delete pvc/data-db-0")
+    early_plan = team.plan(recreation)
+    retained = json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    team.kubectl(f"patch pv/{team.namespace} -p '{retained}'")
+    assert ["rescued" in each.reason for each in team.create(recreation, early_plan).failed] == [True]
+
+    done = team.create(recreation)
+    assert ([each.volume for each in done.bound], done.failed) == ([team.namespace], ())
+    wait_until(lambda: team.read_object("pvc/data-db-0")["status"]["phase"] == "Bound", poll_s=0.5)
+    assert team.read_object("pvc/data-db-0")["spec"]["volumeName"] == team.namespace
+
+
+def test_plan_of_a_stateful_set_alone_names_its_missing_claim(team: Team) -> None:
+    team.kubectl("apply -f -", DATABASE.replace("NAME", team.namespace))
+    recreation = team.back_up("statefulset/db")
+    team.kubectl("delete statefulset/db pvc/data-db-0")
+    undeletion, untouched, _ = team.connect().compare(UndeleteChoice(team.namespace), recreation)
+    assert list(map(str, undeletion.creates)) == ["statefulset.apps/db"]
+    assert [each.subject for each in untouched.lost] == ["the data of persistentvolumeclaim/data-db-0"]
 
 
 def test_object_that_appears_after_the_plan_is_not_overwritten(team: Team) -> None:

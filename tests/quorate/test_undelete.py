@@ -7,7 +7,7 @@ import pytest
 
 from quorate.continuous.deletions import DeletionTarget
 from quorate.engine.undeletion import UndeleteChoice, Undeletion, Untouched
-from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.kinds import KubeObject, ObjectKind, ObjectSelector
 from quorate.kubernetes.namespace_contents import NamespaceContents
 from quorate.kubernetes.recreation import Recreation, plan_recreation
 from quorate.undelete.comparison import CREATING_MANAGER, compare_objects, index_objects, name_object
@@ -33,8 +33,8 @@ CLAIM = make_object("PersistentVolumeClaim", "data", spec={"volumeName": "disk"}
 TERMINATING = {"deletionTimestamp": "2026-01-01T00:00:00Z"}
 
 
-def recreate(*objects: KubeObject, namespace: KubeObject = NAMESPACE) -> Recreation:
-    return plan_recreation(NamespaceContents(namespace, objects, {"disk": make_volume()}))
+def recreate(*objects: KubeObject, namespace: KubeObject = NAMESPACE, policy: str = "Retain") -> Recreation:
+    return plan_recreation(NamespaceContents(namespace, objects, {"disk": make_volume(policy=policy)}))
 
 
 def compare(recreation: Recreation, *live: KubeObject) -> tuple[Undeletion, Untouched]:
@@ -82,13 +82,51 @@ def test_claim_gets_its_retained_volume_and_nothing_is_lost() -> None:
     ("volume", "reason"),
     [
         (make_volume(claim="theirs"), "belongs to the claim theirs"),
-        (make_volume(policy="Delete"), "no longer retained"),
+        (make_volume(policy="Delete"), "has the reclaim policy Delete"),
     ],
 )
 def test_claim_never_gets_a_volume_that_is_not_free_for_it(volume: KubeObject, reason: str) -> None:
     undeletion, untouched = compare(recreate(CLAIM), volume)
     assert undeletion.binds == ()
     assert reason in untouched.lost[0].reason
+
+
+def test_claim_gets_a_volume_that_became_retained_after_the_backup() -> None:
+    undeletion, untouched = compare(recreate(CLAIM, policy="Delete"), make_volume(policy="Retain"))
+    assert ([each.volume for each in undeletion.binds], untouched.lost) == (["disk"], ())
+
+
+def test_claim_gets_a_volume_that_a_person_has_reserved_for_it() -> None:
+    volume = make_volume(policy="Delete")
+    del volume["spec"]["claimRef"]["uid"]
+    assert [each.volume for each in compare(recreate(CLAIM, policy="Delete"), volume)[0].binds] == ["disk"]
+
+
+def test_volume_that_went_with_its_claim_is_named_once_and_not_by_the_next_undelete() -> None:
+    recreation = recreate(CLAIM, policy="Delete")
+    undeletion, untouched = compare(recreation)
+    assert (undeletion.binds, [each.subject for each in untouched.lost]) == (
+        (),
+        [f"the data of {name_object(CLAIM)}"],
+    )
+    assert "was not retained, and is deleted" in untouched.lost[0].reason
+    empty = make_object("PersistentVolumeClaim", "data", spec={"volumeName": "new"})
+    assert compare(recreation, NAMESPACE, empty)[1].lost == ()
+
+
+def test_stateful_set_without_its_missing_claims_names_each_of_them() -> None:
+    database = make_object("StatefulSet", "db", "apps/v1", {"volumeClaimTemplates": [{"metadata": {"name": "data"}}]})
+    names = ("data-db-0", "data-db-1", "data-db-2", "data-db-copy-0")
+    claims = [make_object("PersistentVolumeClaim", name, spec={"accessModes": []}) for name in names]
+    wanted = (
+        ObjectSelector(ObjectKind("apps", "v1", "statefulsets", "StatefulSet"), "db"),
+        ObjectSelector(ObjectKind("", "v1", "persistentvolumeclaims", "PersistentVolumeClaim"), "data-db-2"),
+    )
+    recreation = plan_recreation(NamespaceContents(NAMESPACE, (database, *claims)), wanted)
+    (omission,) = compare(recreation, NAMESPACE, claims[0])[1].lost
+    assert omission.subject == "the data of persistentvolumeclaim/data-db-1"
+    assert "creates an empty one; to bring it back, add `pvc/data-db-1`" in omission.reason
+    assert compare(recreation, NAMESPACE, database)[1].lost == ()
 
 
 def test_new_claim_of_the_same_name_stays_and_the_former_volume_is_named() -> None:
