@@ -6,12 +6,20 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from quorate.advice import advise
-    from quorate.engine.approved_plan import Step
+    from quorate.engine.approval import EmergencyOverride
+    from quorate.engine.approved_plan import ApprovedPlan, Step
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.engine.undeletion import UndeletedObjects
-    from quorate.runbooks.undelete import CREATE_STEP, READING_S, RUNBOOK, UndeleteStepInput, add_undeleted_objects
+    from quorate.runbooks.undelete import (
+        CREATE_STEP,
+        READING_S,
+        RUNBOOK,
+        UndeleteStepInput,
+        add_undeleted_objects,
+        get_choice,
+    )
     from workflows import timeouts
     from workflows.plan_execution import StepAnswer
     from workflows.planned_operation import PlannedOperation
@@ -20,6 +28,7 @@ with workflow.unsafe.imports_passed_through():
 @workflow.defn(name=RUNBOOK.name)
 class Undelete(PlannedOperation):
     runbook = RUNBOOK
+    approval_wait_s = 0.0
 
     @workflow.run
     async def run(self, request: OperationRequest) -> OperationResult:
@@ -31,6 +40,14 @@ class Undelete(PlannedOperation):
         options = timeouts.build_step_options(READING_S)
         plan: Plan = await workflow.execute_activity("plan.undelete", self.request, result_type=Plan, **options)
         return plan
+
+    async def wait_for_approval(
+        self, plan: Plan, confirmed_digest: str, shown_plan: ApprovedPlan | None, emergency: EmergencyOverride | None
+    ) -> str:
+        asked_at = workflow.time()
+        refusal = await super().wait_for_approval(plan, confirmed_digest, shown_plan, emergency)
+        self.approval_wait_s = workflow.time() - asked_at if self.has_waited else 0.0
+        return refusal
 
     async def add_comparison(self, plan: Plan, result: OperationResult) -> OperationResult:  # noqa: ARG002
         """Compare nothing: no node is changed, and the pods of the deletion would count as lost."""
@@ -49,8 +66,10 @@ class Undelete(PlannedOperation):
         )
         return await super().run_at_place(task, verb, key, step)
 
-    def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
-        result = super().build_result(plan, outcome, started_at)
+    def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:  # noqa: ARG002
+        """Count the time of both plans too, which is most of an undelete. The wait for an approval is left out."""
+        asked_at = workflow.info().workflow_start_time.timestamp() - get_choice(self.request).planning_s
+        result = super().build_result(plan, outcome, asked_at + self.approval_wait_s)
         return add_undeleted_objects(result, plan, self.list_receipts(CREATE_STEP.key))
 
     def build_refusal(self, error: OperationError) -> OperationResult:
