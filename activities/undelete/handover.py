@@ -60,9 +60,9 @@ class ObjectHandover:
         with suppress(*FAILURES):
             encrypted = path.read_bytes()
             path.unlink()
-            plain = self.decrypt(encrypted, self.identity)
-            recreation = get_type_adapter(Recreation).validate_python(json.loads(plain)["objects"])
-            if encode_objects(request, recreation) == plain:  # it also differs if another version has other fields
+            offered = json.loads(self.decrypt(encrypted, self.identity))
+            recreation: Recreation = get_type_adapter(Recreation).validate_python(offered["objects"])
+            if json.loads(encode_objects(request, recreation)) == offered:  # another version may have other fields
                 return recreation
         return None
 

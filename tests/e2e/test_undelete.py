@@ -2,12 +2,16 @@
 
 import json
 import subprocess
+import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from quorate.operation_ids import parse_operation_time
 from tests.support.e2e.deleted_application import (
     APPLY_CHART,
     CHART,
@@ -53,6 +57,11 @@ def list_operations(quorate: QuorateCli) -> set[str]:
     return {path.parent.name for path in quorate.state.glob("operations/undelete-*/plan.json")}
 
 
+def list_readings(quorate: QuorateCli, operation: str) -> list[Path]:
+    """List the outcome of each start of the sandbox for an undelete."""
+    return [path for path in quorate.state.glob("operations/browse-*/outcome.json") if operation in path.read_text()]
+
+
 def read_content(quorate: QuorateCli) -> dict[str, Any]:
     """Return what the team has written into each object."""
     items = json.loads(kubectl(quorate, "get", *NAMES, *SHOP, "-o", "json"))["items"]
@@ -92,6 +101,9 @@ def test_deleted_namespace_comes_back_from_newest_backup_that_has_it(shop: Quora
     assert get_object(shop, "configmap/cache")["data"] == {"size": "large"}
 
     operation = result["operation"]
+    (reading,) = list_readings(shop, operation)
+    assert result["duration_s"] >= reading.stat().st_mtime - parse_operation_time(reading.parent.name)
+    assert list(shop.state.glob("*.age")) == []
     assert ["create", "secret/db", *SHOP] in [each.get("argv") for each in shop.trail(operation)]
     assert shop.run("audit", "verify", operation).returncode == 0
     report = shop.run("report", operation)
@@ -116,6 +128,7 @@ def test_single_object_waits_for_second_person(shop: QuorateCli) -> None:
         wait_until(lambda: shop.run(*approve, "--as", "kim").returncode == 0, deadline_s=60, poll_s=1)
         result = json.loads(running.communicate(timeout=300)[0])
     assert [each["name"] for each in result["created"]] == ["web"]
+    assert len(list_readings(shop, operation)) == 1
     assert "prices" not in kubectl(shop, "get", "configmaps", *SHOP)
     kubectl(shop, "create", "configmap", "prices", *SHOP)
 
@@ -161,18 +174,38 @@ def list_backups(quorate: QuorateCli) -> list[dict[str, Any]]:
     return list(quorate.json("snapshots", "ls", quorate.cluster)["snapshots"])
 
 
-def test_change_log_gives_the_moment_before_the_deletion(shop: QuorateCli) -> None:
+def test_change_log_gives_the_moment_before_the_deletion_or_the_chosen_one(shop: QuorateCli) -> None:
     backup = {**read_backup_policy(shop), "continuous": {"every": "1s"}}
     with temporary_cluster_fields(shop, backup=backup):
         wait_until(lambda: shop.run("changes", shop.cluster).returncode == 0, deadline_s=120, poll_s=1)
         wait_until(lambda: shop.run("backup", shop.cluster).returncode == 0, deadline_s=120, poll_s=1)
         kubectl(shop, "create", "namespace", "blog")
+        drafts = {name: create_draft(shop, name) for name in ("first", "second")}
         kubectl(shop, "create", "configmap", "late", "--from-literal=written=after the backup", "-n", "blog")
         kubectl(shop, "delete", "namespace", "blog")
         wait_until(lambda: "--namespace blog" in shop.run("changes", shop.cluster).stdout, deadline_s=120, poll_s=1)
         result = undelete(shop, "--namespace", "blog")
+        by_revision = undelete(shop, "--namespace", "blog", "--revision", str(drafts["first"][0]))
+        by_time = undelete(shop, "--namespace", "blog", "--at", drafts["second"][1])
+    assert ([each["name"] for each in by_revision["created"]], by_revision["revision"]) == (
+        ["first"],
+        drafts["first"][0],
+    )
+    assert [each["name"] for each in by_time["created"]] == ["second"]
+    assert [len(list_readings(shop, each["operation"])) for each in (result, by_revision, by_time)] == [1, 1, 1]
     assert [each["name"] for each in result["created"]] == ["blog", "late"]
     assert "after the backup" in kubectl(shop, "get", "configmap/late", "-n", "blog", "-o", "json")
+
+
+def create_draft(quorate: QuorateCli, name: str) -> tuple[int, str]:
+    """Create a ConfigMap and delete it again. Return a revision and a time at which it existed."""
+    created = json.loads(kubectl(quorate, "create", "configmap", name, "-n", "blog", "-o", "json"))
+    changes = ("changes", quorate.cluster, "--namespace", "blog", "-o", "json")
+    wait_until(lambda: f"configmaps/{name}" in quorate.run(*changes).stdout, deadline_s=120, poll_s=1)
+    second = int(time.time()) + 1
+    wait_until(lambda: time.time() > second + 1, poll_s=0.1)
+    kubectl(quorate, "delete", "configmap", name, "-n", "blog")
+    return int(created["metadata"]["resourceVersion"]), datetime.fromtimestamp(second, UTC).isoformat()
 
 
 def read_backup_policy(quorate: QuorateCli) -> dict[str, Any]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from activities.continuous.fold import open_fold
 from activities.drill.sandbox_session import SESSION_TITLES
 from activities.streams.snapshot_reader import read_snapshot
+from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest
 from quorate.continuous.changes import Moment
 from quorate.continuous.deletions import DeletionTarget
@@ -125,12 +126,22 @@ class SourceSearch:
             yield self._resolve_source(snapshot, wanted)
             return
         targets, log_note = list_targets(choice), "No change log has the deletion."
+        hints = tuple(self._list_revision_hints(choice, targets))
+        if hints:
+            log_note = " ".join(("No change log has a deletion of the namespace.", *hints))
         try:
             if source := self._find_moment(targets):
-                yield source
+                yield replace(source, origin=" ".join((source.origin, *hints))) if choice.selectors else source
         except (BadInput, Corrupt) as error:
             log_note = f"The moment before the deletion cannot be used: {error}."
         yield from self._iterate_backups(targets, log_note)
+
+    def _list_revision_hints(self, choice: UndeleteChoice, targets: tuple[DeletionTarget, ...]) -> Iterator[str]:
+        """Say how to find objects that were deleted without their namespace. The search does not look for them."""
+        has_log = self.wiring.settings.get_cluster(self.cluster).backup.continuous
+        if has_log and targets == (DeletionTarget(choice.namespace),):
+            changes = advise("changes", self.cluster, "--namespace", choice.namespace)
+            yield f"If objects were deleted without their namespace, `{changes}` prints the command for them."
 
     def _find_moment(self, targets: tuple[DeletionTarget, ...]) -> Source | None:
         """Return the revision before the first of the deletions began."""
