@@ -32,6 +32,7 @@ from tests.support.daemon_workers import run_daemon_workers, scheduled_settings
 from tests.support.demo_cluster import LIVE
 from tests.support.drill_workflow import SANDBOX_RESTORE, DrillActivities, drill_request
 from tests.support.endings import ON_FENCED_MACHINES, ON_MACHINES, WITH_WORKERS, Ending, ended
+from tests.support.moment_on_fakes import plan_moment
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.prove_workflow import API_SERVER_REQUEST, ProveActivities
 from tests.support.queues import STEPS_QUEUE
@@ -82,6 +83,17 @@ async def approved_by_two(fakes: RestoreOnFakes) -> Handle:
     handle = await fakes.begin(shown=fakes.plan.chosen)
     await approve(handle, GivenApproval(fakes.plan.chosen.digest(), "bob"))
     return handle
+
+
+async def to_a_moment(fakes: RestoreOnFakes) -> Handle:
+    """With a second approver, so that the plan is made again."""
+    plan_moment(fakes)
+    return await approved_by_two(fakes)
+
+
+async def moment_undone(fakes: RestoreOnFakes) -> Handle:
+    plan_moment(fakes)
+    return await undone(fakes)
 
 
 async def frozen(fakes: RestoreOnFakes) -> Handle:
@@ -206,6 +218,8 @@ ENDINGS: dict[str, Ending] = {
     "restore/refused": refused,
     "restore/from-member": from_member,
     "restore/approved-by-two": approved_by_two,
+    "restore/moment": to_a_moment,
+    "restore/moment-undone": moment_undone,
     **ON_MACHINES,
 }
 FENCED: dict[str, Ending] = {  # plans that are made of what is seen on the machines

@@ -81,6 +81,8 @@ CLUSTER_ACTIVITIES = (
     "members.list",
     "members.log_in",
     "members.take",
+    "moment.fold",
+    "moment.discard",
     "members.verify",
     "members.differ",
     "kubernetes.verify",
