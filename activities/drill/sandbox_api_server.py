@@ -133,7 +133,7 @@ class ApiServerActivities:
             raise Refusal(f"no API server runs on {request.node.name}, and {own} cannot be used: {error}") from error
 
     def _is_usable(self, node: Node, program: str, minors: tuple[str, ...]) -> bool:
-        """Whether the program runs, and is not older than the API server that wrote the backup."""
+        """Tell whether the program runs, and is not older than the API server that wrote the backup."""
         try:
             output = b"".join(self.services.hosts.read(node, build_version_command(program)))
         except CommandFailed:

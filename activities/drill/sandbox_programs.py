@@ -48,7 +48,7 @@ class SandboxPrograms:
     tick: Heartbeat
 
     def can_send(self, kind: str) -> bool:
-        """Whether the cluster runs this kind of program from an image."""
+        """Tell whether the cluster runs this kind of program from an image."""
         return any(each.supplies(kind) for each in self.request.images)
 
     def send(self, kind: str, minors: tuple[str, ...]) -> str:

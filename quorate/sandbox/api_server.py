@@ -234,7 +234,7 @@ def drop_versioned_flags(keys: ApiServerKeys) -> ApiServerKeys:
 
 
 def fails_only_to_decrypt(readiness: ApiAnswer) -> bool:
-    """Whether an API server is not ready only because of its keys. It then serves all that is not encrypted."""
+    """Tell whether an API server is not ready only because of its keys. It then serves all that is not encrypted."""
     failed = _UNREADY.findall(readiness.body.decode(errors="replace"))
     return bool(failed) and all(name.startswith(DECRYPTION_CHECKS) for name in failed)
 

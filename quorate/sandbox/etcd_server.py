@@ -324,7 +324,7 @@ def check_etcd_version(said: str, wanted: str, path: str, node: str) -> str:
 
 
 def opens_version(program: str, data: str) -> bool:
-    """Whether a program of one version opens the data of another: its minor version is the same or a later one."""
+    """Tell whether a program opens the data of a version: its own minor version is the same or a later one."""
     return bool(program) and parse_vendor_version(program)[:2] >= parse_vendor_version(data)[:2]
 
 

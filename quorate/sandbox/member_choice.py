@@ -72,7 +72,7 @@ class MemberPlacement:
 
 @dataclass(frozen=True, slots=True)
 class NodeRoom:
-    """What a node has free, and the operations that have claimed its member and its sandbox."""
+    """The free disk space and memory of a node, and the operations that have claimed its member and its sandbox."""
 
     free_bytes: int
     disk_bytes: int

@@ -27,7 +27,7 @@ class WriteLimit(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class MemberLimits:
-    """What all processes of the sandbox may use together. 100 percent is one core."""
+    """The limits for all processes of the sandbox together. 100 percent is one core."""
 
     memory_bytes: int
     cpu_percent: int

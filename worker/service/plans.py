@@ -1,4 +1,4 @@
-"""What a person learns from a plan: the hosts of its steps, its source, and the command to run after a refusal."""
+"""Derive from a plan the hosts of its steps, its source, and the command to run after a refusal."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
