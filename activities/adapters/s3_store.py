@@ -23,6 +23,7 @@ from botocore.credentials import (
     DeferredRefreshableCredentials,
 )
 from botocore.loaders import JSONFileLoader, Loader
+from botocore.utils import parse_timestamp
 
 from activities.adapters.s3_features import StoreFeatures
 from activities.adapters.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
@@ -59,6 +60,7 @@ CLIENT_CONFIG = Config(
     # The checksums are our own headers: what boto3 sends by default since 1.36 breaks other stores (boto3#4392).
     request_checksum_calculation="when_required",
     response_checksum_validation="when_required",
+    user_agent=f"Quorate Boto3/{boto3.__version__}",  # else botocore builds a long one twice for each request
 )
 
 UNSIGNED_CONFIG = Config(s3={"payload_signing_enabled": False})
@@ -212,7 +214,17 @@ class S3Stores:
     def _session(self) -> botocore.session.Session:
         core = botocore.session.Session()
         core.register_component("data_loader", Loader(file_loader=self.models))
+        core.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=parse_answer_time)
         return core
+
+
+def parse_answer_time(value: Any) -> datetime:
+    """Parse a time in an answer. botocore's general parser takes most of the time of a listing, so it comes last."""
+    for parse in (datetime.fromisoformat, parsedate_to_datetime):
+        with suppress(TypeError, ValueError):
+            if (found := parse(value)).tzinfo:
+                return found
+    return parse_timestamp(value)
 
 
 def skip_payload_signature(request: Any, **_: Any) -> None:
