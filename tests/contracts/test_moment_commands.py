@@ -2,7 +2,12 @@
 
 import hashlib
 import json
+import os
+import re
 import shlex
+import shutil
+import subprocess
+import sys
 from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
@@ -27,7 +32,7 @@ from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import AGE_CIPHER, BackupRun
 from tests.support.change_log import build_change_log, write_log
 from tests.support.clock import ManualClock
-from tests.support.etcd_processes import ETCD_CLIENTS, run_etcd, run_restored_etcd
+from tests.support.etcd_processes import ETCD_CLIENTS, make_programs, run_etcd, run_restored_etcd
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.journaled_writer import Gateway, JournaledWriter
 from tests.support.manifests import BACKUP_TIME
@@ -173,6 +178,36 @@ def test_plan_of_latest_and_of_its_printed_command_have_one_digest(cli: InProces
     _, out, _ = cli("plan", "restore", "demo", "--revision", "20")
     assert "moment   revision 20, written at" in out
     assert "the first writes that are lost" in out
+
+
+@pytest.mark.long
+def test_runbook_makes_the_snapshot_of_a_moment_with_the_offline_kit(
+    cli: InProcessCli, logged: LoggedCluster
+) -> None:
+    """The commands are those of the kit's README and of its runbook. `HOSTS` is empty, so nothing is copied."""
+    home = cli.root / "kit"
+    assert cli("kit", "export", str(cli.root / "kit.zip"))[0] == 3  # the store has no restore tool
+    shutil.unpack_archive(cli.root / "kit.zip", home)
+    shutil.rmtree(cli.root / "state")
+    installation = (home / "README.md").read_text().partition("## 2. Install")[2].split("\n\n")[1]
+    section = (home / "runbooks/variants/restore-moment.md").read_text().partition("## With the offline kit")[2]
+    commands = section.partition("```sh\n")[2].partition("```")[0].replace("CLUSTER", "demo")
+    path = os.pathsep.join((str(make_programs("3.6")), str(Path(sys.executable).resolve().parent), os.defpath))
+    environment = {"PATH": path, "HOME": str(cli.root), "HOSTS": "", "PIP_DISABLE_PIP_VERSION_CHECK": "1"}
+    done = subprocess.run(
+        ["sh", "-euc", f"{installation}\n{commands}"],
+        cwd=home,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    revision = logged.writer.revision
+    assert f"The moment is revision {revision}," in done.stdout
+    assert re.search(rf"\| +{revision} \|", done.stdout), done.stdout
+    with run_restored_etcd("3.6", home / "snapshot.db", cli.root) as etcd:
+        assert etcd.count("", revision) == len(logged.writer.states[revision])
 
 
 def build_fold_input(logged: LoggedCluster, store: MemoryStore) -> ClusterStepInput:
