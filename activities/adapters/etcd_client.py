@@ -163,9 +163,11 @@ class GrpcEtcd:
             stream = self._open_snapshot()
             with limit_idle_time(stream, self.idle_s) as limit:
                 for message in stream:
-                    limit.moved += len(message.blob)
-                    left = check_remaining(left, message, what)
-                    yield message.blob
+                    blob = message.blob  # protobuf copies the bytes at every access
+                    limit.moved += len(blob)
+                    check_remaining(left, len(blob), message.remaining_bytes, what)
+                    left = message.remaining_bytes
+                    yield blob
         if limit.passed or left != 0:
             raise Unreachable(f"{what}: the stream ended early, {left} bytes of the database are missing")
 

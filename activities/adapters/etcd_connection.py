@@ -182,11 +182,9 @@ def limit_idle_time(stream: Any, idle_s: float) -> Iterator[IdleState]:
         watcher.join()
 
 
-def check_remaining(left: int | None, message: rpc.SnapshotResponse, what: str) -> int:
-    """Return how much of the database is left after this message; None before the first."""
-    blob = len(message.blob)
-    if left is not None and left != 0 and message.remaining_bytes != left - blob:
+def check_remaining(left: int | None, blob_bytes: int, remaining_bytes: int, what: str) -> None:
+    """Check that a message continues the one before it, which announced `left` bytes; None before the first."""
+    if left and remaining_bytes != left - blob_bytes:
         raise Unreachable(
-            f"{what}: {left} bytes were expected, then {blob} arrived and {message.remaining_bytes} are expected"
+            f"{what}: {left} bytes were expected, then {blob_bytes} arrived and {remaining_bytes} are expected"
         )
-    return message.remaining_bytes
