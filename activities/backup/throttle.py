@@ -18,7 +18,6 @@ from quorate.etcd.disk_latency import (
     compute_mean_fsync_s,
     compute_usual_fsync_s,
     has_enough_fsyncs,
-    has_fsync_history,
     is_disk_slow,
 )
 from quorate.etcd.members import EtcdTarget
@@ -36,10 +35,13 @@ class BackupThrottle:
     usual: float | None = None
 
     def begin(self, attempt: int = 1) -> None:
-        """Measure the normal latency: since the member's start, or for a moment if that is too short or a retry."""
+        """Measure the normal latency: the mean since the member's start.
+
+        The member is observed for a moment only in a retry, or if it has too few fsyncs for a mean.
+        """
         if (before := self.look()) is None:
             return
-        if attempt == 1 and has_fsync_history(before):
+        if attempt == 1 and has_enough_fsyncs(NO_FSYNCS, before):
             self.last, self.usual = before, compute_mean_fsync_s(NO_FSYNCS, before)
             return
         self.clock.sleep(BEFORE_S)

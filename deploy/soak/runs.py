@@ -17,7 +17,7 @@ from deploy.lab.lab import Lab
 from deploy.lab.load import encode_base64
 from deploy.lab.ready import etcd_identity
 from deploy.soak.outages import OUTAGES, freeze_store_server
-from quorate.etcd.disk_latency import FSYNCS_KNOWN
+from quorate.etcd.disk_latency import FSYNCS_MIN
 from quorate.schedule.due_runs import DueResult
 from worker.inventory_file import load_settings
 from worker.runtime.namespace_ownership import read_ownership
@@ -87,7 +87,7 @@ class ScheduleDriver:
 def write_as_client(lab: Lab) -> None:
     """Let the member write as in production. Otherwise every backup first observes its disk for two seconds."""
     etcd = Caller(lab.nodes[0].client_url, etcd_identity(lab))
-    for number in range(FSYNCS_KNOWN):
+    for number in range(FSYNCS_MIN):
         etcd.call("POST", "/v3/kv/put", {"key": encode_base64(b"/soak"), "value": encode_base64(b"%d" % number)})
 
 

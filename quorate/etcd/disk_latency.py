@@ -3,9 +3,8 @@
 from dataclasses import dataclass
 
 WINDOW_S = 2.0  # between two readings
-BEFORE_S = 2.0  # how long a member is observed before it sends
+BEFORE_S = 2.0  # how long a member is observed before it sends, if its usual time is not known
 FSYNCS_MIN = 8  # with fewer the mean is meaningless
-FSYNCS_KNOWN = 200  # since the member's start: their mean is the usual time, so no observation is needed first
 SLOWDOWN_FACTOR = 2.0  # above it a disk counts as slow
 SLOW_FSYNC_S = 0.010  # etcd's own limit for a disk. Below it no disk is slow: a rise from 0.5 to 1 ms is noise
 HALVINGS = 3  # of the stream's rate; if the disk is still slow after them, the stream is stopped
@@ -24,12 +23,8 @@ class DiskStats:
 NO_FSYNCS = DiskStats(0, 0.0)
 
 
-def has_fsync_history(seen: DiskStats) -> bool:
-    return seen.fsyncs >= FSYNCS_KNOWN
-
-
 def has_enough_fsyncs(before: DiskStats, now: DiskStats) -> bool:
-    """Whether there are enough fsyncs for a mean; after a restart of the member the counter is lower."""
+    """Tell whether there are enough fsyncs for a mean; after a restart of the member the counter is lower."""
     return now.fsyncs - before.fsyncs >= FSYNCS_MIN
 
 

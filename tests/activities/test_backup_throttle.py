@@ -20,7 +20,7 @@ from activities.streams.pipeline import RateLimit
 from deploy.lab.process import poll_until
 from quorate.backup.member_choice import choose_backup_member
 from quorate.errors import Denied, QuorateError, Refusal, Unreachable
-from quorate.etcd.disk_latency import DiskStats, compute_usual_fsync_s, is_disk_slow
+from quorate.etcd.disk_latency import BEFORE_S, FSYNCS_MIN, DiskStats, compute_usual_fsync_s, is_disk_slow
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import DiskStatsReader
 from tests.fakes.disks import FakeDisks
@@ -82,7 +82,7 @@ def test_backup_is_not_throttled_while_disk_is_fast() -> None:
 
 @pytest.mark.parametrize("rate_bytes_s", [0, 10_000])
 def test_backup_is_halved_repeatedly_then_stopped_on_slow_disk(rate_bytes_s: int) -> None:
-    pace, came = eased(FakeDisks(lambda fsyncs: 0.04 if fsyncs >= 400 else 0.002), 60, rate_bytes_s)
+    pace, came = eased(FakeDisks(lambda fsyncs: 0.04 if fsyncs >= 300 else 0.002), 60, rate_bytes_s)
     assert pace.halved == 3
     assert pace.bytes_s == pytest.approx(10_000 / 8, rel=0.1)
     assert came < 100_000
@@ -93,13 +93,21 @@ def test_throttled_backup_completes_when_disk_recovers() -> None:
     assert (pace.halved, came) == (2, 200_000)
 
 
-def test_backup_starts_at_once_on_member_with_known_fsync_time() -> None:
-    clock, disks = ManualClock(), FakeDisks()
-    disks.counted["a"] = DiskStats(5000, 10.0)
+@pytest.mark.parametrize("fsyncs", [FSYNCS_MIN, 5000])
+def test_backup_starts_at_once_on_member_with_known_fsync_time(fsyncs: int) -> None:
+    clock, disks = ManualClock(), FakeDisks(between=fsyncs)
     began, easing = clock.now, BackupThrottle(disks, A, clock)
     easing.begin()
     assert clock.now == began
     assert easing.usual == pytest.approx(0.002)
+
+
+def test_member_with_too_few_fsyncs_is_observed_before_it_sends() -> None:
+    clock = ManualClock()
+    began, throttle = clock.now, BackupThrottle(FakeDisks(between=FSYNCS_MIN - 1), A, clock)
+    throttle.begin()
+    assert clock.now == began + BEFORE_S
+    assert throttle.usual == pytest.approx(0.002)
 
 
 def test_retried_backup_compares_disk_with_its_state_at_retry() -> None:
@@ -236,6 +244,8 @@ def test_backup_stops_on_real_slow_disk_and_next_one_succeeds(tmp_path: Path) ->
         with cluster.first.at() as etcd:
             for number in range(12):
                 etcd.put(f"/large/{number}", os.urandom(1 << 20))
+            for _ in range(200):  # so that the large writes do not decide the usual time
+                etcd.put("busy", b"x")
         (tmp_path / "store").mkdir()
         backup_run = BackupRun(
             ETCD_CLIENTS, DirectoryStore(str(tmp_path / "store")), (cluster.first.target,), {}, disks=REAL
