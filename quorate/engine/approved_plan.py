@@ -17,6 +17,7 @@ from quorate.node.controller_leases import LeaderElection
 from quorate.node.data_directory import DataDir, NodeClaim
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.node.member_join import JoiningEtcd
+from quorate.node.peer_firewall import PeerFirewall
 from quorate.node.stored_tool import StoredTool
 from quorate.node.supervised_processes import SupervisedProcess
 from quorate.node.text_search import TextSearch
@@ -162,6 +163,7 @@ class NodePlan:
     renews: tuple[LeafRenewal, ...] = ()  # certificates that are replaced, with their keys
     authorities: tuple[AuthorityKey, ...] = ()  # whose keys are on the node and may sign certificates
     note: str = ""  # what runs, recorded for the time of a freeze; measured, so the digest leaves it out
+    peers: PeerFirewall | None = None  # only for a static pod; from measured flags, so the digest leaves it out
 
     def get_data_dir(self, operation: str) -> DataDir:
         """Return the paths of the data that an operation stages and keeps on this node."""
@@ -234,7 +236,7 @@ class ApprovedPlan:
         share["node"]["ssh"] = drop_empty_fields(share["node"]["ssh"].model_dump(mode="json"), ADDED_TO_SSH)
         del share["target"]["through"]  # derived from the node
         share["target"] = drop_empty_fields(share["target"], ADDED_TO_TARGET)
-        del share["note"]
+        del share["note"], share["peers"]
         if share["pushed"]:
             del share["pushed"]["unsigned"]  # depends on the keys of who looks; the hash and the override are covered
         for unit in (share["etcd"], *share["control"]):

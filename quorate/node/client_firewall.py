@@ -16,6 +16,7 @@ from quorate.remote.disk_sync import build_file_sync, build_synced_removal
 
 NFT_PATH = "/usr/sbin/nft"
 CLIENT_TABLE = "inet quorate"
+PEER_TABLE = "inet quorate-peers"  # see peer_firewall.py
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,13 +49,23 @@ class ClientFirewall:
     def admit(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Delete the rule first, so that clients get in at once; then the files that would load it again."""
         unit = seen.units.get(self.unit, UnitState(self.unit))
-        shut = (Command((NFT_PATH, "delete", "table", *CLIENT_TABLE.split())),) if CLIENT_TABLE in seen.tables else ()
+        shut = build_table_removal(seen, CLIENT_TABLE, PEER_TABLE)
         lifted = not any(seen.has(self.rules, self.drop_in)) and self.drop_in not in unit.drop_ins
         return (
             shut
             if lifted
             else (*shut, *build_synced_removal(self.drop_in, self.rules), Command(("systemctl", "daemon-reload")))
         )
+
+    def admit_soon(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        """Admit the clients during an outage. The kubelet's unit is reloaded later, by `admit`.
+
+        Until then that unit still tries to load the removed rule when it starts, and ignores the failure.
+        """
+        if self.loaded_by_unit:
+            return self.admit(seen, waited_s)
+        removal = build_synced_removal(self.drop_in, self.rules) if any(seen.has(self.rules, self.drop_in)) else ()
+        return *build_table_removal(seen, CLIENT_TABLE, PEER_TABLE), *removal
 
     def load(self, seen: NodeState) -> tuple[Command, ...]:
         """Load the rule if no start of a unit does it; nothing when it is loaded."""
@@ -87,3 +98,8 @@ class ClientFirewall:
             build_file_sync(self.drop_in, self.rules),
             Command(("systemctl", "daemon-reload")),
         )
+
+
+def build_table_removal(seen: NodeState, *tables: str) -> tuple[Command, ...]:
+    """Build the commands that delete those of the tables which are loaded."""
+    return tuple(Command((NFT_PATH, "delete", "table", *table.split())) for table in tables if table in seen.tables)

@@ -10,9 +10,10 @@ from quorate.converge import RemainingActs, Wait
 from quorate.errors import Refusal
 from quorate.node.file_listing import build_file_listing
 from quorate.node.file_users import FileUser
+from quorate.node.port_waits import build_accept_wait, build_listener_wait
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
-from quorate.node.processes import ETCD_PROGRAM, FENCED_SUFFIX, KUBELET_UNIT
+from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, FENCED_SUFFIX, KUBELET_UNIT
 from quorate.node.static_pod_state import (
     NAMESPACE_LABEL,
     POD_NAME_LABEL,
@@ -22,16 +23,21 @@ from quorate.node.static_pod_state import (
     list_containers,
     stop_container,
 )
+from quorate.node.systemd import merge_acts
 from quorate.remote.command import Command, build_rename_command, quote_script
 from quorate.remote.disk_sync import get_parent
 
 POLL_S = 0.25
+# The pods whose absence is an outage, and the sign that each has started. An API server listens long before it
+# serves, and then connects to itself.
+START_WAITS = {ETCD_PROGRAM: build_listener_wait, API_SERVER_PROGRAM: build_accept_wait}
 STOPPED_STATES = frozenset({"inactive", "failed", FROZEN_STATE})  # values of `before` for a process that did not run
 # A kubelet usually follows its directory within a second or two. After these times it is restarted, which makes it
 # read the directory: it may hang on an API server that hangs, wait minutes before it restarts a crashed container, or
 # keep every pod because no API server has answered since its start.
 POD_STOP_S = 4.0
 POD_START_S = 10.0
+PORT_WAIT_S = 6  # a longer start is polled
 KUBELET_RESTART_COMMAND = Command(("systemctl", "restart", KUBELET_UNIT))
 
 # `ours` is a shell function of the diagnostics, which lists the node's own processes of a program.
@@ -88,8 +94,7 @@ class StaticPod(ProcessKind):
 
     @classmethod
     def group(cls, processes: Sequence[Self]) -> tuple[ProcessGroup, ...]:
-        """Static pods are stopped and started one by one."""
-        return tuple(processes)
+        return (StaticPods(tuple(processes)),)
 
     @property
     def container(self) -> str:
@@ -262,3 +267,43 @@ class StaticPod(ProcessKind):
         return build_rename_command(source, target), Command(
             ("sync", *dict.fromkeys((get_parent(target), get_parent(source))))
         )
+
+
+@dataclass(frozen=True, slots=True)
+class StaticPods:
+    """Several static pods of one node. The API server stops last and starts first, which shortens its outage."""
+
+    pods: tuple[StaticPod, ...]
+
+    @property
+    def start_order(self) -> list[StaticPod]:
+        return sorted(self.pods, key=lambda pod: pod.role not in START_WAITS)
+
+    def look(self) -> Probe:
+        look = Probe()
+        for pod in self.pods:
+            look |= pod.look()
+        return look
+
+    def bar(self, _seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        return ()
+
+    def unbar(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        return merge_acts([pod.unbar(seen, waited_s) for pod in self.start_order])
+
+    def fence(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        return merge_acts([pod.fence(seen, waited_s) for pod in reversed(self.start_order)])
+
+    def start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        """Start the controllers when the API server serves: before that they only take the processor from it."""
+        return merge_acts([add_start_wait(pod, pod.start(seen, waited_s)) for pod in self.start_order])
+
+    def resume(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        return merge_acts([pod.resume(seen, waited_s) for pod in self.start_order])
+
+
+def add_start_wait(pod: StaticPod, left: RemainingActs[Command]) -> RemainingActs[Command]:
+    """Follow the commands that start etcd or an API server with a wait on the node."""
+    if isinstance(left, Wait) or not left or pod.role not in START_WAITS or not pod.ports:
+        return left
+    return *left, START_WAITS[pod.role](pod.ports, PORT_WAIT_S)

@@ -15,6 +15,7 @@ from quorate.node.client_firewall import NFT_PATH, ClientFirewall
 from quorate.node.controller_leases import list_leader_elections
 from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.etcd_servers_flag import find_listed_urls
+from quorate.node.peer_firewall import PeerFirewall
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
@@ -81,6 +82,7 @@ def build_node_plan(
         pushed=tool.stored if tool.stored and tool.stored.may_run(request.overrides) else None,
         unlists=find_listed_urls(settings, seen, gone),
         elections=tuple(list_leader_elections(settings, seen)),
+        peers=build_peer_firewall(settings, member, unit),
     )
 
 
@@ -132,6 +134,14 @@ def build_client_firewall(
     return ClientFirewall(
         etcd.starting_unit, listens, firewall, loaded_by_unit=not etcd.is_run_by_kubelet, lets_in=lets_in
     )
+
+
+def build_peer_firewall(settings: Cluster, member: Member, unit: UnitState) -> PeerFirewall | None:
+    """Build the firewall of the peer ports, if etcd is a static pod and has a port that shows when it answers."""
+    peer_ports = list_url_ports(member.peer_urls)
+    metrics_ports = list_url_ports(tuple(url.strip() for url in unit.flags.get("listen-metrics-urls", "").split(",")))
+    is_usable = get_etcd_process(settings).is_run_by_kubelet and peer_ports and metrics_ports
+    return PeerFirewall(peer_ports, metrics_ports[0]) if is_usable else None
 
 
 def list_verifier_addresses(member: Member, whole: ClusterState, seen: NodeState) -> tuple[str, ...]:

@@ -3,7 +3,8 @@ from dataclasses import replace
 import pytest
 
 from quorate.errors import Failed
-from quorate.node.client_firewall import CLIENT_TABLE, ClientFirewall
+from quorate.node.client_firewall import CLIENT_TABLE, PEER_TABLE, ClientFirewall
+from quorate.node.peer_firewall import PeerFirewall
 from quorate.node.probe import NodeState, PathState, UnitState
 
 ETCD = ClientFirewall("etcd.service", (2379,))
@@ -36,6 +37,31 @@ def test_clients_are_admitted_before_firewall_files_are_removed() -> None:
         "systemctl daemon-reload",
     ]
     assert ETCD.admit(NodeState(), 0) == ()
+
+
+def test_kubelet_unit_is_reloaded_only_after_outage() -> None:
+    pod = replace(ETCD, loaded_by_unit=False)
+    assert pod.admit_soon(LOADED, 0) == pod.admit(LOADED, 0)[:-1]  # type: ignore[index]
+    admitted = replace(LAID, paths={})
+    assert pod.admit_soon(admitted, 0) == ()
+    assert str(pod.admit(admitted, 0)[-1]) == "systemctl daemon-reload"  # type: ignore[index]
+
+
+def test_unit_of_etcd_is_reloaded_when_clients_are_admitted() -> None:
+    """It would not start without the rule's file."""
+    assert ETCD.admit_soon(LOADED, 0) == ETCD.admit(LOADED, 0)
+
+
+def test_peer_port_opens_after_wait_for_metrics_port() -> None:
+    peers = PeerFirewall((2380,), 2381)
+    wait, removal = peers.open(NodeState(tables=frozenset({PEER_TABLE})))
+    assert ("sport = :2381" in str(wait), str(removal)) == (True, f"/usr/sbin/nft delete table {PEER_TABLE}")
+    assert peers.open(LOADED) == ()
+
+
+def test_undo_removes_rule_of_peer_port() -> None:
+    acts = ETCD.admit(NodeState(tables=frozenset({PEER_TABLE})), 0)
+    assert [str(act) for act in acts] == [f"/usr/sbin/nft delete table {PEER_TABLE}"]  # type: ignore[union-attr]
 
 
 def test_etcd_running_without_client_firewall_is_an_error() -> None:

@@ -9,9 +9,10 @@ import pytest
 from quorate.converge import Wait
 from quorate.errors import Refusal
 from quorate.node import static_pod_state
+from quorate.node.port_waits import build_accept_wait
 from quorate.node.probe import NodeState, PathState, Probe, UnitState, parse_probe_output
 from quorate.node.probe_script import build_probe_script
-from quorate.node.static_pod import StaticPod
+from quorate.node.static_pod import PORT_WAIT_S, StaticPod
 from quorate.node.supervised_processes import NodeServices
 from quorate.node.systemd import SystemdUnit
 
@@ -24,6 +25,8 @@ STOP = (
     "sh -c 'crictl ps -q --label io.kubernetes.pod.namespace=kube-system --label io.kubernetes.pod.name=etcd-kim "
     "--name '\"'\"'^etcd$'\"'\"' | xargs -r crictl stop --timeout 2'"
 )
+API = StaticPod("kube-apiserver", "/etc/kubernetes/manifests/kube-apiserver.yaml", (6443,))
+SCHEDULER = StaticPod("kube-scheduler", "/etc/kubernetes/manifests/kube-scheduler.yaml", (10259,))
 RESTART = "systemctl restart kubelet.service"
 
 
@@ -83,6 +86,11 @@ class TestFence:
         commands = [act.split()[0] for act in acts(NodeServices((ETCD, other)).fence(both, 0))]
         assert commands == ["mv", "sync", "sh"] * 2
 
+    @pytest.mark.parametrize("pods", [(API, SCHEDULER), (SCHEDULER, API)])
+    def test_api_server_stops_after_controllers(self, pods: tuple[StaticPod, ...]) -> None:
+        stops = acts(NodeServices(pods).fence(NodeState(paths={each.manifest: FILE for each in pods}), 0))
+        assert [act.split()[2] for act in stops if act.startswith("mv ")] == [SCHEDULER.manifest, API.manifest]
+
     def test_static_pod_needs_no_bar_before_stop(self) -> None:
         assert ETCD.bar(node(), 0) == ()
 
@@ -102,6 +110,15 @@ class TestStart:
         assert acts(ETCD.start(node("activating", stale=True), 10.0)) == [RESTART]
         assert isinstance(ETCD.start(node("activating"), 60.0), Wait)
         assert isinstance(ETCD.start(node("active", stale=True), 60.0), Wait)
+
+    @pytest.mark.parametrize("pods", [(API, SCHEDULER), (SCHEDULER, API)])
+    def test_controllers_start_after_wait_for_api_server(self, pods: tuple[StaticPod, ...]) -> None:
+        starts = acts(NodeServices(pods).start(NodeState(paths={each.parked: FILE for each in pods}), 0))
+        assert [act for act in starts if not act.startswith("sync ")] == [
+            f"mv -T {API.parked} {API.manifest}",
+            str(build_accept_wait(API.ports, PORT_WAIT_S)),
+            f"mv -T {SCHEDULER.parked} {SCHEDULER.manifest}",
+        ]
 
     def test_static_pod_start_without_manifest_is_refused(self) -> None:
         with pytest.raises(Refusal, match="neither"):

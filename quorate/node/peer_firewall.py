@@ -1,0 +1,40 @@
+"""Firewall rule that closes the peer port of a starting member until the member answers on it.
+
+etcd listens before it loads its data, and answers only after its initial corruption check, which kubeadm switches on.
+That check asks each peer, and waits 7 s for one that listens and does not answer. So members that start together wait
+for each other. A peer that refuses the connection is passed over at once, like one that has not started yet.
+"""
+
+from dataclasses import dataclass
+
+from quorate.node.client_firewall import NFT_PATH, PEER_TABLE, build_table_removal
+from quorate.node.port_waits import build_listener_wait
+from quorate.node.probe import NodeState
+from quorate.node.systemd import START_WAIT_S
+from quorate.remote.command import Command
+
+EXPIRY_S = 30  # then the kernel opens the port by itself, whatever has become of Quorate
+
+
+@dataclass(frozen=True, slots=True)
+class PeerFirewall:
+    """The peer ports of one member. etcd opens `metrics_port` right after it has begun to answer its peers."""
+
+    ports: tuple[int, ...]
+    metrics_port: int
+
+    def close(self) -> Command:
+        """Close the ports. The rule only saves time, so a kernel that rejects it does not prevent the start."""
+        elements = ", ".join(f"{port} timeout {EXPIRY_S}s" for port in self.ports)
+        rules = (
+            f"table {PEER_TABLE}\ndelete table {PEER_TABLE}\ntable {PEER_TABLE} {{\n"
+            f"  set closed {{ type inet_service; flags timeout; elements = {{ {elements} }}; }}\n"
+            "  chain peers {\n    type filter hook input priority -10; policy accept;\n"
+            "    tcp dport @closed reject with tcp reset\n  }\n}\n"
+        )
+        return Command(("sh", "-c", f"{NFT_PATH} -f - || true"), stdin=rules)
+
+    def open(self, seen: NodeState) -> tuple[Command, ...]:
+        """Open the ports of a started member as soon as it answers, or after START_WAIT_S."""
+        removal = build_table_removal(seen, PEER_TABLE)
+        return (build_listener_wait((self.metrics_port,), START_WAIT_S), *removal) if removal else ()
