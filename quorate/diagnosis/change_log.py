@@ -4,23 +4,29 @@ from collections.abc import Iterator
 
 from quorate.advice import advise
 from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.continuous.stored_log import StoredLog
 from quorate.diagnosis.finding import Finding
+from quorate.errors import NoAnswer
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.inventory.backup_policy import Continuous
+from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
 
 LATE_S = 60.0  # beyond `continuous.every`; a change of leader or a restart of the daemon takes less
 CLOSED_GAP_SHOWN_S = 3600.0
+QUARANTINES_SHOWN = 3
 RESTORE_GAP_S = 600.0  # for a restore to end, and for the full backup after it
 
 
-def estimate_loss_with_log(backup_loss: LossEstimate, follower: FollowerState | None, now: float) -> LossEstimate:
+def estimate_loss_with_log(
+    backup_loss: LossEstimate, log: FollowerState | StoredLog | None, now: float
+) -> LossEstimate:
     """Estimate the loss of the best restore: that of the newest backup, or that of the newest moment.
 
     An old state is still true, because the store keeps what it had. The log has no lower bound: the revisions that
     it lacks may all be heartbeats.
     """
-    behind_s = follower.compute_behind_s(now) if follower else None
+    behind_s = log.compute_behind_s(now) if log else None
     return backup_loss if behind_s is None or behind_s >= backup_loss.most_s else LossEstimate(0.0, behind_s)
 
 
@@ -74,6 +80,26 @@ def diagnose_gap(follower: FollowerState, now: float) -> Iterator[Finding]:
         elif now - gap.closed_at < CLOSED_GAP_SHOWN_S:
             evidence = f"{reason}. A full backup closed the gap {format_seconds(now - gap.closed_at)} ago"
             yield Finding("log-gap", "WARN", message, evidence, advise("changes", follower.cluster))
+
+
+def diagnose_quarantines(stored: StoredLog) -> Iterator[Finding]:
+    """Report the kept revisions that a full backup has shown to be wrong."""
+    if marks := stored.quarantines:
+        parts = f"{len(marks)} parts of the change log are" if len(marks) > 1 else "a part of the change log is"
+        evidence = "; ".join(
+            f"the revisions {each.first} to {each.last} cannot be restored: {show_on_one_line(each.reason)}"
+            for each in marks[-QUARANTINES_SHOWN:]
+        )
+        yield Finding("log-quarantined", "WARN", f"{parts} quarantined", evidence, advise("page", "log-quarantined"))
+
+
+def describe_stored_log(stored: StoredLog | NoAnswer, now: float) -> str:
+    """Say how far the log reaches, on a machine where no daemon reports it."""
+    if isinstance(stored, NoAnswer):
+        return f"unknown: {show_on_one_line(stored.reason)}"
+    if (behind_s := stored.compute_behind_s(now)) is None:
+        return "the store has no moment that can be restored"
+    return f"stored up to revision {stored.revision}, complete until {format_seconds(behind_s)} ago or later"
 
 
 def describe_change_log(follower: FollowerState | None, now: float) -> str:

@@ -8,12 +8,17 @@ from typing import Any
 
 import pytest
 
+from activities.adapters.directory_store import DirectoryStore
+from activities.continuous.change_log import ChangeLog
 from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.continuous.segment import LogPosition
+from quorate.continuous.stored_log import summarize_stored_log
 from quorate.diagnosis.change_log import diagnose_change_log
 from quorate.inventory.backup_policy import Continuous
 from quorate.monitoring.metrics import RunOutcome
 from quorate.report.input import ReportInput
 from quorate.report.objectives import build_rpo_figure
+from tests.support.change_log import build_change_log, make_transactions, write_log
 from tests.support.daemon_metrics import MonitoredCluster, backup_manifest
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME
@@ -76,11 +81,41 @@ def test_inspect_counts_the_loss_from_the_newest_moment(cli: InProcessCli) -> No
     assert "a restore with --at latest now loses at most" in cli("inspect", "demo")[1]
 
 
-def test_log_without_a_report_is_unknown_and_the_backup_counts(cli: InProcessCli) -> None:
+def test_backup_counts_if_the_store_has_no_log(cli: InProcessCli) -> None:
     output = cli.json("inspect", "demo")[1]
     assert set(output["change_log"].values()) == {None}
     assert output["rpo_now"]["most_s"] >= 1800
-    assert "change log: unknown" in cli("inspect", "demo")[1]
+    assert "change log: the store has no moment" in cli("inspect", "demo")[1]
+
+
+def store_log(cli: InProcessCli) -> tuple[ChangeLog, LogPosition]:
+    """Store 10 revisions after the backup, of which the last was written 100 s ago."""
+    log = build_change_log(DirectoryStore(str(cli.root / "store")))
+    (backup,) = log.read_backups()
+    return log, write_log(log, backup, make_transactions(backup.revision, 10, start=time.time() - 110), per_segment=1)
+
+
+@pytest.mark.parametrize("has_old_report", [False, True])
+def test_store_tells_the_recovery_point_on_another_machine(cli: InProcessCli, *, has_old_report: bool) -> None:
+    _, end = store_log(cli)
+    if has_old_report:
+        write_follower_states(cli.root / "state", [build_follower(time.time() - 1000)])
+    output = cli.json("inspect", "demo")[1]
+    assert (output["change_log"]["stored_revision"], output["change_log"]["reported_s"]) == (end.revision, None)
+    assert 100 <= output["rpo_now"]["most_s"] < 1000
+    assert "log-stuck" not in {each["id"] for each in output["findings"]}
+    text = cli("inspect", "demo")[1]
+    assert f"stored up to revision {end.revision}" in text
+    assert "a restore with --at latest" in text
+
+
+def test_quarantined_part_of_the_log_is_a_finding(cli: InProcessCli) -> None:
+    log, end = store_log(cli)
+    log.quarantine(end.chain, first=end.revision - 5, last=end.revision - 2, now=time.time(), reason="/a differs")
+    write_follower_states(cli.root / "state", [build_follower(time.time())])
+    (finding,) = (each for each in cli.json("inspect", "demo")[1]["findings"] if each["id"] == "log-quarantined")
+    assert f"{end.revision - 5} to {end.revision - 2} cannot be restored: /a differs" in finding["evidence"]
+    assert not summarize_stored_log(log.read_index(), None, kept_since=time.time()).quarantines
 
 
 def test_open_gap_is_a_finding_and_the_backup_counts(cli: InProcessCli) -> None:

@@ -9,9 +9,10 @@ from activities.cluster.cached_backup_index import FRESH_S
 from activities.cluster.survey import SurveyTimeouts
 from quorate.advice import advise
 from quorate.cluster.state import ClusterState
-from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.follower_state import STALE_S, FollowerState
+from quorate.continuous.stored_log import StoredLog
 from quorate.diagnosis.certificate_expiry import find_first_expiry
-from quorate.diagnosis.change_log import diagnose_change_log, estimate_loss_with_log
+from quorate.diagnosis.change_log import diagnose_change_log, diagnose_quarantines, estimate_loss_with_log
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
@@ -19,7 +20,7 @@ from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
-from quorate.errors import Failed
+from quorate.errors import Failed, NoAnswer
 from quorate.etcd.readiness import SETTLED_S
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.inventory.models import Cluster
@@ -28,6 +29,7 @@ from quorate.node.probe import NodeState
 from worker.runtime.open_regressions import find_regression_findings
 from worker.runtime.wiring import Wiring
 from worker.service.operation_history import read_drill_coverage
+from worker.service.stored_log import read_stored_log
 from worker.state.follower_states import read_follower_states
 from worker.state.remedy_waits import read_remedy_waits
 
@@ -55,6 +57,7 @@ class ClusterHealth:
     notes: tuple[Finding, ...] = ()  # possible improvements; they do not make a cluster less healthy
     drills: tuple[DrillCoverage, ...] = ()
     follower: FollowerState | None = None  # None without a change log, or if no daemon has reported it here
+    stored_log: StoredLog | NoAnswer | None = None  # None if the store was not asked
 
     @property
     def name(self) -> str:
@@ -72,8 +75,10 @@ class ClusterHealth:
 
     @property
     def uses_log(self) -> bool:
-        """Whether the change log has a later moment than the newest backup."""
+        """Tell whether the change log has a later moment than the newest backup."""
         follower, newest = self.follower, self.context.newest
+        if not follower and isinstance(self.stored_log, StoredLog):
+            return bool(newest and self.stored_log.revision > newest.revision)
         return bool(follower and newest and follower.has_backup and follower.stored_revision > newest.revision)
 
     @property
@@ -146,7 +151,9 @@ def read_detailed_health(wiring: Wiring, name: str, *, waited: bool = False) -> 
     vitals_query = wiring.health_details.ask(cluster)
     survey = survey_cluster(wiring, name, cluster)
     vitals = vitals_query.heard(max(0.0, started_at + VITALS_S - time.monotonic()))
-    health = build_cluster_health(wiring, name, replace(survey, vitals=vitals), read_drills(wiring), waited=waited)
+    health = build_cluster_health(
+        wiring, name, replace(survey, vitals=vitals), read_drills(wiring), waited=waited, is_detailed=True
+    )
     # Latencies count from a member's start, so right after one they would give misleading advice.
     return health if waited else replace(health, notes=collect_advice(health.context))
 
@@ -169,21 +176,50 @@ def read_drills(wiring: Wiring) -> tuple[DrillCoverage, ...]:
 
 
 def build_cluster_health(
-    wiring: Wiring, name: str, survey: ClusterState, all_drills: tuple[DrillCoverage, ...], *, waited: bool = False
+    wiring: Wiring,
+    name: str,
+    survey: ClusterState,
+    all_drills: tuple[DrillCoverage, ...],
+    *,
+    waited: bool = False,
+    is_detailed: bool = False,
 ) -> ClusterHealth:
     context = DiagnosisContext(name, wiring.settings.get_cluster(name), survey, datetime.now(UTC), waited)
     drills = tuple(each for each in all_drills if each.cluster == name)
     waits = read_remedy_waits(wiring.settings.state, name, context.now.timestamp())
     diagnosis = (add_remedy_wait(each, waits) for each in collect_findings(context))
-    follower = read_follower_states(wiring.settings.state).get(name) if context.settings.backup.continuous else None
+    follower, stored_log = read_log_state(wiring, context, is_detailed=is_detailed)
+    stored = stored_log if isinstance(stored_log, StoredLog) else StoredLog()
     findings = (
         *diagnosis,
         *find_log_findings(context, follower),
+        *diagnose_quarantines(stored),
         *find_regression_findings(wiring, context),
         *find_due_drills(drills),
     )
-    loss = estimate_current_loss(wiring, context, follower)
-    return ClusterHealth(context, findings, loss, drills=drills, follower=follower)
+    loss = estimate_current_loss(wiring, context, follower or stored)
+    return ClusterHealth(context, findings, loss, drills=drills, follower=follower, stored_log=stored_log)
+
+
+def read_log_state(
+    wiring: Wiring, context: DiagnosisContext, *, is_detailed: bool
+) -> tuple[FollowerState | None, StoredLog | NoAnswer | None]:
+    """Read the report of this machine's daemon. Ask the store for details, or if there is no recent report."""
+    if not context.settings.backup.continuous:
+        return None, None
+    follower = read_follower_states(wiring.settings.state).get(context.name)
+    is_recent = follower is not None and not follower.is_stale(context.now.timestamp())
+    if is_recent and not is_detailed:
+        return follower, None
+    stored = read_stored_log(wiring, context.name, context.seen)
+    if (
+        follower
+        and not is_recent
+        and isinstance(stored, StoredLog)
+        and stored.complete_at > follower.published_at + STALE_S
+    ):
+        return None, stored  # a daemon on another machine has taken over
+    return follower, stored
 
 
 def find_log_findings(context: DiagnosisContext, follower: FollowerState | None) -> Iterator[Finding]:
@@ -206,7 +242,7 @@ def find_due_drills(drills: Iterable[DrillCoverage]) -> Iterator[Finding]:
 
 
 def estimate_current_loss(
-    wiring: Wiring, context: DiagnosisContext, follower: FollowerState | None
+    wiring: Wiring, context: DiagnosisContext, log: FollowerState | StoredLog
 ) -> LossEstimate | None:
     """Estimate the loss with the change log and the revision clock, or else from the age of the backup."""
     if (newest := context.newest) is None:
@@ -216,4 +252,4 @@ def estimate_current_loss(
     except Failed:
         ticks = ()
     now = context.now.timestamp()
-    return estimate_loss_with_log(estimate_snapshot_loss(newest, ticks, now), follower, now)
+    return estimate_loss_with_log(estimate_snapshot_loss(newest, ticks, now), log, now)

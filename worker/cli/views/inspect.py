@@ -1,7 +1,7 @@
 """Render the health of one cluster as a page."""
 
 from quorate.advice import advise
-from quorate.diagnosis.change_log import describe_change_log
+from quorate.diagnosis.change_log import describe_change_log, describe_stored_log
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions, group_by_version
 from quorate.errors import NoAnswer
 from quorate.text.quantities import format_seconds, format_short_duration, format_size
@@ -62,7 +62,9 @@ def render_header(health: ClusterHealth, paint: TextColours) -> str:
     ]
     lines[0] += f"  quorum {format_quorum(health)}"
     if context.settings.backup.continuous:
-        lines.append(f"change log: {describe_change_log(health.follower, context.now.timestamp())}")
+        now, stored = context.now.timestamp(), None if health.follower else health.stored_log
+        state = describe_stored_log(stored, now) if stored else describe_change_log(health.follower, now)
+        lines.append(f"change log: {state}")
     restore = "a restore with --at latest" if health.uses_log else "a restore"
     rpo = [f"{restore} now loses {format_loss(health)} of writes"] if health.loss else []
     if health.survey.proved:

@@ -4,6 +4,7 @@ from typing import Any
 
 from quorate.advice import AdviceFormat
 from quorate.backup.catalogue import Manifest
+from quorate.continuous.stored_log import StoredLog
 from quorate.diagnosis.finding import Finding, Remedy
 from quorate.diagnosis.quorum import get_quorum_state
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions
@@ -66,10 +67,11 @@ def change_log_json(health: ClusterHealth) -> dict[str, Any] | None:
     if health.context.settings.backup.continuous is None:
         return None
     follower, now = health.follower, health.context.now.timestamp()
-    behind_s = follower.compute_behind_s(now) if follower else None
+    stored = health.stored_log if isinstance(health.stored_log, StoredLog) else StoredLog()
+    behind_s = (follower or stored).compute_behind_s(now)
     return {
         "behind_s": None if behind_s is None else round(behind_s, 3),
-        "stored_revision": (follower.stored_revision or None) if follower else None,
+        "stored_revision": (follower.stored_revision if follower else stored.revision) or None,
         "spooled_bytes": follower.spooled_bytes if follower else None,
         "reported_s": round(now - follower.published_at, 3) if follower else None,
     }

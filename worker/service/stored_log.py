@@ -1,0 +1,32 @@
+"""Read the state of a change log from its store, within a time limit."""
+
+import time
+
+from activities.cluster.queries import collect_answers, try_asking
+from activities.continuous.moment_search import find_latest_moment
+from quorate.cluster.state import ClusterState
+from quorate.continuous.stored_log import StoredLog, summarize_stored_log
+from quorate.errors import NoAnswer
+from worker.runtime.wiring import Wiring
+from worker.service.threads import start_detached
+
+LISTING_S = 5.0
+SUBJECT = "the listing of the change log"
+
+
+def read_stored_log(wiring: Wiring, name: str, survey: ClusterState) -> StoredLog | NoAnswer:
+    """List the log. A late listing goes on in a thread that does not keep the command from ending."""
+    if survey.store:
+        return NoAnswer("the store cannot be read")
+    cluster = wiring.settings.get_cluster(name)
+    assert cluster.backup.continuous
+    kept_since = time.time() - cluster.backup.continuous.keep
+
+    def list_log() -> StoredLog:
+        log = wiring.surveyor.open_change_log(name, cluster, wiring.settings.get_store(name))
+        index = log.read_index()
+        latest = find_latest_moment(log, index, survey.counting, survey.related())
+        return summarize_stored_log(index, latest, kept_since=kept_since)
+
+    answer = start_detached(lambda: try_asking(list_log))
+    return collect_answers({SUBJECT: answer}, time.monotonic(), max(LISTING_S, wiring.timeout_s))[SUBJECT]
