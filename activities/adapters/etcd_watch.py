@@ -57,6 +57,7 @@ class GrpcWatchedMember:
     channel: Any
     password: str = field(repr=False)
     token: str | None = field(default=None, repr=False)  # None before the login, "" if etcd requires none
+    methods: dict[str, Any] = field(default_factory=dict, repr=False)  # grpc's callables, by name
 
     async def read_head(self) -> ClusterHead:
         request = rpc.RangeRequest(key=RANGE_END_ALL, count_only=True)  # one key, so that etcd counts nothing
@@ -64,7 +65,7 @@ class GrpcWatchedMember:
         return ClusterHead(format_hex(header.cluster_id), header.revision)
 
     async def has_revision(self, revision: int) -> bool:
-        request = rpc.RangeRequest(key=RANGE_END_ALL, count_only=True, revision=revision)
+        request = rpc.RangeRequest(key=RANGE_END_ALL, count_only=True, revision=revision, serializable=True)
         try:
             await self._call("KV/Range", request, rpc.RangeResponse)
         except Failed as error:
@@ -72,6 +73,9 @@ class GrpcWatchedMember:
                 raise
             return False
         return True
+
+    async def count_members(self) -> int:
+        return len((await self._call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse)).members)
 
     async def read_setup(self) -> ClusterSetup:
         status = await self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
@@ -195,11 +199,12 @@ class GrpcWatchedMember:
         deadline_s: float,
         metadata: tuple[tuple[str, str], ...] = (),
     ) -> R:
-        call = self.channel.unary_unary(
-            f"/etcdserverpb.{method}",
-            request_serializer=type(request).SerializeToString,
-            response_deserializer=answer.FromString,
-        )
+        if not (call := self.methods.get(method)):
+            call = self.methods[method] = self.channel.unary_unary(
+                f"/etcdserverpb.{method}",
+                request_serializer=type(request).SerializeToString,
+                response_deserializer=answer.FromString,
+            )
         with map_grpc_errors(f"{method.split('/')[1]} of {self.target.name} ({self.target.url})"):
             response: R = await call(request, timeout=deadline_s, metadata=metadata)
         return response
@@ -214,6 +219,7 @@ def is_task_cancelled() -> bool:
 async def read_answers(stream: Any, what: str) -> AsyncIterator[WatchAnswer]:
     """Yield whole revisions. A fragment may end within a revision, whose events then wait for the next fragment."""
     unfinished: list[tuple[int, Change]] = []
+    is_first = True
     while isinstance(response := await stream.read(), rpc.WatchResponse):
         if response.compact_revision:
             yield WatchAnswer(compact_revision=response.compact_revision)
@@ -225,8 +231,11 @@ async def read_answers(stream: Any, what: str) -> AsyncIterator[WatchAnswer]:
         unfinished = [each for each in events if each[0] == open_revision]
         if unfinished:
             del events[-len(unfinished) :]
-        if not response.created:
-            yield WatchAnswer(group_changes(events))
+        if events:
+            yield WatchAnswer(group_changes(events), from_history=is_first or events[0][0] < response.header.revision)
+            is_first = False
+        elif not response.created:
+            yield WatchAnswer()
     raise Unreachable(f"{what}: the member has ended it")
 
 

@@ -4,14 +4,16 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from activities.continuous.chain_recorder import ChainRecorder
-from quorate.continuous.backup_triggers import NO_BACKUP, ChainBase, find_backup_reason, find_chain_base
+from activities.continuous.chain_survey import ChainSurvey, find_newest_first, list_reached_backups, survey_chain
+from quorate.continuous.backup_triggers import FUTILE_EVERY_S, NO_BACKUP, ChainBase, find_backup_reason
+from quorate.continuous.listing_pace import compute_listing_pause_s
 from quorate.continuous.watch import ClusterSetup
 from quorate.errors import Busy, QuorateError, Unreachable
 
-LOOK_S = 3600.0  # between two listings of the store while no backup is needed
+CHECK_S = 300.0  # between two listings of the newest segments
 NEEDED_LOOK_S = 60.0
 BUSY_RETRY_S = 10.0
 FAILED_RETRY_S_MIN, FAILED_RETRY_S_MAX = 30.0, 900.0
@@ -27,11 +29,11 @@ class BackupKeeper:
     recorder: ChainRecorder
     take_backup: Callable[[str], Awaitable[None]]
     auth: str = ""  # users and roles as of the last backup
-    base: ChainBase = field(default_factory=ChainBase)
+    survey: ChainSurvey = field(default_factory=ChainSurvey)
     setup: ClusterSetup | None = None
     problem: str = ""
-    is_chain_current: bool = True  # false once the store has another chain, or no longer has this one
-    looked_at: float = -math.inf
+    looked_at: float = -math.inf  # for the whole log
+    checked_at: float = -math.inf  # for its newest segments
     plain_bytes_at_look: int = 0
     retry_at: float = -math.inf
     retry_s: float = FAILED_RETRY_S_MIN
@@ -40,6 +42,10 @@ class BackupKeeper:
 
     def __post_init__(self) -> None:
         self.lost_before = self.recorder.outbox.lost_segments
+
+    @property
+    def base(self) -> ChainBase:
+        return self.survey.base
 
     @property
     def has_lost_segment(self) -> bool:
@@ -56,7 +62,7 @@ class BackupKeeper:
 
     async def keep_restorable(self) -> None:
         """Run until the chain is no longer the current one in the store, or has lost a segment."""
-        while self.is_chain_current and not self.has_lost_segment:
+        while self.survey.is_current and not self.has_lost_segment:
             pause_s = NEEDED_LOOK_S
             try:
                 await self._take_backup_if_needed()
@@ -64,7 +70,7 @@ class BackupKeeper:
                 self.problem, pause_s = f"a full backup has to wait: {error}", BUSY_RETRY_S
             except QuorateError as error:
                 self.problem, pause_s = f"no full backup is possible: {error}", FAILED_RETRY_S_MIN
-            if self.is_chain_current:
+            if self.survey.is_current:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self.new_setup.wait(), pause_s)
             self.new_setup.clear()
@@ -76,17 +82,16 @@ class BackupKeeper:
         except TimeoutError:
             raise Unreachable(self.recorder.outbox.problem or "the store is behind") from None
         plain_bytes = self.recorder.plain_bytes
-        base = await asyncio.to_thread(self._find_base)
-        self.base, self.is_chain_current = base or ChainBase(), base is not None
-        self.looked_at, self.plain_bytes_at_look = self.recorder.clock.monotonic(), plain_bytes
+        self.survey = await asyncio.to_thread(self._survey_chain, self._get_stored_revision())
+        self.looked_at = self.checked_at = self.recorder.clock.monotonic()
+        self.plain_bytes_at_look = plain_bytes
 
-    def _find_base(self) -> ChainBase | None:
-        log = self.recorder.outbox.open_log()
-        index = log.read_index()
-        chain = index.chains[-1] if index.chains else None
-        if not chain or chain.id != self.recorder.sealed.chain or chain.end:
-            return None
-        return find_chain_base(index, chain, log.read_backups())
+    def _get_stored_revision(self) -> int:
+        stored = self.recorder.outbox.stored
+        return stored.revision if stored and stored.chain == self.recorder.sealed.chain else 0
+
+    def _survey_chain(self, stored_revision: int) -> ChainSurvey:
+        return survey_chain(self.recorder.outbox.open_log(), self.recorder.sealed.chain, stored_revision)
 
     def _find_reason(self) -> str:
         recorder = self.recorder
@@ -96,16 +101,37 @@ class BackupKeeper:
             self.base.backup, self.setup, backup_auth=self.auth, log_bytes=log_bytes, now=recorder.clock.time()
         )
 
+    def _is_backup_due(self) -> bool:
+        clock, suspect = self.recorder.clock, self.survey.suspect
+        is_futile = suspect and abs(clock.time() - suspect.created_at.timestamp()) < FUTILE_EVERY_S
+        return bool(self._find_reason() and self.setup and clock.monotonic() >= self.retry_at and not is_futile)
+
     async def _take_backup_if_needed(self) -> None:
-        now = self.recorder.clock.monotonic()
-        is_due = self.setup is not None and now >= self.retry_at
-        look_s = LOOK_S if not self._find_reason() else 0.0 if is_due else NEEDED_LOOK_S
-        if now - self.looked_at >= look_s:
-            await self.read_base()  # another backup may have done the job
-        if self.is_chain_current and is_due and (reason := self._find_reason()):
-            await self._take_backup(reason)
+        if await self._is_survey_outdated():
+            await self.read_base()
+        if self.survey.is_current and self._is_backup_due():
+            await self._take_backup(self._find_reason())
         if not self._find_reason():
             self.problem, self.retry_at, self.retry_s = "", -math.inf, FAILED_RETRY_S_MIN
+        elif self.survey.suspect:
+            self.problem = f"the chain needs a full backup that counts, and {self.survey.suspect.id} is suspect"
+
+    async def _is_survey_outdated(self) -> bool:
+        """Tell with short listings whether the whole log has to be listed again."""
+        now, is_needed = self.recorder.clock.monotonic(), bool(self._find_reason())
+        if now - self.looked_at >= compute_listing_pause_s(self.survey.segment_count):
+            return True
+        if now - self.checked_at < (NEEDED_LOOK_S if is_needed else CHECK_S) and not self._is_backup_due():
+            return False
+        survey, chain, stored = self.survey, self.recorder.sealed.chain, self._get_stored_revision()
+        log = await asyncio.to_thread(self.recorder.outbox.open_log)
+        first = await asyncio.to_thread(find_newest_first, log, chain, first=survey.newest_first, last=stored)
+        if not first or (
+            is_needed and await asyncio.to_thread(list_reached_backups, log, stored) != survey.backup_ids
+        ):
+            return True
+        self.survey, self.checked_at = replace(self.survey, newest_first=first), now
+        return False
 
     async def _take_backup(self, reason: str) -> None:
         auth = self.setup.auth if self.setup else ""
@@ -114,18 +140,18 @@ class BackupKeeper:
         except Busy:
             raise
         except QuorateError:
-            self._postpone_next_backup()
+            self._postpone_next_backup(FAILED_RETRY_S_MAX)
             raise
-        self._postpone_next_backup()
+        self._postpone_next_backup(FUTILE_EVERY_S)  # it ends as soon as no backup is needed
         self.auth = auth or self.auth
         await self._wait_for_watch()
         await self.read_base()
         if self._find_reason() == NO_BACKUP:
             self.problem = "the last full backup does not count, so no moment after it can be restored"
 
-    def _postpone_next_backup(self) -> None:
-        self.retry_at = self.recorder.clock.monotonic() + self.retry_s
-        self.retry_s = min(2 * self.retry_s, FAILED_RETRY_S_MAX)
+    def _postpone_next_backup(self, longest_s: float) -> None:
+        pause_s = min(self.retry_s, longest_s)
+        self.retry_at, self.retry_s = self.recorder.clock.monotonic() + pause_s, 2 * pause_s
 
     async def _wait_for_watch(self) -> None:
         """Wait until the watch has delivered all that the cluster has now, and so the revision of the backup."""

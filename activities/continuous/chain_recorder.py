@@ -84,7 +84,7 @@ class ChainRecorder:
 
     async def seal_forever(self) -> None:
         while True:
-            while (wait_s := self.buffer.due_at - self.clock.monotonic()) > 0:
+            while (wait_s := min(self.sealing.due_at, self.buffer.due_at) - self.clock.monotonic()) > 0:
                 self.due_changed.clear()
                 with suppress(TimeoutError):
                     async with asyncio.timeout(None if math.isinf(wait_s) else wait_s):
@@ -95,7 +95,7 @@ class ChainRecorder:
             await self.seal()
 
     async def seal(self) -> None:
-        """Seal all that was received, also what an interrupted call has left."""
+        """Seal all that was received, also what an interrupted or failed call has left."""
         async with self.seal_lock:
             await self._seal_taken()
             self.sealing, self.buffer = self.buffer, WriteBuffer()

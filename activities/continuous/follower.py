@@ -9,12 +9,15 @@ from typing import Any
 
 from activities.continuous.backup_keeper import BackupKeeper
 from activities.continuous.chain_recorder import ChainRecorder
+from activities.continuous.majority_check import MajorityCheck
 from activities.continuous.member_watch import MemberWatch
 from activities.continuous.outbox import Outbox
 from activities.continuous.tasks import run_until_first_ends
 from quorate.continuous.continuation import Contradiction, choose_new_history
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.continuous.head_readings import HeadReading
+from quorate.continuous.log_records import get_chain_cluster_id
+from quorate.continuous.lost_segments import LostSegments, find_lost_segments
 from quorate.continuous.segment import LogPosition
 from quorate.continuous.watch import ClusterHead, WatchedMembers
 from quorate.converge import Clock
@@ -60,7 +63,8 @@ class Follower:
         finally:
             try:
                 if self.keeper:
-                    await self.keeper.recorder.seal()
+                    with suppress(QuorateError, OSError):  # the next follower reads these revisions again
+                        await self.keeper.recorder.seal()
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self.outbox.wait_until_stored(), SHUTDOWN_S)
                 await self.outbox.spool_segments()
@@ -113,21 +117,31 @@ class Follower:
         """Continue after the spool, or else after the newest chain of the store; None if that has ended."""
         if self.outbox.waiting:
             return self._enter_chain(self.outbox.waiting[-1].position, known_at=self.state.complete_at)
-        position, known_at = await asyncio.to_thread(self._read_store_end)
+        position, known_at, loss = await asyncio.to_thread(self._read_store_end, self.read_state())
+        if loss:
+            await self._end_damaged_chain(loss)
+            return None
         self.outbox.stored = position
         keeper = self._enter_chain(position, known_at=known_at) if position else None
         if keeper:
             self.state = replace(self.state, complete_at=max(self.state.complete_at, known_at))
         return keeper
 
-    def _read_store_end(self) -> tuple[LogPosition | None, float]:
-        """Return the end of the log, and a time before which no later revision was written."""
+    def _read_store_end(self, state: FollowerState) -> tuple[LogPosition | None, float, LostSegments | None]:
+        """Return the end of the log, a time before which no later revision was written, and what `state` misses."""
         log = self.outbox.open_log()
-        position = log.find_position()
+        position, index = log.find_position(), log.read_index()
+        if (
+            position and index.chains
+        ):  # the segments after the position are damaged, or another daemon has just added them
+            later = {each.key: "" for each in index.chains[-1].segments if each.last > position.revision}
+            index = index.drop_segments(later) if later else index
+        loss = None
+        if state.chain:
+            loss = find_lost_segments(index, (), chain_id=state.chain, stored_revision=state.stored_revision)
         if not position or not position.last_digest:
-            return position, position.not_after if position else 0.0
-        newest = log.read_index().newest
-        return position, newest.not_before if newest else 0.0
+            return position, position.not_after if position else 0.0, loss
+        return position, index.newest.not_before if index.newest else 0.0, loss
 
     def _enter_chain(self, position: LogPosition, *, known_at: float) -> BackupKeeper:
         if position.chain != self.state.chain:
@@ -148,7 +162,20 @@ class Follower:
     async def _leave_chain(self) -> None:
         if self.keeper:
             await self.keeper.recorder.flush()
+            if loss := self.keeper.survey.loss:
+                await self._end_damaged_chain(loss)
         self.keeper = None
+
+    async def _end_damaged_chain(self, loss: LostSegments) -> None:
+        """Record in the store how far the chain had come, so that every reader sees the gap."""
+        state = self.state = replace(self.read_state(), has_backup=False)
+        now, log = self.clock.time(), await asyncio.to_thread(self.outbox.open_log)
+        if (await asyncio.to_thread(log.read_index)).find_chain(state.chain):
+            end = LogPosition(state.chain, get_chain_cluster_id(state.chain), state.stored_revision, chain_hash="")
+            await asyncio.to_thread(log.end_chain, end, now=now, reason=loss.reason)
+        gap = ChainEnd(state.chain, loss.after_revision, "lost-segment", loss.reason, now)
+        self.state = FollowerState(state.cluster, gaps=(*state.gaps, gap)[-GAPS_KEPT:])
+        self.keeper = self.outbox.stored = None
 
     async def _watch_members(self, keeper: BackupKeeper | None) -> NewHistory:
         """Watch one member after another, until the members agree on a history that the chain does not have."""
@@ -186,6 +213,8 @@ class Follower:
     async def _watch_member(self, target: EtcdTarget, keeper: BackupKeeper | None) -> tuple[ClusterHead, NewHistory]:
         """Record the member's writes. Return only if it does not continue the chain."""
         async with self.members.connect(target) as member:
+            majority = MajorityCheck(self.members, self.targets, target, member)
+            await majority.refuse_outvoted_member()
             head = await member.read_head()
             if keeper is None:
                 return head, NewHistory(target, None)
@@ -193,7 +222,8 @@ class Follower:
             if contradiction := await watch.find_contradiction(head):
                 return head, NewHistory(target, contradiction)
             self.watched_member, self.problem = target.name, ""
-            return head, NewHistory(target, await watch.record_writes())
+            contradiction = await run_until_first_ends(watch.record_writes(), majority.wait_until_outvoted())
+            return head, NewHistory(target, contradiction)
 
     async def _begin_chain(self, history: NewHistory) -> None:
         """End the present chain and begin the next, unless another daemon has gone on meanwhile."""

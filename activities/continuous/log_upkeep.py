@@ -10,6 +10,7 @@ from typing import TypeVar
 from activities.continuous.change_log import UNUSABLE, ChangeLog
 from activities.continuous.segment_codec import check_segment
 from quorate.backup.manifest_signature import find_manifest_problem
+from quorate.continuous.listing_pace import compute_listing_pause_s
 from quorate.continuous.log_index import LogIndex
 from quorate.continuous.log_retention import (
     compute_keep_limit,
@@ -18,7 +19,7 @@ from quorate.continuous.log_retention import (
     list_expired_segments,
     plan_merges,
 )
-from quorate.continuous.segment import LogPosition, SegmentName, format_log_prefix
+from quorate.continuous.segment import LOG_FOLDER, SegmentName, format_log_prefix
 from quorate.engine.operation_records import find_used_snapshots
 from quorate.errors import AlreadyThere, Corrupt, Denied, QuorateError
 
@@ -28,6 +29,7 @@ EAGER_TIDY_EVERY_S = 900.0  # after a finding, and with copies, which get quaran
 WORKERS = 4
 REMOVAL_KEYS = 250  # in one call of the store
 MERGES_MAX, OBJECTS_MAX = 4, 5000  # in one run and one store; the next run does the rest
+PILE_OBJECTS = 100_000  # so many expired objects make each listing slow
 DELETE_TEST_FILE = "delete-test"
 
 
@@ -47,6 +49,7 @@ class LogUpkeep:
 
     tidied_at: float | None = None
     tidy_findings: tuple[str, ...] = ()
+    refused_pause_s: float = 0.0  # between two runs while the first store refuses to delete, and so only grows
     expired: frozenset[str] = frozenset()  # keys that `keep` has released; they are not copied
     unmergeable: dict[SegmentName, str] = field(default_factory=dict)  # by first segment of a group, the finding
     copied_ends: dict[str, SegmentName] = field(default_factory=dict)  # by store, if its copy was complete
@@ -57,11 +60,12 @@ class LogUpkeep:
         """Do what is due. A failure is a finding, and does not stop the work on the other stores."""
         result = UpkeepResult()
         every_s = EAGER_TIDY_EVERY_S if copies or self.tidy_findings else TIDY_EVERY_S
+        every_s = every_s if copies else max(every_s, self.refused_pause_s)
         is_due = self.tidied_at is None or not 0 <= now - self.tidied_at < every_s
         tidy = LogTidying(result, keep_s, now)
         if is_due:
             with tidy.report_failure("the change log was not merged or shortened"):
-                self._tidy_first_store(tidy, log)
+                self._tidy_first_store(tidy, log, has_copies=bool(copies))
         copying = LogCopying(log, result, self.expired)
         for name, copy in copies.items():
             if end := copying.copy_log(copy, name, None if is_due else self.copied_ends.get(name)):
@@ -77,17 +81,23 @@ class LogUpkeep:
         result.findings = (*copying.findings, *self.tidy_findings)
         return result
 
-    def _tidy_first_store(self, tidy: "LogTidying", log: ChangeLog) -> None:
+    def _tidy_first_store(self, tidy: "LogTidying", log: ChangeLog, *, has_copies: bool) -> None:
         index = log.read_index()
+        segment_count = sum(len(chain.segments) for chain in index.chains)
         tidy.findings += islice(index.problems.values(), 3)
         expired = tidy.find_expired_objects(log, index)
-        self.expired = frozenset(expired)
+        self.expired = frozenset(expired if has_copies else ())
         tidy.check_lock(log, index)
-        tidy.remove_objects(log, expired)
+        if not tidy.remove_objects(log, expired) and len(expired) >= PILE_OBJECTS:
+            tidy.findings.append(
+                f"the store refuses to remove {len(expired)} segments that are older than `keep`, and each listing "
+                f"needs time and memory for them: let a rule of the bucket remove them under {LOG_FOLDER}"
+            )
         index = index.drop_segments(dict.fromkeys(expired, ""))
         if log.identities or not log.recipients:
             merged = tidy.merge_segments(log, index, self.unmergeable)
             tidy.remove_superseded(log, log.read_index() if merged else index)
+        self.refused_pause_s = compute_listing_pause_s(segment_count) if tidy.is_refused else 0.0
 
 
 @dataclass(slots=True)
@@ -99,6 +109,7 @@ class LogTidying:
     now: float
     findings: list[str] = field(default_factory=list)
     has_more_work: bool = False
+    is_refused: bool = False  # a store has refused to delete
 
     @contextmanager
     def report_failure(self, what: str) -> Iterator[None]:
@@ -148,7 +159,10 @@ class LogTidying:
         for name in unmergeable.keys() - planned.keys():
             del unmergeable[name]
         groups = [group for name, group in planned.items() if name not in unmergeable]
-        if not groups or not may_delete(log):
+        if not groups:
+            return False
+        if not may_delete(log):
+            self.is_refused = True
             return False
         for group in groups[:MERGES_MAX]:
             try:
@@ -191,6 +205,7 @@ class LogTidying:
                 run_side_by_side(log.store.remove_many, batches)
                 self.result.removed += len(part)
         except Denied:
+            self.is_refused = True
             return False
         self.has_more_work |= len(keys) > OBJECTS_MAX
         return True
@@ -274,7 +289,7 @@ def merge_group(log: ChangeLog, index: LogIndex, group: Sequence[SegmentName]) -
     """
     log = replace(log, strict=True, identities=log.identities if log.recipients else ())
     first = log.fetch_segment(group[0]).header
-    start = LogPosition(first.chain, first.cluster_id, first.first - 1, first.hash_before)
+    start = first.start
     records = log.read_records(first.chain, start.revision, group[-1].last, index)
     merged = log.encode_segment(start, (transaction for transaction, _ in records))
     if merged.position.chain_hash != log.fetch_segment(group[-1]).header.hash:

@@ -12,6 +12,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Change
 from quorate.continuous.continuation import Contradiction, KeyComparison, compare_head
 from quorate.continuous.head_readings import HeadReading
+from quorate.continuous.read_pace import ReadPace
 from quorate.continuous.watch import ClusterHead, WatchAnswer, WatchedMember
 from quorate.errors import Corrupt, Denied, QuorateError, Unreachable
 
@@ -112,9 +113,15 @@ class MemberWatch:
         return comparison
 
     async def _receive(self) -> Contradiction:
-        recorder = self.recorder
+        recorder, pace = self.recorder, ReadPace(self.recorder.every_s)
         async with aclosing(self._open_watch(recorder.revision + 1)) as answers:
+            asked = recorder.clock.monotonic()
             async for answer in answers:
+                now = recorder.clock.monotonic()
+                late_s = now - recorder.readings.find_interval(recorder.revision + 1, now)[1]
+                pause_s = pace.choose_pause_s(now=now, waited_s=now - asked, late_s=late_s)
+                if self._may_lack_deletions(answer) and not await self.member.has_revision(recorder.revision):
+                    break
                 for revision, changes in answer.revisions:
                     if revision != recorder.revision + 1:
                         reason = f"etcd delivered revision {revision} after revision {recorder.revision}"
@@ -123,7 +130,15 @@ class MemberWatch:
                     if recorder.leases.unasked:
                         self.new_leases.set()
                     await recorder.has_room.wait()
+                if pause_s:
+                    await asyncio.sleep(pause_s)
+                asked = recorder.clock.monotonic()
         raise Unreachable("the watch has fallen behind a compaction")  # the next connection decides about the chain
+
+    def _may_lack_deletions(self, answer: WatchAnswer) -> bool:
+        """Tell whether the answer is late. Older releases of etcd drop the deletions of a compacted revision."""
+        is_late = answer.from_history or self.recorder.readings.newest_revision == self.recorder.revision + 1
+        return is_late and bool(answer.revisions)
 
     async def _read_head(self) -> Contradiction | None:
         recorder = self.recorder
@@ -140,6 +155,8 @@ class MemberWatch:
             received, expected = recorder.revision, recorder.readings.newest_revision
             pause_s = BUSY_READ_S if recorder.buffer.first_write else IDLE_READ_S
             await asyncio.sleep(pause_s)
+            if recorder.revision > received and not recorder.buffer.first_write and pause_s == IDLE_READ_S:
+                await asyncio.sleep(pause_s)  # the heartbeats have just shown that the member works
             is_silent = recorder.revision == received < expected and recorder.has_room.is_set()
             silent_s = silent_s + pause_s if is_silent else 0.0
             if contradiction := await self._read_head():

@@ -4,11 +4,12 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.log_index import Chain, LogIndex
+from quorate.continuous.log_index import BACKUP_TIME_ERROR_S, Chain, LogIndex
 from quorate.continuous.watch import ClusterSetup
 
 LOG_BYTES_MIN = 256 << 20
 OUTGROWN_EVERY_S = 15 * 60.0
+FUTILE_EVERY_S = 24 * 3600.0  # while backups succeed and do not count
 NO_BACKUP = "the chain has no full backup"
 
 
@@ -27,6 +28,14 @@ def find_chain_base(index: LogIndex, chain: Chain, backups: Collection[Manifest]
             backup = each.backups[-1]
             return ChainBase(backup, sum(name.size_bytes for name in chain.cover if name.last > backup.revision))
     return ChainBase()
+
+
+def find_suspect_backup(chain: Chain, backups: Collection[Manifest]) -> Manifest | None:
+    """Return the newest backup if it is suspect and was taken during the chain. Another one would be suspect too."""
+    newest = max(backups, key=lambda each: (each.created_at, each.revision), default=None)
+    if not newest or newest.counts or newest.cluster_id != chain.cluster_id or newest.revision < chain.base_revision:
+        return None
+    return newest if newest.created_at.timestamp() + BACKUP_TIME_ERROR_S >= chain.beginning.at else None
 
 
 def find_backup_reason(

@@ -1,7 +1,7 @@
 """Decide whether a member continues a chain, and when the chain ends."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from quorate.continuous.changes import Change
@@ -39,6 +39,18 @@ def choose_new_history(heads: Mapping[str, ClusterHead], *, members: int, waited
     if not votes or (max(votes.values()) <= members // 2 and waited_s < MINORITY_WAIT_S):
         return ""
     return max(heads, key=lambda name: (votes[heads[name].cluster_id], heads[name].revision))
+
+
+def is_outvoted(own: ClusterHead, others: Collection[ClusterHead], *, members: int) -> bool:
+    """Tell whether most members serve one cluster without a member that is in a minority.
+
+    A minority with another id and a higher revision is the result of a restore, and the others are what it replaced.
+    """
+    votes = Counter(each.cluster_id for each in others)
+    return any(
+        votes[each.cluster_id] > members // 2 and (each.cluster_id == own.cluster_id or each.revision > own.revision)
+        for each in others
+    )
 
 
 @dataclass(slots=True)

@@ -5,7 +5,9 @@ from typing import Literal
 
 STALE_S = 30.0  # the daemon publishes every few seconds, so an older state is that of a daemon that has ended
 
-GapCause = Literal["compacted", "missing-revision", "other-cluster", "lower-revision", "other-content"]
+GapCause = Literal[
+    "compacted", "missing-revision", "other-cluster", "lower-revision", "other-content", "lost-segment"
+]
 
 
 @dataclass(frozen=True, slots=True)

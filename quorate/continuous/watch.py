@@ -31,10 +31,12 @@ class WatchAnswer:
     """Whole revisions with their changes, in order. An answer without any is a progress notice.
 
     If `compact_revision` is set, the watch has ended, because the member has no history before that revision.
+    With `from_history`, the member may have read the changes from its database, where a compaction can alter them.
     """
 
     revisions: tuple[tuple[int, tuple[Change, ...]], ...] = ()
     compact_revision: int = 0
+    from_history: bool = False
 
 
 class WatchedMember(Protocol):
@@ -43,7 +45,13 @@ class WatchedMember(Protocol):
     async def read_head(self) -> ClusterHead: ...
 
     async def has_revision(self, revision: int) -> bool:
-        """Tell whether the keys can be read at this revision: it is neither compacted nor in the future."""
+        """Tell whether the keys can be read at this revision: it is neither compacted nor in the future.
+
+        The member answers from its own data, also without a quorum.
+        """
+
+    async def count_members(self) -> int:
+        """Count the members of this member's own cluster."""
 
     async def read_setup(self) -> ClusterSetup: ...
 

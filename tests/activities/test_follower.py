@@ -6,7 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -18,13 +18,18 @@ from activities.adapters.etcd_watch import GrpcWatchedMembers
 from activities.adapters.local_secrets import LocalSecrets
 from activities.continuous import backup_keeper, member_watch, outbox
 from activities.continuous.spool import Spool
+from quorate.continuous import continuation
 from quorate.continuous.backup_triggers import NO_BACKUP
 from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.ports import KeySigner
 from tests.support.etcd_processes import ETCD_CLIENTS, EtcdCluster, EtcdProcess, make_programs, prepare_etcd, run_etcd
 from tests.support.etcd_writer import EtcdWriter, encode_field
 from tests.support.openssh import openssh
 from tests.support.running_follower import CLUSTER, FollowedCluster
+from tests.support.signing import SIGNING_KEY
 from tests.support.waiting import wait_until
+from worker.runtime.temporal_server import find_free_port
 from worker.runtime.wiring import build_ssh_hosts
 
 pytestmark = pytest.mark.server
@@ -284,15 +289,179 @@ def test_lost_answers_of_the_store_and_a_jumping_clock_lose_nothing(
 
 
 @long
-def test_removed_segment_leads_to_a_full_backup(followed: FollowedCluster, writer: EtcdWriter) -> None:
+def test_removed_segment_is_a_gap_that_a_backup_closes(followed: FollowedCluster, writer: EtcdWriter) -> None:
     log_some_writes(followed, writer)
     with followed.follow():
         followed.wait_until_stored(writer.write_keys(1))
-    followed.store.remove(followed.log.read_index().chains[0].segments[0].key)
+    followed.store.remove((first := followed.log.read_index().chains[0].segments[0]).key)
     followed.state = FollowerState(CLUSTER)
     with followed.follow():
-        followed.wait_for_backup()
+        followed.wait_for_backup(gaps=1)
+    assert [(gap.cause, gap.revision) for gap in followed.state.gaps] == [("lost-segment", first.first - 1)]
     assert followed.backup_reasons == [NO_BACKUP, NO_BACKUP]
+
+
+def remove_newest_segment(followed: FollowedCluster) -> None:
+    followed.store.remove(followed.log.read_index().chains[0].segments[-1].key)
+
+
+def edit_newest_segment(followed: FollowedCluster) -> None:
+    path = followed.folder / "store" / followed.log.read_index().chains[0].segments[-1].key
+    path.write_bytes(path.read_bytes()[:-1])
+
+
+def assert_loss_is_named(followed: FollowedCluster, writer: EtcdWriter, lost: int) -> None:
+    followed.wait_for_backup(gaps=1)
+    followed.wait_until_stored(revision := writer.write_keys(1))
+    (gap,) = followed.state.gaps
+    assert (gap.cause, gap.revision, bool(gap.closed_at)) == ("lost-segment", lost - 1, True)
+    assert gap.reason in [each.reason for each in followed.log.read_index().list_gaps()]
+    assert followed.log.resolve_moment(MomentChoice(revision=revision)).moment.revision == revision
+
+
+@long
+@pytest.mark.parametrize("damage", [remove_newest_segment, edit_newest_segment])
+def test_restarted_follower_names_the_loss_of_the_newest_segment(
+    followed: FollowedCluster, writer: EtcdWriter, damage: Callable[[FollowedCluster], None]
+) -> None:
+    log_some_writes(followed, writer)
+    with followed.follow():
+        followed.wait_until_stored(lost := writer.write_keys(1))
+    damage(followed)
+    with followed.follow():
+        assert_loss_is_named(followed, writer, lost)
+
+
+@long
+@pytest.mark.parametrize("further_writes", [0, 1])
+def test_running_follower_names_the_loss_of_the_newest_segment(
+    followed: FollowedCluster, writer: EtcdWriter, monkeypatch: pytest.MonkeyPatch, further_writes: int
+) -> None:
+    monkeypatch.setattr(backup_keeper, "NEEDED_LOOK_S", 0.2)
+    with followed.follow():
+        followed.wait_for_backup()
+        followed.wait_until_stored(writer.write_keys(3))
+        followed.wait_until_stored(lost := writer.write_keys(1))
+        remove_newest_segment(followed)
+        if further_writes:
+            followed.wait_until_stored(writer.write_keys(further_writes))
+        monkeypatch.setattr(backup_keeper, "CHECK_S", 0.2, raising=False)
+        assert_loss_is_named(followed, writer, lost)
+
+
+@long
+def test_removed_log_is_a_gap_that_a_backup_closes(followed: FollowedCluster, writer: EtcdWriter) -> None:
+    log_some_writes(followed, writer)
+    shutil.rmtree(followed.folder / "store" / "_log")
+    with followed.follow():
+        followed.wait_for_backup(gaps=1)
+    assert "the store lacks the chain" in followed.state.gaps[0].reason
+
+
+@long
+@pytest.mark.parametrize("names", [("a", "b", "c")])
+@pytest.mark.parametrize("is_wiped", [True, False])
+def test_follower_leaves_a_member_that_runs_alone_when_the_others_are_back(
+    etcd: EtcdCluster,
+    followed: FollowedCluster,
+    writer: EtcdWriter,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    is_wiped: bool,
+) -> None:
+    monkeypatch.setattr(continuation, "MINORITY_WAIT_S", 0.5)
+    log_some_writes(followed, writer)
+    etcd.kill()
+    alone, *others = etcd.members
+    if is_wiped:
+        shutil.rmtree(followed.folder / "etcd" / "a")
+    peer_url = alone.argv[alone.argv.index("--listen-peer-urls") + 1]
+    alone.argv += ["--initial-cluster", f"a={peer_url}"] if is_wiped else ["--force-new-cluster"]
+    alone.argv += ["--listen-peer-urls", f"http://127.0.0.1:{find_free_port()}"]  # so that the others do not reach it
+    alone.start()
+    wait_until(alone.serves, 60)
+    EtcdWriter(alone).write_keys(1, b"written apart")
+    with followed.follow():
+        wait_until(lambda: followed.state.member == "a", 60)
+        for each in others:
+            each.start()
+        wait_until(writer.member.serves, 60)
+        writer.write_keys(3)
+        wait_until(lambda: followed.state.member in {"b", "c"}, 60)
+        followed.wait_until_stored(revision := writer.write_keys(2))
+    assert followed.state.gaps
+    assert followed.read_journal() == {each: writer.journal[each] for each in (revision - 1, revision)}
+
+
+@long
+@EACH_MINOR
+@pytest.mark.parametrize("is_connected", [False, True])
+@pytest.mark.parametrize("changes", [{b"/key/0": None}, {b"/key/0": None, b"/new": b""}], ids=["deletion", "mixed"])
+def test_deletion_in_the_compacted_revision_is_logged_or_is_a_gap(
+    followed: FollowedCluster, writer: EtcdWriter, changes: dict[bytes, bytes | None], *, is_connected: bool
+) -> None:
+    """etcd 3.4.23 drops the deletion, and delivers the rest of its revision."""
+    last = log_some_writes(followed, writer)
+    compactions = [writer.write(changes)]
+    writer.write_keys(1)
+
+    def compact_once(start_revision: int) -> None:
+        if start_revision in compactions:
+            writer.compact(compactions.pop())
+
+    if is_connected:
+        followed.before_watch = compact_once
+    else:
+        compact_once(last + 1)
+    with followed.follow():
+        wait_until(lambda: followed.state.stored_revision == last + 2, 60)
+    if followed.state.gaps:
+        assert [(gap.cause, gap.revision) for gap in followed.state.gaps] == [("compacted", last)]
+        assert followed.read_journal(0) == {key: each for key, each in writer.journal.items() if key <= last}
+    else:
+        assert followed.read_journal() == writer.journal
+
+
+@long
+def test_follower_takes_no_further_backup_after_a_suspect_one_and_uses_an_accepted_one(
+    followed: FollowedCluster, writer: EtcdWriter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("NEEDED_LOOK_S", "FAILED_RETRY_S_MAX"):
+        monkeypatch.setattr(backup_keeper, name, 0.1)
+    writer.write({b"/many/%d" % number: b"" for number in range(120)})
+    asyncio.run(followed.take_backup("before the deletion"))
+    writer.write({b"/many/%d" % number: None for number in range(119)})
+    for _ in range(2):  # a restart does not forget it
+        with followed.follow():
+            wait_until(lambda: bool(followed.state.member) and len(followed.backup_reasons) > 1, 60)
+            followed.wait_until_stored(writer.write_keys(1))
+            began = followed.clock.time()
+            wait_until(lambda: "is suspect" in followed.state.stuck_reason and followed.state.complete_at > began, 60)  # noqa: B023
+    with followed.follow():
+        wait_until(lambda: bool(followed.state.member), 60)
+        asyncio.run(followed.take_backup("by a person", accepted="the keys were deleted on purpose"))
+        followed.wait_for_backup()
+    assert followed.backup_reasons == ["before the deletion", NO_BACKUP, "by a person"]
+
+
+@long
+def test_write_is_sealed_after_a_failed_encoding_without_a_further_write(
+    followed: FollowedCluster, writer: EtcdWriter
+) -> None:
+    failures: list[Exception] = []
+
+    def load_key() -> KeySigner:
+        if failures:
+            raise failures.pop()
+        return SIGNING_KEY
+
+    followed.log = replace(followed.log, load_key=load_key)
+    with followed.follow():
+        followed.wait_for_backup()
+        failures.append(OSError("the signing key cannot be read"))
+        followed.wait_until_stored(writer.write_keys(1))
+    assert not failures
+    assert_log_is_whole(followed, writer)
 
 
 @long
@@ -407,7 +576,7 @@ def test_deletion_that_etcd_is_slow_to_send_reaches_the_log(
 
 
 @long
-def test_segment_that_is_lost_from_the_spool_leads_to_a_full_backup(
+def test_segment_that_is_lost_from_the_spool_is_a_gap_that_a_backup_closes(
     followed: FollowedCluster, writer: EtcdWriter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backup_keeper, "NEEDED_LOOK_S", 0.2)
@@ -420,6 +589,6 @@ def test_segment_that_is_lost_from_the_spool_leads_to_a_full_backup(
         writer.write_keys(1)
         wait_until(lambda: len(list(followed.spool.directory.glob("*.seg"))) == 1, 60)
         followed.store.is_away = False
-        wait_until(lambda: len(followed.backup_reasons) > 1, 60)
-        followed.wait_for_backup()
+        followed.wait_for_backup(gaps=1)
+    assert followed.state.gaps[0].cause == "lost-segment"
     assert followed.backup_reasons == [NO_BACKUP, NO_BACKUP]

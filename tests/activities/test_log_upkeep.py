@@ -8,12 +8,14 @@ from pathlib import Path
 import pytest
 
 from activities.backup.backup_removal import PruneActivities
+from activities.continuous import log_upkeep
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.log_upkeep import TIDY_EVERY_S, LogUpkeep, UpkeepResult
 from activities.engine.store_wrappers import StoreWrapper
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.catalogue import BackupIndex, load_backup_index
+from quorate.continuous import listing_pace
 from quorate.continuous.changes import Transaction
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.segment import LOG_FOLDER, LogPosition, SegmentName, compute_first_hash
@@ -177,6 +179,19 @@ def test_nothing_is_merged_without_the_keys(tmp_path: Path, change: str) -> None
 def test_nothing_is_merged_or_reported_without_the_right_to_delete() -> None:
     log = build_log(KeepingStore())
     assert (maintain(log, keep_s=HOUR_S), maintain(log), list_spans(log)) == (UpkeepResult(), UpkeepResult(), SMALL)
+
+
+def test_store_that_refuses_deletes_is_listed_more_rarely_as_it_grows(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(listing_pace, "SEGMENTS_AN_HOUR", len(SMALL) // 8)
+    monkeypatch.setattr(log_upkeep, "PILE_OBJECTS", 10)
+    log, upkeep = build_log(KeepingStore()), LogUpkeep()
+    log, busy_hours = replace(log, store=(counted := CountingStore(log.store))), []
+    for hour in range(17):
+        counted.requests.clear()
+        (finding,) = upkeep.maintain_log(log, {}, keep_s=HOUR_S, now=NOW + hour * HOUR_S).findings
+        busy_hours += [hour] if counted.requests else []
+    assert busy_hours == [0, 8, 16]
+    assert "let a rule of the bucket remove them" in finding
 
 
 def test_small_segments_stay_until_the_merged_one_was_read_back() -> None:

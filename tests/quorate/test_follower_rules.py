@@ -11,10 +11,11 @@ from activities.continuous.compaction_wait import WAIT_S, wait_for_log
 from quorate.admission.inventory_edits import list_weakening_edits
 from quorate.continuous.backup_triggers import LOG_BYTES_MIN, OUTGROWN_EVERY_S, find_backup_reason
 from quorate.continuous.changes import Change, Transaction
-from quorate.continuous.continuation import MINORITY_WAIT_S, KeyComparison, choose_new_history
+from quorate.continuous.continuation import MINORITY_WAIT_S, KeyComparison, choose_new_history, is_outvoted
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.head_readings import HeadReading, HeadReadings
 from quorate.continuous.lease_times import SHORTEST_S, LeaseTimes
+from quorate.continuous.read_pace import LATE_REST_S, PAUSE_S_MAX, ReadPace
 from quorate.continuous.watch import ClusterHead, ClusterSetup
 from quorate.continuous.write_buffer import FULL_BYTES, WriteBuffer
 from quorate.etcd.members import ListedMember
@@ -80,6 +81,22 @@ def test_revision_lies_between_the_readings_around_it() -> None:
     assert [readings.find_complete_time(each) for each in (9, 29, 30)] == [None, 3, 50]
 
 
+@pytest.mark.parametrize(("waited_s", "pauses"), [(0.0001, False), (0.002, True), (0.5, False)])
+def test_watch_pauses_only_if_it_waits_briefly_for_each_answer(waited_s: float, *, pauses: bool) -> None:
+    pace = ReadPace(every_s=3600)
+    longest_s = max(pace.choose_pause_s(now=0, waited_s=waited_s, late_s=0) for _ in range(5))
+    assert longest_s == (PAUSE_S_MAX if pauses else 0)
+
+
+def test_watch_that_was_late_does_not_pause_for_some_time() -> None:
+    pace = ReadPace(every_s=1)
+    pauses = [
+        pace.choose_pause_s(now=now, waited_s=0.002, late_s=late_s)
+        for now, late_s in ((0, 1), (1, 0), (2, 0), (LATE_REST_S, 0))
+    ]
+    assert pauses == [0, 0, 0, PAUSE_S_MAX]
+
+
 def test_late_lease_time_corrects_the_shortest() -> None:
     leases, first = LeaseTimes(), make_put(2, b"a", lease=7)
     leases.note_changes(first.changes)
@@ -95,6 +112,21 @@ def test_one_member_of_three_ends_a_chain_only_after_a_wait() -> None:
     assert choose_new_history(alone, members=3, waited_s=MINORITY_WAIT_S) == "a"
     majority = alone | {"b": ClusterHead("restored", 5), "c": ClusterHead("restored", 6)}
     assert choose_new_history(majority, members=3, waited_s=0) == "c"
+
+
+@pytest.mark.parametrize(
+    ("own", "answers", "expected"),
+    [
+        (ClusterHead("wiped", 3), 2, True),
+        (ClusterHead("wiped", 3), 1, False),
+        (ClusterHead("old", 120), 2, True),
+        (ClusterHead("restored", 10**9), 2, False),
+    ],
+)
+def test_majority_outvotes_a_lone_member_unless_that_was_restored(
+    own: ClusterHead, answers: int, *, expected: bool
+) -> None:
+    assert is_outvoted(own, [ClusterHead("old", 100)] * answers, members=3) is expected
 
 
 @pytest.mark.parametrize(

@@ -3,8 +3,8 @@
 import asyncio
 import threading
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -70,6 +70,26 @@ class JumpingClock:
         time.sleep(seconds)
 
 
+@dataclass
+class ObservedMembers:
+    """Real connections, on which a test can act just before a watch begins."""
+
+    inner: Any  # all members, or one of them
+    before_watch: Callable[[int], None]
+
+    @asynccontextmanager
+    async def connect(self, target: EtcdTarget) -> AsyncIterator[Any]:
+        async with self.inner.connect(target) as member:
+            yield replace(self, inner=member)
+
+    def watch(self, start_revision: int, *, fragments: bool = True) -> Any:
+        self.before_watch(start_revision)
+        return self.inner.watch(start_revision, fragments=fragments)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.inner, name)
+
+
 class FollowedCluster:
     """`state` is the last one of the follower, and `backup_reasons` say why it asked for each backup."""
 
@@ -84,6 +104,7 @@ class FollowedCluster:
         self.state = FollowerState(CLUSTER)
         self.backup_reasons: list[str] = []
         self.warnings: list[str] = []
+        self.before_watch: Callable[[int], None] = lambda _: None  # gets the first revision of each watch
 
     @contextmanager
     def follow(self, *, every_s: float = 0.1) -> Iterator[None]:
@@ -91,7 +112,7 @@ class FollowedCluster:
 
         async def run_follower() -> None:
             outbox = Outbox(lambda: self.log, self.spool, self.warnings.append)
-            members = GrpcWatchedMembers(ETCD_CLIENTS, self.tunnels)
+            members = ObservedMembers(GrpcWatchedMembers(ETCD_CLIENTS, self.tunnels), self.before_watch)
             follower = Follower(self.targets, members, outbox, every_s, self.take_backup, self.clock, self.state)
             task = asyncio.create_task(follower.follow())
             while not stop.is_set() and not task.done():
@@ -110,11 +131,11 @@ class FollowedCluster:
             stop.set()
             thread.join()
 
-    async def take_backup(self, reason: str) -> None:
+    async def take_backup(self, reason: str, accepted: str = "") -> None:
         self.backup_reasons.append(reason)
         clock: Any = self.clock
         direct = tuple(replace(each, through=None) for each in self.targets)
-        run = BackupRun(ETCD_CLIENTS, self.store, direct, {}, CLUSTER, clock=clock)
+        run = BackupRun(ETCD_CLIENTS, self.store, direct, {}, CLUSTER, clock=clock, accepted=accepted)
         run.recipients, run.identities = (self.key.recipient,), (self.key.reference,)
         await asyncio.to_thread(run.carry_out)
 
