@@ -52,6 +52,8 @@ class PyrageCipher:
     def encrypted(self, chunks: Iterable[bytes], recipients: tuple[str, ...]) -> Iterator[bytes]:
         """Encrypt for every recipient. BadInput names an unusable one before the first byte."""
         keys = build_recipients(recipients)
+        if isinstance(chunks, tuple) and len(chunks) == 1:
+            return encrypt_at_once(chunks[0], keys)
         return stream_through(
             chunks, lambda source, sink: pyrage.encrypt_io(source, sink, keys), "the data for the store"
         )
@@ -72,6 +74,15 @@ class PyrageCipher:
     def pair(self) -> KeyPair:
         made = pyrage.x25519.Identity.generate()
         return KeyPair(str(made.to_public()), str(made))
+
+
+def encrypt_at_once(data: bytes, keys: list[Any]) -> Iterator[bytes]:
+    """Encrypt data that is in memory, without a thread."""
+    try:
+        encrypted = pyrage.encrypt(data, keys)
+    except (pyrage.EncryptError, OSError) as error:
+        raise map_age_error(error, "the data for the store") from error
+    yield encrypted
 
 
 def decrypt_at_once(data: bytes, keys: list[Any], what: str) -> Iterator[bytes]:

@@ -288,7 +288,9 @@ class S3Store:
         self._try_abilities(key)
         if not self.abilities.create_only and self._mark_of(key) is not None:
             raise AlreadyThere(f"put {self._url(key)}: the object already exists")
-        cutter, first, mark = PartReader(iter(chunks)), bytearray(self.part_bytes), secrets.token_hex(8)
+        known_bytes = sum(map(len, chunks)) if isinstance(chunks, tuple) else self.part_bytes
+        first = bytearray(min(known_bytes, self.part_bytes))  # to clear a whole part costs more than a small put
+        cutter, mark = PartReader(iter(chunks)), secrets.token_hex(8)
         size_bytes = cutter.fill(first)
         if size_bytes == self.part_bytes:
             size_bytes = self._put_parts(key, mark, first, cutter, tick)
