@@ -12,7 +12,6 @@ from activities.engine.services import Services
 from quorate.backup.image_programs import (
     RECORD_SUFFIX,
     ImageProgram,
-    PodSource,
     ProgramRecord,
     WantedProgram,
     format_program_prefix,
@@ -21,6 +20,7 @@ from quorate.backup.image_programs import (
     list_image_programs,
     read_program_records,
 )
+from quorate.backup.pod_sources import PodSource
 from quorate.backup.request import BackupRequest
 from quorate.converge import Heartbeat
 from quorate.errors import NoAnswer, Refusal

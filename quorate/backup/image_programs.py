@@ -14,40 +14,22 @@ from pydantic import Field, ValidationError
 
 from quorate.audit import canonical_json
 from quorate.backup.catalogue import Manifest, NonNegativeCount, Sha256Hex, StoredModel, read_small_object
+from quorate.backup.pod_sources import API_SERVER_ROLE, ETCD_ROLE, PodSource
 from quorate.backup.restore_tools import list_object_sizes
 from quorate.backup.signers import TrustedSigners, sign_line
 from quorate.errors import Archived, Corrupt, Missing
 from quorate.etcd.members import get_minor_version
-from quorate.inventory.machines import ApiServer, Member
-from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState, Probe, UnitState
-from quorate.node.restore_tool import IMAGE_ETCD, RestoreTool, get_image_tool_version, parse_image_version
+from quorate.node.probe import NodeState, UnitState
+from quorate.node.restore_tool import RestoreTool, get_image_tool_version, parse_image_version
 from quorate.node.stored_tool import StoredTool
 from quorate.node.tar_archive import PackedFile
 from quorate.ports import KeySigner, ObjectStore
-from quorate.remote.command import Node, build_node
+from quorate.remote.command import Node
 
-ETCD, RESTORE_TOOL, API_SERVER = IMAGE_ETCD, "restore tool", "kube-apiserver"  # the kinds of programs
+ETCD, RESTORE_TOOL, API_SERVER = ETCD_ROLE, "restore tool", API_SERVER_ROLE  # the kinds of programs
 PROGRAM_NAMESPACE = "quorate-program"
 RECORD_SUFFIX = ".signed"
 _IMAGE_LINE = re.compile(rb"""\bimage"?: *["']?([^\s"']*kube-apiserver[^\s"']*)""")
-
-
-@dataclass(frozen=True, slots=True)
-class PodSource:
-    """A static pod on a node. `role` is ETCD or API_SERVER."""
-
-    node: Node
-    manifest: str
-    role: str
-
-    @property
-    def probe(self) -> Probe:
-        """The probe for the pod's image. A node reports images and architecture only together with free space."""
-        return Probe(pods=(self.manifest,), spaces=("/",))
-
-    def supplies(self, kind: str) -> bool:
-        return (self.role == API_SERVER) == (kind == API_SERVER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,20 +90,6 @@ class WantedProgram:
 
 def get_program_kind(program: str) -> str:
     return program if program in {ETCD, API_SERVER} else RESTORE_TOOL
-
-
-def list_pod_sources(name: str, cluster: Cluster) -> tuple[PodSource, ...]:
-    """List the static pods of etcd and of API servers, on all machines of the cluster."""
-    roles = [(cluster.etcd.manifest, ETCD), *((each.manifest, each.role) for each in cluster.control_plane)]
-    pods: list[tuple[Member | ApiServer, str | None, str]] = [
-        *((member, manifest, role) for member in cluster.members for manifest, role in roles),
-        *((each, each.manifest, each.role) for each in cluster.api_servers),
-    ]
-    return tuple(
-        PodSource(build_node(name, cluster, machine), manifest, role)
-        for machine, manifest, role in pods
-        if manifest and role in {ETCD, API_SERVER}
-    )
 
 
 def list_image_programs(source: PodSource, seen: NodeState) -> tuple[ImageProgram, ...]:

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 import yaml
 
-from quorate.backup.image_programs import PodSource, list_pod_sources
+from quorate.backup.pod_sources import PodSource, list_pod_sources
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT, Lock
 from quorate.inventory.models import Cluster, Inventory

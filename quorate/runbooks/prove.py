@@ -6,7 +6,8 @@ from datetime import datetime, timedelta
 
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import LATEST, BackupIndex, Manifest, find_backup
-from quorate.backup.image_programs import API_SERVER, PodSource, list_pod_sources
+from quorate.backup.image_programs import API_SERVER
+from quorate.backup.pod_sources import PodSource, list_pod_sources
 from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook

@@ -10,7 +10,6 @@ from activities.adapters.signature_check import SshSignatures
 from quorate.backup.image_programs import (
     API_SERVER,
     ETCD,
-    PodSource,
     ProgramRecord,
     WantedProgram,
     choose_program,
@@ -18,6 +17,7 @@ from quorate.backup.image_programs import (
     list_image_programs,
     read_program_records,
 )
+from quorate.backup.pod_sources import PodSource
 from quorate.backup.request import build_backup_request
 from quorate.backup.signers import TrustedSigners
 from quorate.errors import BadInput

@@ -578,7 +578,13 @@ def test_process_exits_with_code_of_error(tmp_path: Path) -> None:
 def test_backup_command_loads_plan_modules_only_after_start(cli: InProcessCli) -> None:
     """Everybody waits for what is, and nobody for what watches it."""
     words = ["--config", str(cli.config), "backup", "demo"]
-    late = "{'quorate.runbooks.backup', 'quorate.engine.operation', 'quorate.engine.plan'}"
+    late = {
+        "quorate.backup.catalogue",
+        "quorate.engine.operation",
+        "quorate.engine.plan",
+        "quorate.runbooks.backup",
+        "worker.cli.restore",
+    }
     program = (
         "import sys; from worker.__main__ import run_command_line; code = run_command_line(" + repr(words) + ");"
         f" print(code, 'worker.runtime.operations_client' in sys.modules, {late} & set(sys.modules))"

@@ -28,10 +28,7 @@ OUTPUT_PARAMETERS = ("output", "form")  # names of the parameters that select a 
 
 
 def build_app(words: Sequence[str] = ()) -> typer.Typer:
-    """Build the tree for a command line. If that begins with a command, no other command is loaded.
-
-    `help` describes the other commands, so it gets all of them.
-    """
+    """Build the tree with the commands that a command line needs; without one, with all commands."""
     app = typer.Typer(
         name="quorate",
         help="Quorate backs up, restores and repairs etcd and the Kubernetes control plane that runs on it.\n\n"
@@ -44,11 +41,18 @@ def build_app(words: Sequence[str] = ()) -> typer.Typer:
         pretty_exceptions_enable=False,
     )
     app.callback()(quorate)
-    needs_one_command = bool(words) and words[0] in COMMANDS and words[0] != "help"
-    for name in words[:1] if needs_one_command else COMMANDS:
+    for name in select_commands(words):
         add_command(app, name)
     install_help_screens(app)
     return app
+
+
+def select_commands(words: Sequence[str]) -> Sequence[str]:
+    """Select only the typed command if nothing but `--config FILE` is before it. `help` needs all commands."""
+    match words:
+        case ["--config" | "-c", _, name, *_] | [name, *_] if name in COMMANDS and name != "help":
+            return (name,)
+    return COMMANDS
 
 
 def add_command(app: typer.Typer, name: str) -> None:

@@ -10,12 +10,11 @@ from quorate.backup.image_programs import (
     ETCD,
     RESTORE_TOOL,
     ImageProgram,
-    PodSource,
     ProgramRecord,
     WantedProgram,
-    list_pod_sources,
     read_program_records,
 )
+from quorate.backup.pod_sources import PodSource, list_pod_sources
 from quorate.backup.restore_tools import choose_stored_tool
 from quorate.errors import CommandFailed, QuorateError, Refusal
 from quorate.etcd.members import EtcdStatus, get_minor_version
