@@ -34,7 +34,7 @@ class Restore(PlannedOperation):
 
     async def plan_again(self, approved_plan: Plan) -> OperationError | None:
         """Look for the approved moment again, because `latest` may be another one after the wait."""
-        if source := approved_plan.chosen.moment:
+        if (source := approved_plan.chosen.moment) and isinstance(self.request.options, RestoreOptions):
             choice = MomentChoice(revision=source.moment.revision)
             options = replace(self.request.options, snapshot=source.moment.backup, moment=choice)
             self.request = replace(self.request, options=options)
