@@ -132,6 +132,7 @@ class FollowedCluster:
             GrpcWatchedMembers(ETCD_CLIENTS, None).connect(self.cluster.first.target) as member,
             aclosing(member.watch(self.position.revision + 1)) as answers,
         ):
+            await member.read_head()  # as the follower does: a watch ends at once unless its connection is ready
             async for answer in answers:
                 assert not answer.compact_revision
                 for revision, changes in answer.revisions:
