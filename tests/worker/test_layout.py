@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import typer
 
 from tests.support.repository import ROOT
-from worker.cli.app import build_app
+from worker.cli.app import COMMANDS, build_app
 
 FORBIDDEN_IN_SERVICES = {"input", "SystemExit"}
 
@@ -27,6 +27,16 @@ def test_every_file_in_cli_defines_a_registered_command_or_group() -> None:
     groups = {each.name for each in app.registered_groups}
     names = {path.stem for path in (ROOT / "worker" / "cli").glob("*.py")} - {"__init__", "app"}
     assert sorted(name for name in names - groups if f"worker.cli.{name}" not in modules) == []
+
+
+def test_command_line_loads_only_its_command_unless_it_needs_all() -> None:
+    def list_commands(*words: str) -> list[str]:
+        return sorted(typer.main.get_group(build_app(words)).commands)
+
+    assert list_commands("replace-member", "demo") == ["replace-member"]
+    assert list_commands("--config", "backup", "snapshots", "ls") == ["snapshots"]
+    for words in (("help", "backup"), ("--help",), ("bakup",), ("--config", "backup"), ("-o", "json", "backup")):
+        assert list_commands(*words) == sorted(COMMANDS)
 
 
 def test_services_neither_ask_nor_exit() -> None:
