@@ -314,7 +314,10 @@ class NodeActivities:
         """
         ticket = build_node_ticket(task)
         store, key = self.services.stores.at(task.store, ticket), task.snapshot.key
-        chunks = self.readings.of(f"{task.store.url}/{key}", lambda: self._clear(store.get(key), task.snapshot))
+        members = {entry.partition("=")[0] for entry in task.initial_cluster.split(",")}
+        chunks = self.readings.of(
+            f"{task.store.url}/{key}", lambda: self._clear(store.get(key), task.snapshot), consumers=len(members)
+        )
         arriving = task.data_dir.arriving(ticket.turn, ticket.attempt)
         unpack = (ZSTD, "-d", "-q", "-c") if unpack_there else ("cat",)
         command = task.data_dir.receive(arriving, task.snapshot.size_bytes, unpack)

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 
 from quorate.converge import Clock
 
-WINDOW = 4  # chunks between the fastest and the slowest consumer; new ones can join until the first chunk is dropped
+WINDOW = 16  # chunks between the fastest and the slowest consumer; new ones can join until the first chunk is dropped
+JOIN_S = 0.5  # the longest wait for expected consumers; a node that is tried again comes alone
 PATIENCE_S = 2.0  # after that a consumer without progress downloads by itself
 
 OpenStream = Callable[[], Iterator[bytes]]
@@ -24,26 +25,29 @@ class SharedReads:
 
     clock: Clock = time
     patience_s: float = PATIENCE_S
+    join_s: float = JOIN_S
     lock: threading.Lock = field(default_factory=threading.Lock)
     going_on: dict[str, "SharedRead"] = field(default_factory=dict)
 
-    def of(self, what: str, begin: OpenStream) -> Iterator[bytes]:
+    def of(self, what: str, begin: OpenStream, *, consumers: int = 1) -> Iterator[bytes]:
         """Yield all chunks. `begin` is called only if no download of the object has just begun.
 
+        A new download waits a moment for the expected number of `consumers`.
         A failed download fails for all consumers. A consumer that stops delays the others only for a moment.
         """
         with self.lock:
             reading = self.going_on.get(what)
             if reading is None or not reading.joined(taker := object()):
-                reading, taker = self._begun(what, begin)
+                reading, taker = self._start_download(what, begin, consumers)
         return _take_pieces(reading, taker, begin)
 
-    def _begun(self, what: str, begin: OpenStream) -> tuple["SharedRead", object]:
+    def _start_download(self, what: str, begin: OpenStream, consumers: int) -> tuple["SharedRead", object]:
         reading, taker = SharedRead(self.clock, self.patience_s), object()
         reading.joined(taker)
         self.going_on[what] = reading
 
         def read() -> None:
+            reading.wait_for_consumers(consumers, self.join_s)
             reading.read(begin)
             with self.lock:
                 if self.going_on.get(what) is reading:
@@ -72,7 +76,12 @@ class SharedRead:
             if self.first or self.over:
                 return False
             self.at[taker] = 0
+            self.changed.notify_all()
             return True
+
+    def wait_for_consumers(self, count: int, timeout_s: float) -> None:
+        with self.changed:
+            self.changed.wait_for(lambda: len(self.at) >= count, timeout_s)
 
     def left(self, taker: object) -> None:
         with self.changed:

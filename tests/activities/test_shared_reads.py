@@ -47,6 +47,22 @@ def test_late_reader_starts_its_own_read():
     assert source.begun == 2
 
 
+def test_download_waits_for_expected_reader():
+    source, shared = Source(), SharedReads(join_s=60)
+    first, early = shared.of("a", source, consumers=2), []
+    thread = threading.Thread(target=lambda: early.append(b"".join(first)))
+    thread.start()
+    thread.join(0.1)
+    assert source.begun == 0
+    assert b"".join(shared.of("a", source, consumers=2)) == WHOLE
+    thread.join(60)
+    assert (early, source.begun) == ([WHOLE], 1)
+
+
+def test_download_begins_without_reader_that_never_comes():
+    assert b"".join(SharedReads(join_s=0.01).of("a", Source(), consumers=3)) == WHOLE
+
+
 def test_different_objects_are_read_separately():
     one, other, shared = Source(), Source(), SharedReads()
     assert b"".join(shared.of("a", one)) == b"".join(shared.of("b", other)) == WHOLE
