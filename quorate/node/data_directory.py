@@ -16,7 +16,7 @@ from quorate.node.free_space import (
 )
 from quorate.node.probe import NodeState, Probe
 from quorate.remote.command import Command, build_rename_command, build_write_commands
-from quorate.remote.disk_sync import build_tree_sync, get_parent
+from quorate.remote.disk_sync import add_early_sync, build_tree_sync, get_parent
 
 CACHE_WARM_UP_S = 10
 
@@ -169,6 +169,11 @@ class DataDir:
         return self.db.part
 
     @property
+    def built_database(self) -> str:
+        """The database file that the restore tool writes."""
+        return f"{self.part}/member/snap/db"
+
+    @property
     def kept(self) -> str:
         return self.db.kept
 
@@ -218,7 +223,7 @@ class DataDir:
         return Command(argv, given=(f"!{self.staged}",))
 
     def needs_snapshot(self, seen: NodeState, size_bytes: int) -> bool:
-        """Whether the snapshot must be sent: it is neither staged nor complete.
+        """Tell whether the snapshot must be sent: it is neither staged nor complete.
 
         An unfinished transfer has no final name.
         """
@@ -231,7 +236,7 @@ class DataDir:
         return True
 
     def restored(self, seen: NodeState) -> bool:
-        """Whether the snapshot was restored: the same command removes the arrivals, and only after success."""
+        """Tell whether the snapshot was restored: the same command removes the arrivals, and only after success."""
         part, arrivals = seen.has(self.part, self.arrivals)
         return part and not arrivals
 
@@ -253,7 +258,7 @@ class DataDir:
 
     def _restore(self, restored: RestoreCommand) -> tuple[Command, ...]:
         given = (self.snapshot, f"!{self.staged}")
-        argv = restored.argv(self.snapshot, self.part, self.wal_part())
+        argv = add_early_sync(restored.argv(self.snapshot, self.part, self.wal_part()), self.built_database)
         same = f'test "$(tail -c 32 "$1" | od -An -v -tx1 | tr -d " \\n")" = {restored.db_sha256}'
         parts = shlex.join(each.part for each in self.swapped)
         script = f'"$@" && exec rm -rf "$0"; c=$?; rm -rf {parts}; exit $c'
@@ -280,7 +285,7 @@ class DataDir:
 
     def _finish(self, restored: RestoreCommand, seen: NodeState) -> tuple[Command, ...]:
         status = '"$1" snapshot status "$2" --write-out=json > "$3"'
-        argv = ("sh", "-c", status, "status", restored.tool, f"{self.part}/member/snap/db", self.digest)
+        argv = ("sh", "-c", status, "status", restored.tool, self.built_database, self.digest)
         return self.finished(restored.db, restored.wal, seen, (Command(argv, given=(self.part,)),))
 
     def finished(

@@ -12,6 +12,12 @@ from quorate.remote.command import Command
 
 SYNC_PROGRAM = "sync"
 
+# The kernel reports a failed write only to the first sync after it. So a failed sync here has to fail the command.
+_SYNC_WHILE_RUNNING = (
+    '"$@" & p=$!; f=0; while kill -0 $p 2>/dev/null; do [ ! -e "$0" ] || sync "$0" || f=1; sleep 0.1; done; '
+    "wait $p && exit $f"
+)
+
 
 def get_parent(path: str) -> str:
     return str(PurePosixPath(path).parent)
@@ -31,6 +37,14 @@ def build_synced_removal(*paths: str) -> tuple[Command, ...]:
 def build_tree_sync(*paths: str) -> Command:
     """Sync each path with everything below it."""
     return Command(("sh", "-c", 'find "$@" -exec sync {} +', "durable", *paths), given=paths[:1])
+
+
+def add_early_sync(argv: tuple[str, ...], path: str) -> tuple[str, ...]:
+    """Sync a large file again and again while `argv` writes it, so that disk and processor work at the same time.
+
+    This does not replace the sync afterwards, but leaves little for it.
+    """
+    return ("sh", "-c", _SYNC_WHILE_RUNNING, path, *argv)
 
 
 def list_missing_syncs(folders: Iterable[str], ran: tuple[ActRun, ...]) -> tuple[Command, ...]:

@@ -450,7 +450,7 @@ def flag(machine: Machine, drop_in: str) -> str:
 def shell(machine: Machine, argv: tuple[str, ...], stdin: str) -> int:
     script = argv[2]
     if script.startswith('"$@" && exec rm -rf "$0"'):
-        return restore(machine, argv[4:]) or remove(machine, ("rm", "-rf", argv[3]), "")
+        return restore(machine, argv[argv.index("snapshot") - 1 :]) or remove(machine, ("rm", "-rf", argv[3]), "")
     if script.startswith(("f=$((", "n=$(shift 2; du ")) and machine.free_bytes < int(argv[5]):
         return 28
     if " systemctl " in script:

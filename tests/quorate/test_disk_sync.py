@@ -1,3 +1,5 @@
+import os
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -5,7 +7,7 @@ import pytest
 
 from quorate.converge import ActRun
 from quorate.node.static_pod import StaticPod
-from quorate.remote.disk_sync import build_file_sync, list_missing_syncs
+from quorate.remote.disk_sync import add_early_sync, build_file_sync, list_missing_syncs
 from quorate.runbooks.restore import RESTORE_STEPS
 from tests.fakes.machine import Unit
 from tests.support.demo_cluster import LIVE
@@ -97,3 +99,26 @@ class TestSyncTrace:
     def test_power_cut_trace_finds_unsynced_removal(self, synced: str, left: set[str]) -> None:
         gone = f'2.0 unlink("/etc/x.d/bar.conf") = 0\n2.0 unlink("/tmp/x") = 0\n{synced}'
         assert list_undone_removals(parse_trace(TRACE.format(rest=gone))) == left
+
+
+def run_with_early_sync(directory: Path, *, sync_exit: int, writer_exit: int) -> int:
+    """Run a writer that ends only after its file was synced, with a `sync` that ends as it is told."""
+    sync, file = directory / "sync", directory / "a file"
+    sync.write_text(f'#!/bin/sh\ncp "$1" "$1.synced"; exit {sync_exit}\n')
+    sync.chmod(0o700)
+    writer = f'echo data > "$0"; until [ -s "$0.synced" ]; do sleep 0.02; done; exit {writer_exit}'
+    argv = add_early_sync(("timeout", "50", "sh", "-c", writer, str(file)), str(file))
+    return subprocess.run(argv, env={"PATH": f"{directory}:{os.environ['PATH']}"}, check=False).returncode
+
+
+@pytest.mark.parametrize("writer_exit", [0, 7])
+def test_file_is_synced_while_it_is_written_and_exit_code_is_kept(tmp_path: Path, writer_exit: int) -> None:
+    assert run_with_early_sync(tmp_path, sync_exit=0, writer_exit=writer_exit) == writer_exit
+
+
+def test_failed_early_sync_fails_writer_that_has_succeeded(tmp_path: Path) -> None:
+    assert run_with_early_sync(tmp_path, sync_exit=1, writer_exit=0) == 1
+
+
+def test_early_sync_ignores_file_that_does_not_exist_yet(tmp_path: Path) -> None:
+    assert subprocess.run(add_early_sync(("sleep", "0.2"), str(tmp_path / "db")), check=False).returncode == 0
