@@ -139,7 +139,7 @@ class NodeActivities:
 
     @define_activity("nodes.admit")
     def admit(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.share.clients.look(), task.share.clients.admit)
+        return self._converge(task, task.share.clients.look(), task.share.clients.admit_soon)
 
     @define_activity("nodes.note")
     def note(self, task: NodeStepInput) -> Receipt:
@@ -184,7 +184,7 @@ class NodeActivities:
         def start(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             if not task.control:
                 task.data_dir.check_pair(seen, restored=True)
-            return load_client_block(task, seen) or task.step_services.start(seen, waited_s)
+            return load_client_block(task, seen) or task.step_services.start(seen, waited_s) or open_peers(task, seen)
 
         try:
             done = self._loop(task, host, start)
@@ -332,8 +332,16 @@ class NodeActivities:
 
 
 def load_client_block(task: NodeStepInput, seen: NodeState) -> tuple[Command, ...]:
-    """Return the commands that load the firewall rule against clients, unless etcd's own unit loads it."""
-    return () if task.control else task.share.clients.load(seen)
+    """Return the commands that load the firewall rule against clients, unless etcd's own unit loads it.
+
+    The peers are kept out with them, until `open_peers`.
+    """
+    load = () if task.control else task.share.clients.load(seen)
+    return (*load, task.share.peers.close()) if load and task.share.peers else load
+
+
+def open_peers(task: NodeStepInput, seen: NodeState) -> tuple[Command, ...]:
+    return task.share.peers.open(seen) if task.share.peers else ()
 
 
 def build_restored(task: NodeStepInput) -> RestoreCommand:
