@@ -1,0 +1,35 @@
+"""Which plans close the peer port of a starting member."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from quorate.inventory.machines import EtcdSettings
+from quorate.node.peer_firewall import PeerFirewall
+from quorate.node.probe import UnitState
+from quorate.restore.node_plans import build_peer_firewall
+from tests.support.demo_cluster import inventory
+from tests.support.demo_plans import plan
+
+POD = EtcdSettings(manifest="/etc/kubernetes/manifests/etcd.yaml", data_dir="/var/lib/etcd")
+UNIT = EtcdSettings(unit="etcd.service", data_dir="/var/lib/etcd")
+METRICS = {"listen-metrics-urls": "http://127.0.0.1:2381"}
+
+
+@pytest.mark.parametrize(
+    ("etcd", "flags", "firewall"),
+    [(POD, METRICS, PeerFirewall((2380,), 2381)), (POD, {}, None), (UNIT, METRICS, None)],
+)
+def test_only_static_pod_with_metrics_port_gets_peer_firewall(
+    tmp_path: Path, etcd: EtcdSettings, flags: dict[str, str], firewall: PeerFirewall | None
+) -> None:
+    settings = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": etcd})
+    member = settings.members[0].model_copy(update={"peer_urls": ("https://10.0.0.1:2380",)})
+    assert build_peer_firewall(settings, member, UnitState(etcd.process, told=flags)) == firewall
+
+
+def test_digest_leaves_out_peer_firewall() -> None:
+    chosen = plan().chosen
+    shares = tuple(replace(share, peers=PeerFirewall((2380,), 2381)) for share in chosen.shares)
+    assert replace(chosen, shares=shares).digest() == chosen.digest()
