@@ -145,10 +145,11 @@ class GrpcWatchedMember:
             request_serializer=rpc.WatchRequest.SerializeToString,
             response_deserializer=rpc.WatchResponse.FromString,
         )(metadata=(REQUIRE_LEADER, *await self._log_in()))
-        leaving = asyncio.create_task(self._cancel_at_shutdown(stream))
+        leaving = None
         try:
             with map_grpc_errors(what):
                 await stream.write(rpc.WatchRequest(create_request=create))
+                leaving = asyncio.create_task(self._cancel_at_shutdown(stream))  # the connection exists only now
                 async for answer in read_answers(stream, what):
                     yield answer
         except (asyncio.InvalidStateError, grpc.aio.BaseError) as error:  # the stream has ended before the request
@@ -160,7 +161,8 @@ class GrpcWatchedMember:
                 f"{what}: the member has closed the connection"
             ) from None  # only the stream was cancelled
         finally:
-            leaving.cancel()
+            if leaving:
+                leaving.cancel()
             stream.cancel()
 
     async def _cancel_at_shutdown(self, stream: Any) -> None:

@@ -7,14 +7,14 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import aclosing, closing
 from dataclasses import replace
 from pathlib import Path
 
 import grpc
 import pytest
 
-from activities.adapters.etcd_watch import GrpcWatchedMembers
+from activities.adapters.etcd_watch import LAST_EVENTS_S, GrpcWatchedMembers
 from activities.adapters.local_secrets import LocalSecrets
 from activities.continuous import backup_keeper, member_watch, outbox
 from activities.continuous.spool import Spool
@@ -528,6 +528,25 @@ def test_follower_closes_its_connection_to_a_member_that_stops(etcd: EtcdCluster
             )
         finally:
             gc.enable()
+
+
+@long
+def test_watch_stays_open_if_it_is_the_first_call_of_its_connection(
+    etcd: EtcdCluster, followed: FollowedCluster, writer: EtcdWriter
+) -> None:
+    async def watch_writes() -> list[int]:
+        revisions: list[int] = []
+        async with (
+            GrpcWatchedMembers(ETCD_CLIENTS, followed.tunnels).connect(etcd.first.target) as member,
+            aclosing(member.watch(writer.write_keys(1))) as answers,
+        ):
+            while len(revisions) < 2:
+                revisions += dict((await anext(answers)).revisions)
+                await asyncio.sleep(2 * LAST_EVENTS_S)  # as long as the watch outlasts a closed connection
+                writer.write_keys(1)
+        return revisions
+
+    assert asyncio.run(watch_writes()) == [2, 3]
 
 
 @long
