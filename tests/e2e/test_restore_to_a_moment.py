@@ -14,7 +14,9 @@ import urllib3
 
 from deploy.lab.lab import Lab, wreck
 from tests.support.e2e.backup_policy import change_backup_policy, find_stored_objects
+from tests.support.e2e.drills import list_failed_checks
 from tests.support.e2e.etcd_keys import etcdctl_argv, get_key, put_key
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.labs import run_daemon
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
@@ -113,6 +115,17 @@ def test_moment_before_a_mass_deletion_is_offered_and_restored(followed: Quorate
     assert read_revision(followed) > before + 2
     report = followed.run("report", result["operation"], "--format", "md").stdout
     assert f"revision {before}, written" in report
+
+
+def test_quorum_loss_drill_restores_the_newest_moment_and_reports_its_loss(followed: QuorateCli) -> None:
+    objectives = {"rto": "15m", "rpo": "30m"}
+    with temporary_cluster_fields(followed, drills="allowed", environment="staging", objectives=objectives):
+        revision = wait_for_log(followed)
+        result = followed.json("drill", "start", "quorum-loss", followed.cluster, "--confirm", followed.cluster)
+    assert list_failed_checks(result) == []
+    (operation,) = result["operations"]
+    assert followed.json("operations", "show", operation)["outcome"]["moment"]["revision"] >= revision
+    assert result["lost"]["least_s"] == 0 <= result["lost"]["most_s"]
 
 
 def test_moment_is_proved_in_the_sandbox(followed: QuorateCli) -> None:
