@@ -201,7 +201,6 @@ async def run_active_daemon(
     async with AsyncExitStack() as stack:
         stack.enter_context(inventory_watch.inventory.keep_current(wiring))
         stack.callback(wiring.hosts.close)
-        stack.enter_context(wiring.object_handover.accept_objects())
         for worker in build_workers(operations.client, wiring, inventory_watch.inventory, ownership, stack):
             await stack.enter_async_context(worker)
         background = stack.enter_context(BackgroundWork(wiring, operations, readiness))

@@ -55,6 +55,7 @@ def build_workers(
     )
     stack.enter_context(inventory.keep_current(node_wiring))
     stack.callback(node_wiring.hosts.close)
+    stack.enter_context(node_wiring.object_handover.accept_objects())
     identity = build_worker_identity(wiring.settings, ownership)
     heads = ChainHeads(wiring.journals.head)
     admit = AdmissionActivity(inventory, node_wiring.claim_scan.found).admit
