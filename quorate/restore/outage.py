@@ -7,6 +7,7 @@ from pydantic import TypeAdapter
 
 from quorate.converge import ActRun, Receipt
 from quorate.etcd.key_differences import KeyDifference
+from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.node.supervised_processes import is_stop_command
 from quorate.text.age import format_age
 
@@ -32,7 +33,7 @@ class RestoreMeasurements:
 def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasurements:
     """Evaluate the receipts of all steps, by step key."""
     etcd_stop = find_first_stop_time(receipts.get("fence", ()))
-    api_stop = find_first_stop_time(receipts.get("fence-api", ()))
+    api_stop = find_first_stop_time(receipts.get("fence-api", ()), program=API_SERVER_PROGRAM)
     facts = merge_facts(receipts.get("verify", ()))
     api = merge_facts(receipts.get("verify-api", ()))
     disarmed = facts.get("disarmed", "")
@@ -76,10 +77,14 @@ def describe_retired_nodes(nodes: str) -> Iterable[str]:
     yield f"the restored data has Nodes of machines that are no members any more: `kubectl delete node {nodes}`"
 
 
-def find_first_stop_time(receipts: Iterable[Receipt]) -> float | None:
-    """Return when the first stop command started; None if nothing was running."""
-    stops = [ran.started for receipt in receipts for ran in receipt.ran if is_successful_stop(ran)]
-    return min(stops, default=None)
+def find_first_stop_time(receipts: Iterable[Receipt], *, program: str = "") -> float | None:
+    """Return when the first stop command started; None if nothing was running.
+
+    If some commands name `program`, only they count: the static pods of controllers stop before the API server.
+    """
+    stops = [ran for receipt in receipts for ran in receipt.ran if is_successful_stop(ran)]
+    program_stops = [ran for ran in stops if program in ran.act]
+    return min((ran.started for ran in program_stops or stops), default=None)
 
 
 def is_successful_stop(ran: ActRun) -> bool:

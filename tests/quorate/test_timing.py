@@ -1,5 +1,6 @@
 from quorate.converge import ActRun, Receipt
 from quorate.node.probe import NodeState
+from quorate.node.static_pod_state import stop_container
 from quorate.node.systemd import SystemdUnit, build_stop_command
 from quorate.restore.outage import measure_restore
 
@@ -16,6 +17,22 @@ def test_outage_lasts_from_first_stop_to_first_write() -> None:
     verified = [Receipt(facts={"first_write": "12.25", "served_revision": "7", "cluster_id": "abc"})]
     found = measure_restore({"fence": fences, "verify": verified})
     assert (found.outage_s, found.served_revision, found.cluster_id) == (1.75, 7, "abc")
+
+
+def measure_api_outage_s(*stops: ActRun) -> float | None:
+    receipts = {"fence-api": [Receipt(stops)], "verify-api": [Receipt(facts={"first_write": "20.0"})]}
+    return measure_restore(receipts).api_outage_s
+
+
+def test_api_outage_does_not_begin_with_stop_of_controller() -> None:
+    scheduler = ActRun(stop_container("kube-scheduler", "kube-scheduler-a", 2), 0, started=10.0)
+    api_server = ActRun(stop_container("kube-apiserver", "kube-apiserver-a", 2), 0, started=12.0)
+    assert measure_api_outage_s(scheduler, api_server) == 8.0
+
+
+def test_api_outage_is_measured_for_unit_with_other_name() -> None:
+    stop = build_stop_command([SystemdUnit("kube-apiserver", "api.service", (6443,))])
+    assert measure_api_outage_s(ActRun(str(stop), 0, started=10.0)) == 10.0
 
 
 def test_restore_of_stopped_cluster_has_no_outage() -> None:
