@@ -139,7 +139,11 @@ def build_client_firewall(
 def build_peer_firewall(settings: Cluster, member: Member, unit: UnitState) -> PeerFirewall | None:
     """Build the firewall of the peer ports, if etcd is a static pod and has a port that shows when it answers."""
     peer_ports = list_url_ports(member.peer_urls)
-    metrics_ports = list_url_ports(tuple(url.strip() for url in unit.flags.get("listen-metrics-urls", "").split(",")))
+    metrics_urls = tuple(url.strip() for url in unit.flags.get("listen-metrics-urls", "").split(","))
+    try:
+        metrics_ports = list_url_ports(metrics_urls)
+    except ValueError:  # a variable or a mistake in the flag; the rule only saves time, so it must not prevent a plan
+        return None
     is_usable = get_etcd_process(settings).is_run_by_kubelet and peer_ports and metrics_ports
     return PeerFirewall(peer_ports, metrics_ports[0]) if is_usable else None
 

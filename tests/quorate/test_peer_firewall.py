@@ -33,3 +33,11 @@ def test_digest_leaves_out_peer_firewall() -> None:
     chosen = plan().chosen
     shares = tuple(replace(share, peers=PeerFirewall((2380,), 2381)) for share in chosen.shares)
     assert replace(chosen, shares=shares).digest() == chosen.digest()
+
+
+@pytest.mark.parametrize("etcd", [POD, UNIT])
+@pytest.mark.parametrize("url", ["http://127.0.0.1:$(METRICS_PORT)", "http://[::1:2381", "http://127.0.0.1:238100"])
+def test_unreadable_metrics_url_does_not_prevent_plan(tmp_path: Path, etcd: EtcdSettings, url: str) -> None:
+    settings = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": etcd})
+    unit = UnitState(etcd.process, told={"listen-metrics-urls": url})
+    assert build_peer_firewall(settings, settings.members[0], unit) is None
