@@ -221,8 +221,8 @@ class S3Stores:
 def parse_answer_time(value: Any) -> datetime:
     """Parse a time in an answer. botocore's general parser takes most of the time of a listing, so it comes last."""
     for parse in (datetime.fromisoformat, parsedate_to_datetime):
-        with suppress(TypeError, ValueError):
-            if (found := parse(value)).tzinfo:
+        with suppress(ValueError):
+            if isinstance(value, str) and (found := parse(value)).tzinfo:
                 return found
     return parse_timestamp(value)
 

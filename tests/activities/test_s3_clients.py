@@ -1,11 +1,12 @@
 """One S3 client for many looks, and another one when the keys are others."""
 
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 
 import pytest
 
 from activities.adapters import s3_store
-from activities.adapters.s3_store import S3Stores
+from activities.adapters.s3_store import S3Stores, parse_answer_time
 from quorate.inventory.stores import S3
 
 pytestmark = pytest.mark.slow
@@ -51,3 +52,10 @@ def test_s3_client_cache_does_not_print_secrets() -> None:
     stores = S3Stores(Keys())
     stores.at(settings())
     assert "secret" not in str(stores.made).replace("secret_key", "")
+
+
+@pytest.mark.parametrize(
+    "value", ["2023-11-14T22:13:20.000Z", "Tue, 14 Nov 2023 22:13:20 GMT", "1700000000", 1700000000, 1700000000.0]
+)
+def test_every_time_format_of_botocore_is_parsed(value: str | float) -> None:
+    assert parse_answer_time(value) == datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC)
