@@ -26,8 +26,13 @@ sed -n 's/^MemAvailable: *\([0-9]*\).*/memory \1/p' /proc/meminfo
 [ -e /sys/fs/cgroup/system.slice/memory.max ] || [ -e /sys/fs/cgroup/memory/system.slice ] || echo cgroups missing
 grep -qsw io /sys/fs/cgroup/cgroup.controllers && echo throttle v2
 [ -w /sys/fs/cgroup/blkio/blkio.throttle.write_bps_device ] && echo throttle v1
-pidof -s kubelet >/dev/null && echo kubelet runs $(
-  sed -nE 's/^ +"?(nodefs|imagefs)\.available"?: *"?([0-9]+(\.[0-9]+)?)%.*/\1=\2/p' "$4" 2>/dev/null)
+if pid=$(pidof -s kubelet); then
+  flags=$(tr '\0' ' ' <"/proc/$pid/cmdline")
+  case $flags in *--eviction-hard*|*--config-dir*) ;; *--config[=\ ]"$4 "*) echo kubelet-config decides ;; esac
+  echo kubelet runs $(echo "$flags" | grep -oE '(nodefs|imagefs)\.available<[0-9]+(\.[0-9]+)?%' | tr '<' =) $(
+    sed -nE -e 's/^(eviction[A-Za-z]*):.*/\1/p' \
+      -e 's/^ +"?((nodefs|imagefs)\.available)"?: *["'\'']?([0-9]+(\.[0-9]+)?%).*/\1=\3/p' "$4" 2>/dev/null)
+fi
 [ -f "$2" ] && read -r holder _ <"$2" && echo "member $holder"
 [ -f "$3" ] && read -r holder _ <"$3" && echo "sandbox $holder"
 true
@@ -130,7 +135,9 @@ def parse_node_room(output: str) -> NodeRoom:
         free_bytes=free_blocks * block_bytes,
         disk_bytes=blocks * block_bytes,
         memory_bytes=int(rows.get("memory", "0")[0]) * 1024,
-        eviction_percent=parse_eviction_percent(rows["kubelet"][1:]) if "kubelet" in rows else 0.0,
+        eviction_percent=parse_eviction_percent(rows["kubelet"][1:], does_file_decide="kubelet-config" in rows)
+        if "kubelet" in rows
+        else 0.0,
         has_cgroups="cgroups" not in rows,
         member_holder=rows.get("member", [""])[0],
         sandbox_holder=rows.get("sandbox", [""])[0],
@@ -140,11 +147,24 @@ def parse_node_room(output: str) -> NodeRoom:
     )
 
 
-def parse_eviction_percent(thresholds: list[str]) -> float:
-    """Return the highest of a kubelet's thresholds, such as `nodefs=10`. The default counts unless both are known."""
-    pairs = [each.split("=") for each in thresholds]
-    has_both = {signal for signal, _ in pairs} == {"nodefs", "imagefs"}
-    return max([0.0 if has_both else EVICTION_PERCENT, *(float(percent) for _, percent in pairs)])
+def parse_eviction_percent(words: list[str], *, does_file_decide: bool) -> float:
+    """Return the highest threshold of a kubelet for its disks.
+
+    `words` are thresholds such as `nodefs.available=10%`: those of the flags, then those of the file after the name
+    of their section. The default counts too, unless the file decides and has both hard thresholds.
+    """
+    section, percents, hard_signals = "flags", [0.0], set[str]()
+    for word in words:
+        signal, _, percent = word.partition("=")
+        if not percent:
+            section = word
+            continue
+        if section == "evictionHard":
+            hard_signals.add(signal)
+        if section != "evictionMinimumReclaim" and percent != "100%":  # a kubelet takes 100% for no threshold
+            percents.append(float(percent.removesuffix("%")))
+    has_default = not (does_file_decide and hard_signals == {"nodefs.available", "imagefs.available"})
+    return max(*percents, EVICTION_PERCENT if has_default else 0.0)
 
 
 def choose_sandbox_member(survey: MemberSurvey, limits: MemberLimits, snapshot_bytes: int) -> str:

@@ -96,24 +96,42 @@ class TestChoice:
         assert parse_node_room("") == NodeRoom(0, 0, 0)
 
 
+LOW_THRESHOLDS = '\n  imagefs.available: "2.5%"\n  nodefs.available: 0%\n  nodefs.inodesFree: 50%\n'
+
+
 @pytest.mark.parametrize(
-    ("thresholds", "percent"),
+    ("flags", "thresholds", "percent"),
     [
-        ("", 15),
-        ("evictionHard:\n  nodefs.available: 5%\n", 15),
-        ("evictionHard:\n  nodefs.available: 20%\n  imagefs.available: 1Gi\n", 20),
-        ('evictionHard:\n  imagefs.available: "2.5%"\n  nodefs.available: 0%\n  nodefs.inodesFree: 50%\n', 2.5),
+        ("--config=FILE", "", 15),
+        ("--config=FILE", "evictionHard:\n  nodefs.available: 5%\n", 15),
+        ("--config=FILE", "evictionHard:\n  nodefs.available: '20%'\n  imagefs.available: 1Gi\n", 20),
+        ("--config=FILE", f"evictionHard:{LOW_THRESHOLDS}", 2.5),
+        ("--config FILE --v=2", "evictionHard:\n  nodefs.available: 100%\n  imagefs.available: 100%\n", 0),
+        ("--config=FILE", f"evictionMinimumReclaim:{LOW_THRESHOLDS}", 15),
+        ("--config=FILE", f"evictionSoft:{LOW_THRESHOLDS}", 15),
+        ("--config=FILE", f"evictionHard:{LOW_THRESHOLDS}evictionSoft:\n  nodefs.available: 8%\n", 8),
+        ("--config=/etc/kubelet.yaml", f"evictionHard:{LOW_THRESHOLDS}", 15),
+        ("--config=FILE --config-dir=/etc/kubelet.d", f"evictionHard:{LOW_THRESHOLDS}", 15),
+        (
+            "--config=FILE --eviction-hard=memory.available<30%,nodefs.available<25%",
+            f"evictionHard:{LOW_THRESHOLDS}",
+            25,
+        ),
     ],
 )
 def test_room_of_a_node_respects_the_thresholds_of_its_kubelet(
-    tmp_path: Path, thresholds: str, percent: float
+    tmp_path: Path, flags: str, thresholds: str, percent: float
 ) -> None:
-    (tmp_path / "config.yaml").write_text(thresholds)
-    (tmp_path / "pidof").symlink_to("/bin/true")
-    query = build_room_query(
-        str(tmp_path), member_claim="", sandbox_claim="", kubelet_config=f"{tmp_path}/config.yaml"
-    )
-    output = subprocess.check_output(query.argv, env={"PATH": f"{tmp_path}:/usr/bin:/bin"}, text=True)
+    config = tmp_path / "config.yaml"
+    config.write_text(thresholds)
+    query = build_room_query(str(tmp_path), member_claim="", sandbox_claim="", kubelet_config=str(config))
+    argv = ("sh", "-c", "echo; read -r _", *flags.replace("FILE", str(config)).split())
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as kubelet:
+        assert kubelet.stdout
+        kubelet.stdout.readline()
+        (tmp_path / "pidof").write_text(f"#!/bin/sh\necho {kubelet.pid}\n")
+        (tmp_path / "pidof").chmod(0o700)
+        output = subprocess.check_output(query.argv, env={"PATH": f"{tmp_path}:/usr/bin:/bin"}, text=True)
     assert parse_node_room(output).eviction_percent == percent
 
 
