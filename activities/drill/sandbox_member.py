@@ -116,7 +116,11 @@ class MemberGuard:
         """Watch during the block. If the sandbox was ended, that replaces any error that it has caused."""
         placement, is_over = self.members.request.placement, threading.Event()
         if placement:
-            threading.Thread(target=self._watch, args=(placement, is_over), name="member guard", daemon=True).start()
+            watcher = threading.Thread(
+                target=self._watch, args=(placement, is_over), name="member guard", daemon=True
+            )
+            watcher.start()
+            threading.Thread(target=self._send_signs, args=(watcher,), name="signs of life", daemon=True).start()
         try:
             yield
         except QuorateError:
@@ -133,14 +137,20 @@ class MemberGuard:
                 next=advise("inspect", request.cluster, comment="try again when the cluster is healthy"),
             )
 
+    def _send_signs(self, watcher: threading.Thread) -> None:
+        """Send signs of life while the member is watched. A sign may wait for the disk; the watch must not."""
+        services, request = self.members.services, self.members.request
+        while watcher.is_alive() and not self.reason:
+            pause_s = WINDOW_S
+            with suppress(QuorateError):
+                list(services.hosts.read(request.node, CleanupWatch(request.trial).sign()))
+                pause_s = ALIVE_SIGN_S
+            watcher.join(pause_s)
+
     def _watch(self, placement: MemberPlacement, is_over: threading.Event) -> None:
         services, request = self.members.services, self.members.request
-        watch, next_sign_at = MemberWatch(placement), 0.0
+        watch = MemberWatch(placement)
         while not is_over.is_set():
-            if not self.reason and services.clock.monotonic() >= next_sign_at:
-                with suppress(QuorateError):
-                    list(services.hosts.read(request.node, CleanupWatch(request.trial).sign()))
-                    next_sign_at = services.clock.monotonic() + ALIVE_SIGN_S
             self.reason = self.reason or watch.judge_reading(
                 self.members.read_disk_stats(placement.member), self.members.read_statuses()
             )
