@@ -1,14 +1,17 @@
 """Pass the objects that a command has read to the daemon of the same state directory, in an encrypted file.
 
 The daemon has the key only in its memory, so a file that a killed process leaves behind is of no use to anybody.
-Whoever can write the state directory controls the daemon anyway, so the daemon trusts these files. If any part of a
+Both ends trust these files, so they use them only if no other account can write the state directory. If any part of a
 handover fails, the daemon reads the backup itself.
 """
 
 import json
+import os
+import stat
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from pathlib import Path
 
 from quorate.engine.operation import OperationRequest
@@ -48,7 +51,7 @@ class ObjectHandover:
         """Leave the objects for the daemon until it takes them, or until the block ends."""
 
         def encrypt_objects() -> bytes:
-            recipient = (self.state / RECIPIENT_FILE).read_text()
+            recipient = read_own_file(self.state / RECIPIENT_FILE).decode()
             return b"".join(self.cipher.encrypted((encode_objects(request, recreation),), (recipient,)))
 
         with keep_file(self._build_path(request), encrypt_objects):
@@ -58,7 +61,7 @@ class ObjectHandover:
         """Return the objects that were read for exactly this request; None if there are none."""
         path = self._build_path(request)
         with suppress(*FAILURES):
-            encrypted = path.read_bytes()
+            encrypted = read_own_file(path)
             path.unlink()
             offered = json.loads(self.decrypt(encrypted, self.identity))
             recreation: Recreation = get_type_adapter(Recreation).validate_python(offered["objects"])
@@ -76,12 +79,23 @@ def encode_objects(request: OperationRequest, recreation: Recreation) -> bytes:
     return json.dumps({"source": source, "objects": asdict(recreation)}).encode()
 
 
+def read_own_file(path: Path) -> bytes:
+    """Read a file of the state directory. PermissionError if another account could have written it."""
+    directory, file = path.parent.stat(), path.lstat()
+    if (directory.st_mode | file.st_mode) & (stat.S_IWGRP | stat.S_IWOTH) or file.st_uid not in {0, directory.st_uid}:
+        raise PermissionError(f"another account can write {path}")
+    return path.read_bytes()
+
+
 @contextmanager
 def keep_file(path: Path, build_content: Callable[[], bytes]) -> Iterator[None]:
-    """Write a file if that is possible, and remove it at the end of the block."""
+    """Write a private file if that is possible, and remove it at the end of the block."""
     try:
         with suppress(*FAILURES):
-            path.write_bytes(build_content())
+            content = build_content()
+            path.unlink(missing_ok=True)
+            with open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
+                file.write(content)
         yield
     finally:
         with suppress(OSError):

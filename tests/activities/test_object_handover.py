@@ -99,3 +99,17 @@ def test_command_removes_objects_that_no_daemon_has_taken(machine: Machine) -> N
 def test_nothing_is_written_if_the_daemon_runs_on_another_machine(machine: Machine) -> None:
     with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
         assert machine.list_offers() == []
+
+
+@pytest.mark.usefixtures("daemon")
+def test_no_other_account_can_read_the_files(machine: Machine) -> None:
+    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+        assert [path.stat().st_mode & 0o777 for path in machine.settings.state.glob("daemon.*")] == [0o600] * 2
+
+
+def test_state_directory_that_others_can_write_is_not_used(machine: Machine, daemon: ObjectHandover) -> None:
+    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+        machine.settings.state.chmod(0o1777)
+        assert daemon.take_objects(machine.build_request()) is None
+    with machine.start_process().offer_objects(machine.build_request(), OBJECTS):
+        assert machine.list_offers() == []
