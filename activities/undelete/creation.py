@@ -124,7 +124,7 @@ class ObjectCreation:
     def _prepare_claim(self, claim: ObjectName, volume: KubeObject | None) -> KubeObject:
         """Reserve the volume if the plan says so, and return the manifest. Refusal if the plan no longer fits."""
         former = self.claims[claim]
-        obstacle = find_volume_obstacle(claim, former.volume, volume) if volume else ""
+        obstacle = find_volume_obstacle(claim, former, volume)
         if claim not in self.approved_claims:
             if volume and not obstacle:
                 raise Refusal(f"its volume {former.volume} was rescued after the plan, so the next plan binds it")

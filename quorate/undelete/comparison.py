@@ -142,8 +142,11 @@ def select_lasting(live: LiveState) -> LiveState:
     }
 
 
-def find_volume_obstacle(claim: ObjectName, name: str, volume: KubeObject) -> str:
-    """Return why a claim that does not exist may not get this volume again; "" if it may."""
+def find_volume_obstacle(claim: ObjectName, former: BoundClaim, volume: KubeObject | None) -> str:
+    """Return why a claim that does not exist may not get its former volume again; "" if it may."""
+    name = former.volume
+    if volume is None:
+        return "" if former.was_retained else f"its volume {name} was not retained, and is deleted"
     holder = volume["spec"].get("claimRef") or {}
     if holder and (holder.get("namespace"), holder.get("name")) != (claim.namespace, claim.name):
         return f"its volume {name} now belongs to the claim {holder.get('name')} in {holder.get('namespace')}"
@@ -200,10 +203,7 @@ def choose_volumes(
     for claim, former in index_bound_claims(recreation).items():
         name = former.volume
         subject, volume = f"the data of {claim}", live.get(name_volume(name))
-        if volume:
-            obstacle = find_volume_obstacle(claim, name, volume)
-        else:
-            obstacle = "" if former.was_retained else f"its volume {name} was not retained, and is deleted"
+        obstacle = find_volume_obstacle(claim, former, volume)
         if claim not in creates:
             is_replaced = claim in lasting and lasting[claim]["spec"].get("volumeName") != name
             if is_replaced and (former.was_retained or not obstacle):

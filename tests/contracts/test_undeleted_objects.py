@@ -137,6 +137,21 @@ def test_volume_that_is_rescued_after_the_backup_comes_back_to_its_claim(team: T
     assert team.read_object("pvc/data-db-0")["spec"]["volumeName"] == team.namespace
 
 
+def test_claim_is_not_created_for_a_rescued_volume_that_is_deleted_after_the_plan(team: Team) -> None:
+    """The rescue came too late: the provisioner had begun to delete the volume."""
+    team.kubectl("apply -f -", DATABASE.replace("NAME", team.namespace).replace("Policy: Retain", "Policy: Delete"))
+    wait_until(lambda: team.read_object("pvc/data-db-0")["status"]["phase"] == "Bound", poll_s=0.5)
+    recreation = team.back_up()
+    retained = json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    team.kubectl(f"patch pv/{team.namespace} -p '{retained}'")
+    team.kubectl("delete pvc/data-db-0")
+    undeletion = team.plan(recreation)
+    team.kubectl(f"delete pv/{team.namespace}")
+    done = team.create(recreation, undeletion)
+    assert (done.bound, ["is deleted" in each.reason for each in done.failed]) == ((), [True])
+    assert team.kubectl("get pvc -o name") == ""
+
+
 def test_plan_of_a_stateful_set_alone_names_its_missing_claim(team: Team) -> None:
     team.kubectl("apply -f -", DATABASE.replace("NAME", team.namespace))
     recreation = team.back_up("statefulset/db")
