@@ -173,15 +173,24 @@ class MomentFinder:
             nearest.append(f"the backup {backup.id}")
         problems = "".join(f" {each}." for each in list(self.index.problems.values())[:3])
         if before:
-            advice = advise_revision(cluster, before.last, "the last moment before it")
+            advice = self._offer_revision(before, before.last, "the last moment before it")
         else:
             assert after, "the log has a range"
-            advice = advise_revision(cluster, after.first, "the first moment after it")
+            advice = self._offer_revision(after, after.first, "the first moment after it")
         return BadInput(
             f"{cluster} cannot be restored to {wanted}, because {reason}.{problems} "
             f"The nearest that can be restored: {' and '.join(nearest)}",
             next=advice,
         )
+
+    def _offer_revision(self, found: RestorableRange, revision: int, comment: str) -> Advice:
+        """Offer a moment. If a wiped cluster has repeated its revision, name the backup of the right history."""
+        cluster = self.index.cluster
+        later_chains = self.index.chains[self.index.chains.index(self._get_chain(found)) + 1 :]
+        if not any(each.base_revision <= revision <= each.last_revision for each in later_chains):
+            return advise_revision(cluster, revision, comment)
+        backup = found.find_backup(revision)
+        return advise("plan restore", cluster, "--snapshot", backup.id, "--revision", str(revision), comment=comment)
 
     def _find_gap_after(self, found: RestorableRange) -> Gap | None:
         gaps = (each for each in self.index.list_gaps(with_start=True) if each.chain == found.chain)

@@ -179,6 +179,13 @@ def test_backups_of_a_wiped_cluster_are_not_mixed_with_the_old_history(history: 
     assert (found.manifest, "also had a revision 170" in found.notes[0]) == (wiped, True)
 
 
+def test_moment_that_is_offered_before_a_wipe_is_of_the_old_history(history: History) -> None:
+    history.begin_again(prod_manifest(minutes=10, revision=130), "it was wiped")
+    with pytest.raises(BadInput) as refusal:
+        history.resolve(at(300))
+    assert f"--snapshot {SECOND.id} --revision 220" in str(refusal.value.advice)
+
+
 def test_backup_of_a_wiped_cluster_is_foreign_before_the_follower_has_noticed(history: History) -> None:
     history.backups.append(prod_manifest(minutes=10, revision=200))
     assert history.find(MomentChoice(revision=210)) == (210, SECOND)
