@@ -97,8 +97,10 @@ def describe_stored_log(stored: StoredLog | NoAnswer, now: float) -> str:
     """Say how far the log reaches, on a machine where no daemon reports it."""
     if isinstance(stored, NoAnswer):
         return f"unknown: {show_on_one_line(stored.reason)}"
-    if (behind_s := stored.compute_behind_s(now)) is None:
+    if not stored.revision:
         return "the store has no moment that can be restored"
+    if (behind_s := stored.compute_behind_s(now)) is None:
+        return f"stored up to revision {stored.revision}; its age is unknown, because its time is in the future"
     return f"stored up to revision {stored.revision}, complete until {format_seconds(behind_s)} ago or later"
 
 

@@ -18,7 +18,7 @@ from quorate.inventory.backup_policy import Continuous
 from quorate.monitoring.metrics import RunOutcome
 from quorate.report.input import ReportInput
 from quorate.report.objectives import build_rpo_figure
-from tests.support.change_log import build_change_log, make_transactions, write_log
+from tests.support.change_log import append_log, build_change_log, make_transactions, write_log
 from tests.support.daemon_metrics import MonitoredCluster, backup_manifest
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME
@@ -107,6 +107,26 @@ def test_store_tells_the_recovery_point_on_another_machine(cli: InProcessCli, *,
     text = cli("inspect", "demo")[1]
     assert f"stored up to revision {end.revision}" in text
     assert "a restore with --at latest" in text
+
+
+def test_inspect_believes_the_store_if_it_lacks_a_segment_that_the_follower_has_stored(cli: InProcessCli) -> None:
+    log, end = store_log(cli)
+    follower = build_follower(time.time(), chain=end.chain, stored_revision=end.revision)
+    write_follower_states(cli.root / "state", [follower])
+    log.store.remove(log.read_index().chains[0].segments[-3].key)
+    output = cli.json("inspect", "demo")[1]
+    assert output["change_log"]["stored_revision"] == end.revision - 3
+    assert output["rpo_now"]["most_s"] >= 100
+    assert any(f"gap after revision {end.revision - 3}" in each["evidence"] for each in output["findings"])
+
+
+def test_log_with_a_time_in_the_future_gives_no_recovery_point(cli: InProcessCli) -> None:
+    log, end = store_log(cli)
+    append_log(log, end, make_transactions(end.revision, 1, start=time.time() + 86400))
+    output = cli.json("inspect", "demo")[1]
+    assert output["change_log"]["behind_s"] is None
+    assert output["rpo_now"]["most_s"] >= 1800
+    assert "its age is unknown" in cli("inspect", "demo")[1]
 
 
 def test_quarantined_part_of_the_log_is_a_finding(cli: InProcessCli) -> None:

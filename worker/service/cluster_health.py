@@ -212,14 +212,11 @@ def read_log_state(
     if is_recent and not is_detailed:
         return follower, None
     stored = read_stored_log(wiring, context.name, context.seen)
-    if (
-        follower
-        and not is_recent
-        and isinstance(stored, StoredLog)
-        and stored.complete_at > follower.published_at + STALE_S
-    ):
+    if not follower or not isinstance(stored, StoredLog):
+        return follower, stored
+    if not is_recent and stored.complete_at > follower.published_at + STALE_S:
         return None, stored  # a daemon on another machine has taken over
-    return follower, stored
+    return stored.correct_report(follower), stored
 
 
 def find_log_findings(context: DiagnosisContext, follower: FollowerState | None) -> Iterator[Finding]:
