@@ -29,6 +29,7 @@ with workflow.unsafe.imports_passed_through():
         describe_moment_problem,
         describe_sandbox_leftover,
     )
+    from quorate.sandbox.api_server import COUNTED_KINDS
     from workflows import timeouts
     from workflows.child_operations import format_error
     from workflows.linear import STEP_ATTEMPTS, LinearOperation
@@ -99,16 +100,20 @@ class Prove(LinearOperation):
     async def try_moment(self, moment: Moment) -> None:
         """Restore a moment too. Its errors are findings, so that a damaged log never quarantines a sound backup."""
         proved = self.task
+        self.task = replace(
+            proved, facts={name: each for name, each in proved.facts.items() if name not in COUNTED_KINDS}
+        )
         try:
             problem = await self.restore_moment(moment)
         except ActivityError as error:
             problem = format_error(error)
             self.raise_if_cancelled()
+        counts = {f"moment_{kind}": self.task.facts[kind] for kind in COUNTED_KINDS if kind in self.task.facts}
         self.task = replace(proved, turn=self.task.turn)
         if problem:
             self.task = replace(self.task, moment_problem=describe_moment_problem(moment, problem))
         else:
-            self.task = replace(self.task, facts={**proved.facts, "moment": str(moment.revision)})
+            self.task = replace(self.task, facts={**proved.facts, **counts, "moment": str(moment.revision)})
 
     async def restore_moment(self, moment: Moment) -> str:
         """Start etcd on the moment, and an API server if one has served the backup. Return what is wrong."""

@@ -40,7 +40,6 @@ from quorate.inventory.stores import Store
 from quorate.node.certificates import Certificate, normalize_address
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import find_restore_tool
-from quorate.node.stored_tool import StoredTool
 from quorate.ports import Certificates, Cipher, EtcdClients, ObjectStore, ObjectStores, RemoteNodes, SignatureVerifier
 from quorate.remote.command import Node, build_node
 from quorate.restore.node_plans import list_url_ports
@@ -276,9 +275,11 @@ class ClusterSurveyor:
         architectures = {node.architecture for node in bare.values()}
         kept = ask_all(architectures, lambda each: choose_stored_tool(shelf, version, each, signers))
         found = {
-            name: replace(node, stored=tool)
+            name: replace(node, stored_problem=tool.reason)
+            if isinstance(tool, NoAnswer)
+            else replace(node, stored=tool)
             for name, node in bare.items()
-            if isinstance(tool := kept[node.architecture], StoredTool)
+            if (tool := kept[node.architecture]) is not None
         }
         return replace(seen, nodes={**seen.nodes, **found})
 

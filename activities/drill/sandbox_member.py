@@ -133,8 +133,10 @@ class MemberGuard:
         if self.reason:
             request = self.members.request
             raise Refusal(
-                f"the sandbox on {request.node.name} was ended to protect the cluster: {self.reason}",
-                next=advise("inspect", request.cluster, comment="try again when the cluster is healthy"),
+                f"the sandbox on {request.node.name} was ended to protect the cluster: {self.reason}. "
+                "If a slow disk ends it each time, lower `sandbox.write_mib_s`, or set `sandbox.data_dir` to a "
+                "directory on another disk",
+                next=advise("inspect", request.cluster, comment="if it shows no fault, run your command again"),
             )
 
     def _send_signs(self, watcher: threading.Thread) -> None:

@@ -16,6 +16,7 @@ from quorate.kubernetes.storage_names import DERIVED_KINDS, rank_kind
 PAUSE_S = 10.0  # a longer pause ends a burst
 BULK_KEYS = 10  # a revision that deletes so many keys is a burst of its own: Kubernetes deletes one key at a time
 NAMES_MAX = 5
+OWN_PREFIX = b"quorate/"  # Quorate writes and deletes its canaries and probes there
 GROUPS_MAX = 1000  # the keys of further prefixes are counted together
 PLAIN_NAME = re.compile(r"\w[\w.:@/-]*", re.ASCII)  # it can neither add a line to a command nor pass for a flag
 DERIVED_RESOURCES = frozenset({*DERIVED_KINDS, "endpoints"})
@@ -51,6 +52,7 @@ class Burst:
     counts: Counter[str] = field(default_factory=Counter)
     names: list[str] = field(default_factory=list)  # of the first keys
     is_finished: bool = True  # False while a namespace is terminating
+    has_moment_before: bool = True  # False if `revision_before` cannot be restored
     seen_keys: set[bytes] = field(default_factory=set, repr=False)  # emptied when the burst ends
 
     @property
@@ -80,10 +82,13 @@ class Burst:
     def advise_undoing(self, cluster: str, *, is_last: bool = False) -> Advice:
         """Advise how to get back what was deleted. Nothing is advised for writes and for derived objects.
 
+        Nothing is advised either if the revision before the burst is no moment.
         If the burst is the last deletion of its namespace, `undelete` finds the revision by itself.
         """
         place, moment = self.place, ("--revision", str(self.revision_before))
         if place.action is BurstAction.WRITTEN or place.is_derived:
+            return NO_ADVICE
+        if not self.has_moment_before:
             return NO_ADVICE
         restore = advise("restore", cluster, *moment, comment="this also takes back every later write")
         if place.prefix is not None or not PLAIN_NAME.fullmatch(place.namespace or cluster):
@@ -108,7 +113,11 @@ class BurstCollector:
 
     def add_transaction(self, transaction: Transaction) -> None:
         self._end_paused_bursts(transaction)
-        changes = [each for each in transaction.changes if not is_heartbeat_key(each.key)]
+        changes = [
+            each
+            for each in transaction.changes
+            if not (is_heartbeat_key(each.key) or each.key.startswith(OWN_PREFIX))
+        ]
         is_bulk = sum(each.is_deletion for each in changes) >= BULK_KEYS
         for change in changes:
             key = parse_object_key(change.key)

@@ -39,6 +39,7 @@ class Deletion:
     began_at: float
     is_finished: bool = False  # False while the object is terminating
     is_exact: bool = True
+    recreated_at: float = 0.0  # when the object was created again; 0 if the log does not show that
 
     @property
     def revision_before(self) -> int:
@@ -68,7 +69,8 @@ class DeletionTracker:
             unmarked = self.encrypted_puts or replace(beginning, is_exact=not key.is_namespace)
             self.last, self.encrypted_puts = replace(self.open or unmarked, is_finished=True), None
         elif change.version == 1:
-            self.last = self.last and replace(self.last, is_finished=True)  # its delete was in a gap
+            # If the deletion is still open, its delete was in a gap.
+            self.last = self.last and replace(self.last, is_finished=True, recreated_at=transaction.not_after)
         elif key.is_namespace and is_encrypted(change.value):
             self.encrypted_puts = self.encrypted_puts or replace(beginning, is_exact=False)
         elif not self.open and (marked_at := read_deletion_time(change.value)) is not None:
@@ -93,4 +95,6 @@ def find_last_deletion(transactions: Iterable[Transaction], target: DeletionTarg
                     enclosing = namespace.open
             elif target.is_namespace(key):
                 namespace.add_change(key, change, transaction)
-    return replace(enclosing, is_finished=own.last.is_finished) if own.last and enclosing else own.last
+    if own.last and enclosing:
+        return replace(enclosing, is_finished=own.last.is_finished, recreated_at=own.last.recreated_at)
+    return own.last

@@ -206,6 +206,10 @@ class LogIndex:
             if earlier.revision < later.revision
         )
 
+    def find_gap_after(self, at: float) -> Gap | None:
+        """Find the first gap that lacks writes from after a time."""
+        return next((each for each in self.list_gaps() if not each.until or max(each.since, each.until) > at), None)
+
     def list_gaps(self, *, with_start: bool = False) -> tuple[Gap, ...]:
         """List the gaps inside and between the chains, oldest first.
 

@@ -18,10 +18,14 @@ def diagnose_restore_tools(case: DiagnosisContext) -> Iterator[Finding]:
         if problem := find_tool_problem(case, name):
             nodes_by_problem.setdefault(problem, []).append(name)
     if nodes_by_problem:
+        nodes = (case.seen.reachable[name] for names in nodes_by_problem.values() for name in names)
+        is_unknown = all(each.stored_problem for each in nodes)
         yield Finding(
             "no-restore-tool",
             "WARN",
-            "a restore would be refused, because a node has no usable restore tool",
+            "a node has no restore tool of its own, and the lookup in the store has failed"
+            if is_unknown
+            else "a restore would be refused, because a node has no usable restore tool",
             "; ".join(f"{', '.join(names)}: {problem}" for problem, names in nodes_by_problem.items()),
             advise("page", "no-restore-tool", comment="says how to give the cluster one"),
         )

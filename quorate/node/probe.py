@@ -179,6 +179,7 @@ class NodeState:
     memory_bytes: int = 0
     habits: tuple[tuple[str, str], ...] = ()  # (file, command) of cron jobs that touch backups
     stored: StoredTool | None = None  # restore tool in the store, for a node that has none
+    stored_problem: str = ""  # why it is unknown whether the store has one
     runtimes: dict[str, str] = field(default_factory=dict)  # of units that start a container; read with spaces
     unsupervised: frozenset[str] = frozenset()  # names of members whose etcd runs in no system unit and no pod
 

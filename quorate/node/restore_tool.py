@@ -115,6 +115,8 @@ def get_image_tool_version(image: str) -> str:
 def describe_missing_tool(settings: EtcdSettings, node: NodeState) -> str:
     """Describe why a node has no tool."""
     image = get_etcd_image(settings, node)
+    if node.stored_problem:
+        return f"no {settings.restore_tool}, and it is unknown whether the store has one ({node.stored_problem})"
     if not image:
         return f"no {settings.restore_tool}"
     if image not in node.images:

@@ -35,7 +35,11 @@ def check_quorum_lost(settings: Cluster, seen: ClusterState, __: RestoreOrigin) 
     if not seen.has_quorum or is_quorum_ending(settings, seen):
         return ""
     names = ", ".join(sorted(seen.reads))
-    instead = "; to get a deleted namespace back: `quorate page extract`" if settings.kubernetes else ""
+    instead = (
+        "; to get deleted objects back, use `quorate undelete`: `quorate page undelete`"
+        if settings.kubernetes
+        else ""
+    )
     revision = max(seen.reads.values())
     return f"etcd has a quorum and answers on {names} at revision {revision}: this cluster works{instead}"
 

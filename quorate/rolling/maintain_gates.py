@@ -9,6 +9,7 @@ from quorate.etcd.readiness import LAG_MAX
 from quorate.node.free_space import format_mib
 from quorate.restore.environment_gates import QUOTA_PART_MAX, get_quota_bytes
 from quorate.rolling.rolling_gates import ROLLING_GATES, RollingCheck, RollingContext
+from quorate.text.quantities import format_size
 
 COPY_FACTOR = 1.1  # of the data: etcd writes it into a second file, and goes on writing meanwhile
 COPY_FACTOR_NOSPACE = 0.1  # old revisions fill most of the file then, and are removed before the copy is made
@@ -70,7 +71,7 @@ def check_benefit(case: RollingContext) -> str:
     if case.nospace or is_near_quota(case) or any(is_defragmentation_worthwhile(each) for each in case.up.values()):
         return ""
     sizes = ", ".join(
-        f"{name} uses {format_mib(each.db_in_use_bytes)} of {format_mib(each.db_bytes)}"
+        f"{name} uses {format_size(each.db_in_use_bytes)} of {format_size(each.db_bytes)}"
         for name, each in case.up.items()
     )
     return f"there is little to free: {sizes}; what old revisions take of that is unknown"

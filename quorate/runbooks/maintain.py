@@ -13,7 +13,6 @@ from quorate.engine.step_detail import StepDetail
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import estimate_defragmentation_s, needs_drain
 from quorate.etcd.members import HashKV
-from quorate.node.free_space import format_mib
 from quorate.node.probe import NodeState
 from quorate.rolling.api_servers import list_api_processes, plan_drains
 from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS, list_maintain_gates
@@ -21,6 +20,7 @@ from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import BACKUP_STEP, COMPARE_STEP, READY_STEP, build_api_plan, build_member_plan
+from quorate.text.quantities import format_size
 
 DEFRAGMENT_STEP = Step(
     "defrag",
@@ -111,7 +111,7 @@ def describe_waits(case: RollingContext, draining: set[str]) -> Iterator[str]:
 
 def describe_databases(case: RollingContext) -> Iterator[str]:
     for name, each in sorted(case.up.items()):
-        yield f"{name}: {format_mib(each.db_in_use_bytes)} of {format_mib(each.db_bytes)} are in use"
+        yield f"{name}: {format_size(each.db_in_use_bytes)} of {format_size(each.db_bytes)} are in use"
     if case.recent_backup:
         yield f"{case.recent_backup.id} is younger than an hour, so no new backup is taken"
 

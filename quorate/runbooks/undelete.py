@@ -146,10 +146,16 @@ def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequenc
         previous_id_from_snapshot=False,
         findings=(
             *(f"rejected: {each}" for each in done.failed),
-            *(f"not back: {each}" for each in done.lost),
+            *describe_losses(done),
         ),
         undeleted=done,
     )
+
+
+def describe_losses(done: UndeletedObjects) -> Iterator[str]:
+    """Describe each loss. An object that is created has lost only a part, such as its address."""
+    created = {name.format_outside(done.namespace) for name in done.created}
+    return (f"{'back, but different' if each.subject in created else 'not back'}: {each}" for each in done.lost)
 
 
 def get_source_revision(plan: Plan) -> int:

@@ -8,7 +8,7 @@ NODE_KEYS = "its node's"  # the value if they are those of the member's node
 KEY_SOURCES = {OWN_KEYS: "new keys", NODE_KEYS: "the keys of the member's node"}
 DESCRIBED_FACTS = frozenset(
     ("revision", "hash", "content", "api_server", "readyz_s", "namespaces", "secrets", "keys", "way_out", "moment")
-)
+) | {"moment_namespaces", "moment_secrets"}
 
 
 def name_sandbox(name: str) -> str:
@@ -26,16 +26,22 @@ def describe_proof_facts(facts: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     if "api_server" in facts:
         ready = f"was ready after {float(facts['readyz_s']):.1f} s" if "readyz_s" in facts else "did not become ready"
         yield "API server", f"{facts['api_server']} {ready}".strip()
-    if counts := [count_objects(facts[kind], kind) for kind in ("namespaces", "secrets") if kind in facts]:
-        yield "objects", f"the API server read {' and '.join(counts)}"
+    if counts := describe_counts(facts):
+        yield "objects", f"the API server read {counts}{' in the backup' if 'moment' in facts else ''}"
     if "keys" in facts:
         source = KEY_SOURCES.get(facts["keys"], f"the keys of {facts['keys']} from the backup")
         yield "key files", f"the API server used {source}"
     if "moment" in facts:
-        yield "moment", f"etcd also started at revision {facts['moment']} of the change log"
+        read = f", where the API server read {counts}" if (counts := describe_counts(facts, "moment_")) else ""
+        yield "moment", f"etcd also started at revision {facts['moment']} of the change log{read}"
     if "way_out" in facts:  # recorded only after a connection to the outside has failed
         yield "isolated", "yes, the restored copy cannot reach the network"
     yield from sorted((name, value) for name, value in facts.items() if name not in DESCRIBED_FACTS)
+
+
+def describe_counts(facts: Mapping[str, str], prefix: str = "") -> str:
+    kinds = (kind for kind in ("namespaces", "secrets") if prefix + kind in facts)
+    return " and ".join(count_objects(facts[prefix + kind], kind) for kind in kinds)
 
 
 def count_objects(count: str, plural: str) -> str:

@@ -102,6 +102,10 @@ class TestGates:
         seen = survey(world, db_bytes=105 * MIB, db_in_use_bytes=102 * MIB, quota_bytes=128 * MIB)
         assert refusals(planned(world, seen)) == []
 
+    def test_small_database_is_shown_in_kib(self, world: OperationsOnFakes) -> None:
+        (gate,) = planned(world, survey(world, db_bytes=600 << 10, db_in_use_bytes=500 << 10)).refusals
+        assert "a uses 500 KiB of 600 KiB" in gate.evidence
+
     def test_members_that_differ_are_not_touched(self, world: OperationsOnFakes) -> None:
         made = planned(world, survey(world), hashes={**ALIKE, "c": HashKV(8, 41, 3)})
         assert refusals(made) == ["members-differ"]

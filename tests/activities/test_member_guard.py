@@ -46,5 +46,7 @@ def test_sandbox_is_ended_while_a_sign_of_life_waits_for_the_disk(monkeypatch: p
         assert hosts.is_written.wait(20)
         cluster.leader = "b"
         assert hosts.is_killed.wait(20)
-    with pytest.raises(Refusal, match="was ended to protect the cluster: b is the leader"):
+    with pytest.raises(Refusal, match="was ended to protect the cluster: b is the leader") as ended:
         guard.raise_if_ended()
+    assert "run your command again" in str(ended.value.advice)
+    assert "sandbox.write_mib_s" in str(ended.value)

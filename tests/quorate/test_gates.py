@@ -294,6 +294,6 @@ def test_refused_restore_of_healthy_cluster_names_extract_command(tmp_path: Path
     (gate,) = list_restore_gates(
         settings.model_copy(update={"kubernetes": kubernetes}), working, working.manifests[-1]
     )
-    assert "`quorate page extract`" in gate.evidence
+    assert "`quorate undelete`" in gate.evidence
     (gate,) = list_restore_gates(settings, working, working.manifests[-1])
     assert gate.evidence.endswith("this cluster works")

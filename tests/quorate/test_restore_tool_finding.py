@@ -28,6 +28,7 @@ def list_evidence(tmp_path: Path, store_problem: str = "", **node: Any) -> list[
     ("node", "problem"),
     [
         ({}, f"no {TOOL}"),
+        ({"stored_problem": "503"}, f"no {TOOL}, and it is unknown whether the store has one (503)"),
         ({"tools": {TOOL: "3.3.0"}}, f"{TOOL} has version 3.3.0, but etcd has version {VERSION}"),
         ({"stored": replace(STORED, unsigned="why")}, "no trusted key has signed the tool in the store"),
     ],

@@ -110,3 +110,18 @@ def test_uploaded_tool_that_does_not_run_stops_restore(message: str, reason: str
     )
     with pytest.raises(Refusal, match=reason):
         UPLOAD.proved(there, 0)
+
+
+def test_failed_lookup_of_the_stored_tool_is_called_unknown(tmp_path: Path) -> None:
+    surveyed, keeping = SurveyedCluster(tmp_path), BackupWithTool()
+    keeping.carry_out()
+    assert isinstance(keeping.store, type(surveyed.store))
+    surveyed.store.objects |= {key: b"?" for key in keeping.store.objects if key.startswith("tools/")}
+    surveyed.backup_run.machines["b"].tools = {}
+    whole = inventory(tmp_path)
+    request = OperationRequest(
+        "restore-1", "demo", whole.clusters["demo"], whole.stores["here"], "ann", RestoreOptions()
+    )
+    assert any(
+        "unknown whether the store has one" in each.evidence for each in surveyed.surveyor().plan(request).refusals
+    )

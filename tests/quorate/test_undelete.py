@@ -6,14 +6,15 @@ from typing import Any
 import pytest
 
 from quorate.continuous.deletions import DeletionTarget
-from quorate.engine.undeletion import UndeleteChoice, Undeletion, Untouched
+from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
 from quorate.kubernetes.kinds import KubeObject, ObjectKind, ObjectSelector
 from quorate.kubernetes.namespace_contents import NamespaceContents
 from quorate.kubernetes.recreation import Recreation, plan_recreation
+from quorate.runbooks.undelete import describe_losses
 from quorate.undelete.comparison import CREATING_MANAGER, compare_objects, index_objects, name_object
 from quorate.undelete.rejections import ADDRESS_TAKEN, describe_rejection
 from quorate.undelete.rights import list_granted_rights
-from quorate.undelete.targets import has_targets, list_targets, was_terminating
+from quorate.undelete.targets import has_targets, is_any_created, list_targets, was_terminating
 
 
 def make_object(kind: str, name: str, version: str = "v1", spec: Any = None, **metadata: Any) -> KubeObject:
@@ -175,3 +176,16 @@ def test_taken_port_is_recognized() -> None:
 def test_role_grants_each_verb_on_each_resource() -> None:
     role = {"rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods", "pods/log"]}]}
     assert list(map(str, list_granted_rights(role, "shop"))) == ["get pods in shop", "get pods/log in shop"]
+
+
+def test_created_object_with_another_address_is_back() -> None:
+    lost = (Omission("service/web", "why"), Omission("secret/db", "why"))
+    done = UndeletedObjects("shop", created=(name_object(make_object("Service", "web")),), lost=lost)
+    assert list(describe_losses(done)) == ["back, but different: service/web: why", "not back: secret/db: why"]
+
+
+def test_plan_shows_whether_the_cluster_lacks_a_target() -> None:
+    recreation = recreate(SETTINGS)
+    whole, rest = compare(recreation)[0].creates, compare(recreation, NAMESPACE)[0].creates
+    assert [is_any_created([DeletionTarget("shop")], each) for each in (whole, rest)] == [True, False]
+    assert is_any_created([DeletionTarget("shop", "cm", "settings")], rest)

@@ -2,6 +2,7 @@
 
 import json
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from quorate.continuous.deletions import DeletionTarget
 from tests.support.change_log import append_log, build_change_log
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE, WrittenLog
+from tests.support.manifests import manifest
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 from worker.service.changes import find_deletion
@@ -28,10 +30,12 @@ def log() -> WrittenLog:
     return WrittenLog(now=time.time() - 1800)
 
 
-def store_log(cli: InProcessCli, log: WrittenLog, per_segment: int = 100) -> list[Path]:
+def store_log(cli: InProcessCli, log: WrittenLog, per_segment: int = 100, backup_revision: int = 41) -> list[Path]:
     """Store the transactions as a chain, and return the files of its segments."""
     change_log, first = build_change_log(DirectoryStore(str(cli.root / "store"))), log.transactions[0]
     position = change_log.begin_chain(cluster_id="c1", revision=first.revision - 1, now=first.not_before)
+    taken_at = datetime.fromtimestamp(first.not_before + backup_revision - 41, UTC)
+    cli.keep_snapshot(manifest(backup_revision).model_copy(update={"created_at": taken_at}))
     append_log(change_log, position, log.transactions, per_segment)
     return [cli.root / "store" / each.key for each in change_log.read_index().chains[-1].segments]
 
@@ -100,6 +104,21 @@ def test_deleted_prefix_stands_out_of_steady_deletions(cli: InProcessCli, log: W
     assert "/app/users (50)" in cli("changes", "demo")[1]
 
 
+def test_own_keys_are_no_burst(cli: InProcessCli, log: WrittenLog) -> None:
+    log.commit(Change(b"quorate/canary/maintain-1", b"a", 42, 1))
+    log.commit(Change(b"quorate/canary/maintain-1"))
+    store_log(cli, log)
+    assert list_bursts(cli) == []
+
+
+def test_revision_before_the_first_moment_is_not_advised(cli: InProcessCli, log: WrittenLog) -> None:
+    first = log.delete("/app/a")
+    log.delete("/other/b")
+    store_log(cli, log, backup_revision=first)
+    assert [advice for *_, advice in list_bursts(cli)] == [None, f"restore demo --revision {first}"]
+    assert f"revision {first - 1} cannot be restored" in cli("changes", "demo")[1]
+
+
 def test_pause_ends_a_burst_and_a_key_counts_once(cli: InProcessCli, log: WrittenLog) -> None:
     for key in ("/app/a", "/app/a", "/app/b"):
         log.put(key)
@@ -118,7 +137,7 @@ def test_times_and_namespace_select_bursts(cli: InProcessCli, log: WrittenLog) -
     assert [keys for _, keys, _ in list_bursts(cli, "--since", "15m")] == [3]
     assert [keys for _, keys, _ in list_bursts(cli, "--until", "15m ago")] == [1, 1]
     assert [keys for _, keys, _ in list_bursts(cli, "-n", "shop")] == [1]
-    assert "has no writes in that time" in cli("changes", "demo", "--since", "1m")[1]
+    assert "no writes in that time, heartbeats aside.\nIt ends at " in cli("changes", "demo", "--since", "1m")[1]
 
 
 def test_deletion_that_began_before_since_is_shown_whole(cli: InProcessCli, log: WrittenLog) -> None:

@@ -1,14 +1,21 @@
 """`quorate undelete` rejects bad input, and finds the state before a deletion without a sandbox."""
 
+import hashlib
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+import zstandard
 
 from activities.adapters.directory_store import DirectoryStore
+from quorate.backup.catalogue import Manifest
+from quorate.continuous.changes import Change
+from quorate.continuous.deletions import DeletionTarget
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.errors import BadInput
+from tests.fakes import database
 from tests.support.change_log import build_change_log, write_log
+from tests.support.folds import build_put
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.kubernetes_changes import WrittenLog
 from tests.support.manifests import manifest
@@ -16,7 +23,9 @@ from worker.cli.common.local_progress import LocalProgress
 from worker.cli.common.moment_options import read_moment_choice
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.undelete import SourceSearch
+from worker.service.undelete import Source, SourceSearch
+
+SECRET = b"/registry/secrets/shop/db"
 
 
 @pytest.mark.slow
@@ -80,3 +89,69 @@ def test_at_and_revision_choose_the_source_instead_of_the_deletion(tmp_path: Pat
     assert find_revision(revision=second) == find_revision(revision=second, snapshot=backup.id) == second
     with pytest.raises(BadInput, match=str(log.revision)):
         find_revision(revision=log.revision + 1)
+
+
+def keep_backup(cli: InProcessCli, log: WrittenLog, key: bytes) -> Manifest:
+    """Store a backup of the present revision that has one key."""
+    pages = database.database([[build_put(log.revision, key)]])
+    snapshot = database.snapshot(pages)
+    stored = zstandard.compress(snapshot)
+    update = {
+        "created_at": datetime.fromtimestamp(log.now, UTC),
+        "size_bytes": len(snapshot),
+        "sha256": hashlib.sha256(snapshot).hexdigest(),
+        "db_sha256": hashlib.sha256(pages).hexdigest(),
+        "keys": {},
+    }
+    backup = manifest(log.revision, stored=stored).model_copy(update=update)
+    cli.keep_snapshot(backup)
+    (cli.root / "store" / backup.key).write_bytes(stored)
+    return backup
+
+
+def list_sources(cli: InProcessCli, log: WrittenLog, backup: Manifest, *, has_gap: bool) -> list[Source]:
+    change_log = build_change_log(DirectoryStore(str(cli.root / "store")))
+    write_log(change_log, backup, log.transactions)
+    if has_gap:
+        change_log.begin_chain(cluster_id="c1", revision=1000, now=log.now + 60)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+    return list(search.iterate_sources(UndeleteChoice("shop", ("secret/db",)), None))
+
+
+@pytest.mark.parametrize("has_gap", [True, False])
+def test_deletion_does_not_count_if_the_object_was_created_again(
+    tmp_path: Path, capsys: Capture, *, has_gap: bool
+) -> None:
+    cli, log = InProcessCli(tmp_path, capsys), WrittenLog()
+    backup = keep_backup(cli, log, SECRET)
+    log.delete(SECRET.decode())
+    created = log.commit(Change(SECRET, b"old", log.revision + 1, 1))
+    changed = log.commit(Change(SECRET, b"new", created, 2))
+    sources = list_sources(cli, log, backup, has_gap=has_gap)
+    if not has_gap:  # an interrupted undelete is repeated from its state, but only while the cluster has the object
+        repeated = sources.pop(0)
+        assert repeated.recreated == (DeletionTarget("shop", "secret", "db"),)
+        assert "was created again" in repeated.origin
+    assert sources[0].moment and sources[0].moment.revision == changed
+    assert "existed again after their deletion" in sources[0].origin
+
+
+@pytest.mark.parametrize("is_back", [True, False])
+def test_backup_from_a_gap_beats_the_deletion_if_it_has_the_object(
+    tmp_path: Path, capsys: Capture, *, is_back: bool
+) -> None:
+    cli, log = InProcessCli(tmp_path, capsys), WrittenLog()
+    backup = keep_backup(cli, log, SECRET)
+    log.delete(SECRET.decode())
+    newer = keep_backup(cli, WrittenLog(500, log.now + 30), SECRET if is_back else b"/other")
+    source = list_sources(cli, log, backup, has_gap=True)[0]
+    assert source.manifest.id == (newer if is_back else backup).id
+    assert ("later changes of the objects are unknown" in source.origin) is not is_back
+
+
+def test_deletion_in_a_gap_takes_the_last_moment_before_the_gap(tmp_path: Path, capsys: Capture) -> None:
+    cli, log = InProcessCli(tmp_path, capsys), WrittenLog()
+    backup = keep_backup(cli, log, b"/other")
+    created = log.commit(Change(SECRET, b"new", log.revision + 1, 1))
+    source = list_sources(cli, log, backup, has_gap=True)[0]
+    assert source.moment and source.moment.revision == created

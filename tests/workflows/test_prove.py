@@ -26,6 +26,7 @@ from quorate.runbooks.prove import (
     choose_proof_backup,
     is_proof_due,
 )
+from quorate.sandbox.wording import describe_proof_facts
 from tests.fakes.machine import FakeHosts, Machine
 from tests.fakes.store import MemoryStore
 from tests.support.journal import MemoryJournal
@@ -126,6 +127,16 @@ class TestWorkflow:
             ended = await handle.result()
         assert (ended.outcome, ended.facts["moment"]) == ("proved", "140")
         assert prove_steps.asked[5:] == ["clear", "choose", "restore", "start", "remove", "mark"]
+
+    async def test_objects_of_backup_and_moment_are_counted_apart(self, temporal: WorkflowEnvironment) -> None:
+        counts = [ApiServerResult(facts={"secrets": each}) for each in "01"]
+        prove_steps = ProveActivities(
+            {"choose": [ProofBackup(SNAPSHOT_ID, "key", "sha", moment=MOMENT)], "ask": counts}
+        )
+        async with prove_steps.run_workflow(temporal.client, API_SERVER_REQUEST) as handle:
+            lines = dict(describe_proof_facts((await handle.result()).facts))
+        assert lines["objects"].endswith("0 secrets in the backup")
+        assert lines["moment"].endswith("the API server read 1 secret")
 
     async def test_damaged_log_is_a_finding_and_quarantines_no_backup(self, temporal: WorkflowEnvironment) -> None:
         chosen = ProofBackup(SNAPSHOT_ID, "key", "sha", moment=MOMENT)

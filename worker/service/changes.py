@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import groupby
@@ -13,7 +13,7 @@ from quorate.advice import Advice, advise
 from quorate.continuous.bursts import Burst, BurstPlace, list_bursts
 from quorate.continuous.changes import Transaction
 from quorate.continuous.deletions import Deletion, DeletionTarget, find_last_deletion
-from quorate.continuous.log_index import Chain, Gap, LogIndex
+from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange
 from quorate.errors import BadInput
 from worker.runtime.wiring import Wiring
 
@@ -49,6 +49,7 @@ class ChangeList:
 
     def advise_undoing(self, burst: Burst) -> Advice:
         is_last = self.query.until == math.inf and self.last_bursts[burst.place] is burst
+        is_last = is_last and not any((each.until or math.inf) > burst.began_at for each in self.gaps)
         advice = burst.advise_undoing(self.query.cluster, is_last=is_last)
         return advice.with_arguments("--store", self.query.store) if advice and self.query.store else advice
 
@@ -62,10 +63,15 @@ def list_changes(wiring: Wiring, query: ChangesQuery) -> ChangeList:
     if not index.chains:
         raise explain_missing_log(wiring, index)
     bursts, damaged = list[Burst](), list[Gap]()
+    ranges = index.list_ranges(log.read_backups())
     for chain in index.chains:
         for after, last in select_runs(chain, query.since - LEAD_S, query.until):
             transactions = read_around_damage(log, index, chain, (after, last), damaged)
-            bursts += list_bursts((each for each in transactions if each.not_before <= query.until), query.namespace)
+            for burst in list_bursts(
+                (each for each in transactions if each.not_before <= query.until), query.namespace
+            ):
+                burst.has_moment_before = is_moment(chain, burst.revision_before, ranges, damaged)
+                bursts.append(burst)
     gaps = (
         each for each in index.list_gaps() if each.since <= query.until and (each.until or math.inf) >= query.since
     )
@@ -77,6 +83,16 @@ def list_changes(wiring: Wiring, query: ChangesQuery) -> ChangeList:
         log_since=min(each.cover[0].not_before if each.cover else each.beginning.at for each in index.chains),
         log_until=index.chains[-1].estimate_time(index.chains[-1].last_revision),
     )
+
+
+def is_moment(chain: Chain, revision: int, ranges: Sequence[RestorableRange], damaged: Sequence[Gap]) -> bool:
+    """Tell whether a backup and an undamaged part of the chain lead to a revision."""
+    found = next((each for each in ranges if each.chain == chain.id and each.first <= revision <= each.last), None)
+    if found is None:
+        return False
+    needed = found.find_backup(revision).revision + 1
+    own = (each for each in damaged if each.chain == chain.id)
+    return not any(max(needed, each.after_revision + 1) <= min(revision, each.next_revision - 1) for each in own)
 
 
 def explain_missing_log(wiring: Wiring, index: LogIndex) -> BadInput:

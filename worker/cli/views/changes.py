@@ -33,8 +33,16 @@ def render_changes(changes: ChangeList, style: ViewStyle) -> str:
             lines += ["", style.paint(last_day := day, "dim")]
         lines.append(f"{format_local_time(at, '%H:%M:%S')}  {text}")
     if not changes.bursts:
-        lines += ["", "The change log has no writes in that time, heartbeats aside."]
+        lines += ["", describe_missing_writes(changes)]
     return "\n".join(lines)
+
+
+def describe_missing_writes(changes: ChangeList) -> str:
+    text = "The change log has no writes in that time, heartbeats aside."
+    if changes.log_until >= changes.query.until:
+        return text
+    end = format_local_time(changes.log_until)
+    return f"{text}\nIt ends at {end}. If the daemon is not running, later writes are missing here."
 
 
 def render_burst(burst: Burst, changes: ChangeList, style: ViewStyle) -> str:
@@ -44,6 +52,8 @@ def render_burst(burst: Burst, changes: ChangeList, style: ViewStyle) -> str:
     details = [f"{revisions}: {describe_keys(burst)}" if burst.total else revisions]
     if burst.began_at - burst.not_before > EXACT_S:
         details.append(f"the daemon was catching up, so this began as early as {format_local_time(burst.not_before)}")
+    if not burst.has_moment_before and burst.place.action is not BurstAction.WRITTEN:
+        details.append(f"revision {burst.revision_before} cannot be restored: no backup and whole log lead to it")
     title = show_on_one_line(describe_burst(burst))
     lines = [style.paint(title, "bold") if advice else title]
     lines += [wrap_text(f"  {show_on_one_line(each)}", style.columns, "    ") for each in details]
