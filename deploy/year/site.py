@@ -95,12 +95,15 @@ class Site:
         return json.dumps({name: value for name, value in answer.items() if name != "steps"})
 
     def wait_for_log(self) -> None:
-        """Wait until Quorate can read the moment of all writes so far."""
-        words = ("snapshots", "verify", self.cluster, "--revision", str(mark_revision(self.lab)))
+        """Wait until Quorate can read a moment that has all writes so far."""
+        revision, words = mark_revision(self.lab), ("snapshots", "verify", self.cluster, "--at", "latest")
 
         def judge() -> list[str]:
             code, answer = self.ask(*words)
-            return [f"`quorate {' '.join(words)}` ends with exit {code}: {describe_answer(answer)}"] if code else []
+            if code:
+                return [f"`quorate {' '.join(words)}` ends with exit {code}: {describe_answer(answer)}"]
+            is_behind = answer["revision"] < revision
+            return [f"the newest moment is revision {answer['revision']}, before {revision}"] if is_behind else []
 
         if flaws := poll_flaws(judge, LOG_S):
             raise CommandError(flaws[0])

@@ -136,6 +136,7 @@ def restore_backup(site: Site, number: str) -> None:
 
 def restore_moment(site: Site, _: str) -> None:
     """Restore the revision after this step's writes, which no backup has. The writes after it have to go."""
+    site.wait_for_log()  # after a restore, moments begin with the first backup of the new chain
     revision = mark_revision(site.lab)
     write_changes(site.lab, site.expected.data, site.number + 2)  # it deletes what this step has added
     site.wait_for_log()

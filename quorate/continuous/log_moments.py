@@ -163,6 +163,8 @@ class MomentFinder:
             reason = "the change log does not reach back that far"
         elif gap := self._find_gap_after(before):
             reason = gap.describe()
+            if after and 0 < gap.next_revision < after.first:
+                reason += ". After a gap, moments begin with the next full backup"
         else:
             reason = f"the change log ends with revision {before.last}"
         if before:

@@ -235,6 +235,13 @@ def test_damaged_segment_is_reported_and_other_hours_are_merged() -> None:
     assert list_spans(log) == [*SMALL[:7], *MERGED[2:]]
 
 
+def test_revision_between_a_gap_and_the_next_backup_is_refused_with_that_reason() -> None:
+    log = build_log(store := MemoryStore())
+    del store.objects[log.read_index().chains[0].segments[3].key]
+    with pytest.raises(BadInput, match="After a gap, moments begin with the next full backup"):
+        log.resolve_moment(MomentChoice(revision=105))
+
+
 def test_keep_leaves_the_backup_and_the_segments_of_the_oldest_kept_moment(tmp_path: Path) -> None:
     log, keep_s = build_log(), 1.5 * HOUR_S
     kept = list_kept_backups(log, tmp_path, keep_s)
