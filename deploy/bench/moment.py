@@ -33,6 +33,7 @@ MOMENT_RATIO, MEMORY_MIB = 2.0, 400.0
 KEYS, VALUE_BYTES = 10_000, 1000  # the log writes these keys in turn
 SEGMENT_WRITES = 350  # as the follower closes them at 500 writes a second
 THREE_MEMBERS_MIB_MAX = 2048
+NEARLY_FULL = ("--override-gate", "quota")  # 7 GiB are most of the largest quota that etcd advises
 
 
 def measure_moment(say: Say, sizes: Sizes) -> Iterator[Row]:
@@ -91,7 +92,7 @@ def time_restore(quorate: Quorate, say: Say, *words: str) -> tuple[float, float]
     os.sync()
     with sample_memory(lab) as sampled:
         began = time.monotonic()
-        result = quorate.read("restore", lab.name, *words, "--confirm", lab.name, *WHY)
+        result = quorate.read("restore", lab.name, *words, "--confirm", lab.name, *NEARLY_FULL, *WHY)
         took_s = time.monotonic() - began
     say(f"bench: restore {words[0]}: {took_s:.1f} s, {sampled.peak:.0f} MiB; {describe_steps(result)}")
     return took_s, sampled.peak
