@@ -115,11 +115,11 @@ class MemberWatch:
     async def _receive(self) -> Contradiction:
         recorder, pace = self.recorder, ReadPace(self.recorder.every_s)
         async with aclosing(self._open_watch(recorder.revision + 1)) as answers:
-            asked = recorder.clock.monotonic()
+            asked_at = recorder.clock.monotonic()
             async for answer in answers:
                 now = recorder.clock.monotonic()
                 late_s = now - recorder.readings.find_interval(recorder.revision + 1, now)[1]
-                pause_s = pace.choose_pause_s(now=now, waited_s=now - asked, late_s=late_s)
+                pause_s = pace.choose_pause_s(now=now, waited_s=now - asked_at, late_s=late_s)
                 if self._may_lack_deletions(answer) and not await self.member.has_revision(recorder.revision):
                     break
                 for revision, changes in answer.revisions:
@@ -132,7 +132,7 @@ class MemberWatch:
                     await recorder.has_room.wait()
                 if pause_s:
                     await asyncio.sleep(pause_s)
-                asked = recorder.clock.monotonic()
+                asked_at = recorder.clock.monotonic()
         raise Unreachable("the watch has fallen behind a compaction")  # the next connection decides about the chain
 
     def _may_lack_deletions(self, answer: WatchAnswer) -> bool:
@@ -142,11 +142,11 @@ class MemberWatch:
 
     async def _read_head(self) -> Contradiction | None:
         recorder = self.recorder
-        asked, received = recorder.clock.monotonic(), recorder.revision
+        asked_at, received = recorder.clock.monotonic(), recorder.revision
         head = await self.member.read_head()
         contradiction = compare_head(head, cluster_id=recorder.sealed.cluster_id, revision=received)
         if not contradiction:
-            recorder.readings.add_reading(HeadReading(asked, recorder.clock.monotonic(), head.revision))
+            recorder.readings.add_reading(HeadReading(asked_at, recorder.clock.monotonic(), head.revision))
         return contradiction
 
     async def _read_heads(self) -> Contradiction:

@@ -29,7 +29,7 @@ from quorate.sandbox.member_choice import (
     parse_node_room,
 )
 from quorate.sandbox.member_limits import MemberLimits, build_stop_command, compute_memory_bytes
-from quorate.sandbox.member_watch import MemberWatch
+from quorate.sandbox.member_watch import MemberReadings
 
 
 @dataclass(frozen=True)
@@ -151,7 +151,7 @@ class MemberGuard:
 
     def _watch(self, placement: MemberPlacement, is_over: threading.Event) -> None:
         services, request = self.members.services, self.members.request
-        watch = MemberWatch(placement)
+        watch = MemberReadings(placement)
         while not is_over.is_set():
             self.reason = self.reason or watch.judge_reading(
                 self.members.read_disk_stats(placement.member), self.members.read_statuses()

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 
 from quorate.converge import RemainingActs
 from quorate.node.directory_swap import SELINUX_FILE
-from quorate.node.probe import NodeState, Probe
+from quorate.node.probe import NodeState, Probe, merge_probes
 from quorate.operation_ids import ULID_LETTERS
 from quorate.remote.command import Command
 
@@ -149,10 +149,7 @@ class NodeRenewals:
         return tuple(RenewedPair(each, self.operation) for each in self.renewals)
 
     def look(self) -> Probe:
-        probe = Probe()
-        for pair in self.pairs:
-            probe |= pair.look()
-        return probe
+        return merge_probes(pair.look() for pair in self.pairs)
 
     def place(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         return tuple(act for pair in self.pairs for act in pair.place(seen))

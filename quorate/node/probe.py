@@ -2,7 +2,7 @@
 
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from quorate.node import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
@@ -405,3 +405,11 @@ def _parse_exec_start(value: str) -> tuple[str, ...]:
     _, _, rest = value.partition("argv[]=")
     whole, known, _ = rest.partition(" ; ignore_errors=")
     return tuple((whole if known else re.split(r" ; (?=\w+=)", rest)[0]).split())
+
+
+def merge_probes(probes: Iterable[Probe]) -> Probe:
+    """Build one probe that asks all that these probes ask."""
+    merged = Probe()
+    for probe in probes:
+        merged |= probe
+    return merged

@@ -11,7 +11,7 @@ from quorate.errors import Refusal
 from quorate.node.file_listing import build_file_listing
 from quorate.node.file_users import FileUser
 from quorate.node.port_waits import build_accept_wait, build_listener_wait
-from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.probe import NodeState, Probe, UnitState, merge_probes
 from quorate.node.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, FENCED_SUFFIX, KUBELET_UNIT
 from quorate.node.static_pod_state import (
@@ -280,10 +280,7 @@ class StaticPods:
         return sorted(self.pods, key=lambda pod: pod.role not in START_WAITS)
 
     def look(self) -> Probe:
-        look = Probe()
-        for pod in self.pods:
-            look |= pod.look()
-        return look
+        return merge_probes(pod.look() for pod in self.pods)
 
     def bar(self, _seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         return ()

@@ -6,7 +6,7 @@ from typing import TypeAlias, get_args
 
 from quorate.converge import RemainingActs
 from quorate.inventory.models import Cluster
-from quorate.node.probe import NodeState, Probe
+from quorate.node.probe import NodeState, Probe, merge_probes
 from quorate.node.process_kind import ProcessGroup, ProcessKind
 from quorate.node.static_pod import StaticPod
 from quorate.node.systemd import SystemdUnit, merge_acts
@@ -61,10 +61,7 @@ class NodeServices:
         return tuple(folder for process in self.units for folder in process.folders)
 
     def look(self) -> Probe:
-        look = Probe()
-        for part in self.parts:
-            look |= part.look()
-        return look
+        return merge_probes(part.look() for part in self.parts)
 
     def bar(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         return merge_acts([part.bar(seen, waited_s) for part in self.parts])

@@ -10,7 +10,7 @@ from quorate.converge import RemainingActs, Wait
 from quorate.errors import DidNotConverge
 from quorate.node.file_listing import PRINT_FILES_SCRIPT
 from quorate.node.file_users import FileUser
-from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.probe import NodeState, Probe, UnitState, merge_probes
 from quorate.node.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.remote.command import Command
@@ -291,10 +291,7 @@ class SystemdUnits:
     units: tuple[SystemdUnit, ...]
 
     def look(self) -> Probe:
-        look = Probe()
-        for unit in self.units:
-            look |= unit.look()
-        return look
+        return merge_probes(unit.look() for unit in self.units)
 
     def bar(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         return merge_acts([unit.bar(seen, waited_s) for unit in self.units])

@@ -582,15 +582,15 @@ def describe_backup_losses(
     if until and seen.has_quorum:
         until += " so far"
     point = point or f"{manifest.created_at:%Y-%m-%d %H:%M:%S}Z (revision {manifest.revision})"
-    out = [f"every write after {point}{until}"]
+    losses = [f"every write after {point}{until}"]
     if lost := describe_lost_revisions(seen, manifest.cluster_id, manifest.revision):
-        out.append(lost)
+        losses.append(lost)
     if seen.has_quorum:
-        out.append("every write from now until the restore stops etcd, because the cluster still accepts writes")
-    out += [
+        losses.append("every write from now until the restore stops etcd, because the cluster still accepts writes")
+    losses += [
         f"the writes in a NEWER backup: {each.describe_with_hint(now)}" for each in seen.list_passed_over(manifest)
     ]
-    return tuple(out)
+    return tuple(losses)
 
 
 def describe_open_ports(members: tuple[Member, ...], seen: ClusterState) -> Iterator[str]:

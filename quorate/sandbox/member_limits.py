@@ -13,7 +13,7 @@ NICE = 10
 IN_SLICE = ("systemd-run", "--quiet", "--scope", "--collect", f"--slice={SLICE}", f"--nice={NICE}")
 WEIGHT = 25  # for processor and disk, when they are scarce; other slices have 100
 ETCD_MEMORY_BYTES, API_SERVER_MEMORY_BYTES = 512 * MIB, 1024 * MIB
-# As `stat -f` names them, which calls ext4 `ext2/ext3`. Only these tell the kernel which cgroup has written a page.
+# Only these file systems tell the kernel which cgroup has written a page. `stat -f` calls ext4 `ext2/ext3`.
 THROTTLED_FILESYSTEMS = frozenset({"ext2/ext3", "xfs", "btrfs", "f2fs"})
 
 

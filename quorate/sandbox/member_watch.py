@@ -12,7 +12,7 @@ STALLED_S = 1.0  # a few fsyncs that take so long together are enough to call a 
 
 
 @dataclass(slots=True)
-class MemberWatch:
+class MemberReadings:
     """The readings so far. Each fsync counts in only one of them, so one slow fsync makes one bad reading."""
 
     placement: MemberPlacement

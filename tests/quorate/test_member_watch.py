@@ -10,7 +10,7 @@ from quorate.etcd.disk_latency import DiskStats
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.sandbox.member_choice import MemberPlacement
 from quorate.sandbox.member_limits import MemberLimits
-from quorate.sandbox.member_watch import MemberWatch
+from quorate.sandbox.member_watch import MemberReadings
 
 PLACEMENT = MemberPlacement("b", MemberLimits(2**30, 100, 2**20), 2**20, usual_fsync_s=0.002)
 MEMBERS = tuple(ListedMember(each, each, (), ()) for each in "abc")
@@ -27,7 +27,7 @@ def build_statuses(leader_index: int = 0, member_index: int = 0) -> dict[str, Et
 
 def watch_disk(windows: Iterable[Window], placement: MemberPlacement = PLACEMENT) -> str:
     """Return the first reason to end the sandbox. The member catches up whenever an fsync ends."""
-    watch, disk, leader_index, member_index = MemberWatch(placement), DiskStats(1000, 2.0), 0, 0
+    watch, disk, leader_index, member_index = MemberReadings(placement), DiskStats(1000, 2.0), 0, 0
     for fsyncs, took_s, entries in (IDLE, *windows):
         disk, leader_index = DiskStats(disk.fsyncs + fsyncs, disk.fsyncs_s + took_s), leader_index + entries
         member_index = leader_index if fsyncs else member_index
@@ -65,7 +65,7 @@ def test_disk_that_was_always_slow_does_not_end_the_sandbox() -> None:
 
 
 def test_sandbox_ends_if_the_quorum_needs_the_member_three_times_in_a_row() -> None:
-    watch, healthy = MemberWatch(PLACEMENT), build_statuses()
+    watch, healthy = MemberReadings(PLACEMENT), build_statuses()
     needed = healthy | {"c": NoAnswer("down")}
     reasons = [watch.judge_reading(None, each) for each in (needed, needed, healthy, needed, needed, needed)]
     assert reasons == [*[""] * 5, "a quorum needs 2 healthy voters, and there are 1 beside b"]
