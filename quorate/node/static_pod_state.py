@@ -80,14 +80,16 @@ def list_containers(*names: str, all_states: bool = False) -> str:
 
 
 def stop_container(name: str, pod: str, grace_s: float) -> str:
-    """Build shell text that stops a container of one pod: an operator may run another etcd in kube-system.
+    """Build shell text that stops and removes the container of one pod. Another etcd may run in kube-system.
 
-    A container that is already gone is no failure.
+    If the manifest returns before the kubelet has removed the container, the kubelet takes the stop for a crash, and
+    delays the start by 10 s or more. A container that is already gone is no failure. An old crictl has no
+    `--keep-logs`, and always keeps them.
     """
-    running = (
-        f"crictl ps -q --label {NAMESPACE_LABEL}={SYSTEM_NAMESPACE} --label {POD_NAME_LABEL}={pod} --name '^{name}$'"
-    )
-    return f"{running} | xargs -r crictl stop --timeout {grace_s:.0f}"
+    selection = f"--label {NAMESPACE_LABEL}={SYSTEM_NAMESPACE} --label {POD_NAME_LABEL}={pod} --name '^{name}$'"
+    stop = f"crictl ps -q {selection} | xargs -r crictl stop --timeout {grace_s:.0f} || exit"
+    removal = "crictl rm --keep-logs $id || crictl rm $id || true"
+    return f"{stop}; for id in $(crictl ps -a -q {selection}); do {removal}; done"
 
 
 def build_pod_script(manifests: tuple[str, ...]) -> str:

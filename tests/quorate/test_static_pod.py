@@ -2,6 +2,7 @@
 
 import base64
 import json
+import shlex
 from dataclasses import replace
 
 import pytest
@@ -21,9 +22,10 @@ FILE = PathState("regular file", "root:root", "600", "1", 2732)
 PARKED = "/etc/kubernetes/etcd.yaml.quorate-fenced"
 OUT = [f"mv -T {ETCD.manifest} {PARKED}", "sync /etc/kubernetes /etc/kubernetes/manifests"]
 BACK = [f"mv -T {PARKED} {ETCD.manifest}", "sync /etc/kubernetes/manifests /etc/kubernetes"]
-STOP = (
-    "sh -c 'crictl ps -q --label io.kubernetes.pod.namespace=kube-system --label io.kubernetes.pod.name=etcd-kim "
-    "--name '\"'\"'^etcd$'\"'\"' | xargs -r crictl stop --timeout 2'"
+SELECTION = "--label io.kubernetes.pod.namespace=kube-system --label io.kubernetes.pod.name=etcd-kim --name '^etcd$'"
+STOP = "sh -c " + shlex.quote(
+    f"crictl ps -q {SELECTION} | xargs -r crictl stop --timeout 2 || exit; "
+    f"for id in $(crictl ps -a -q {SELECTION}); do crictl rm --keep-logs $id || crictl rm $id || true; done"
 )
 API = StaticPod("kube-apiserver", "/etc/kubernetes/manifests/kube-apiserver.yaml", (6443,))
 SCHEDULER = StaticPod("kube-scheduler", "/etc/kubernetes/manifests/kube-scheduler.yaml", (10259,))
