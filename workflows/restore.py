@@ -6,7 +6,6 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from quorate.advice import advise
-    from quorate.continuous.moment_choice import MomentChoice
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.options import RestoreOptions
@@ -35,9 +34,7 @@ class Restore(PlannedOperation):
     async def plan_again(self, approved_plan: Plan) -> OperationError | None:
         """Look for the approved moment again, because `latest` may be another one after the wait."""
         if (source := approved_plan.chosen.moment) and isinstance(self.request.options, RestoreOptions):
-            choice = MomentChoice(revision=source.moment.revision)
-            options = replace(self.request.options, snapshot=source.moment.backup, moment=choice)
-            self.request = replace(self.request, options=options)
+            self.request = replace(self.request, options=self.request.options.pin_moment(source.moment))
         return await super().plan_again(approved_plan)
 
     def update_plan(self, plan: Plan, step: Step) -> Plan:

@@ -3,10 +3,11 @@
 Each option travels in the field of `RequestPayload` that has its name.
 """
 
-from dataclasses import dataclass, fields
-from typing import Any, TypeVar
+from dataclasses import dataclass, fields, replace
+from typing import Any, Self, TypeVar
 
 from quorate.backup.catalogue import LATEST
+from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.inventory.machines import Authority
@@ -31,6 +32,10 @@ class RestoreOptions(Options):
     powered_off: tuple[str, ...] = ()  # NODE=EVIDENCE for each node that does not answer, and is off as a person says
     without: tuple[str, ...] = ()  # members that are gone for good; the restored cluster blocks their addresses
     moment: MomentChoice | None = None  # of the change log; if `snapshot` is an id, it is folded from that backup
+
+    def pin_moment(self, moment: Moment) -> Self:
+        """Name exactly this moment and its backup, because `latest` is another moment in each later plan."""
+        return replace(self, snapshot=moment.backup, moment=MomentChoice(revision=moment.revision))
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,8 @@ from quorate.inventory.remedy_policy import Remedies, RemedyMode, expand_mode
 from quorate.inventory.stores import Store
 from quorate.ssh_signatures import parse_public_key
 
+FAULT_TOLERANT_MEMBERS_MIN = 3  # a smaller cluster has no quorum without one of its members
+
 
 def parse_trusted_key(text: str) -> str:
     if text.startswith("SHA256:"):
@@ -75,6 +77,11 @@ class Cluster(StrictModel):
         """The units and manifests of API servers, on any machine."""
         beside = (each.process for each in self.control_plane if each.role == "kube-apiserver")
         return tuple(dict.fromkeys((*beside, *(each.process for each in self.api_servers))))
+
+    @property
+    def has_spare_member(self) -> bool:
+        """Tell whether the cluster keeps its quorum without one member, whose node can then be the sandbox."""
+        return len(self.members) >= FAULT_TOLERANT_MEMBERS_MIN
 
     @property
     def remedy_policy(self) -> Remedies:

@@ -19,7 +19,7 @@ from quorate.inventory.stores import Store
 from quorate.node.data_directory import NodeClaim
 from quorate.remote.command import Node, build_node
 from quorate.sandbox.etcd_server import SANDBOX_CLAIM, SANDBOX_LOCK_DIR, SandboxTrial, build_sandbox_node
-from quorate.sandbox.member_choice import MEMBERS_MIN, MemberPlacement, MemberSandbox, SandboxMember
+from quorate.sandbox.member_choice import MemberPlacement, MemberSandbox, SandboxMember
 from quorate.sandbox.wording import name_sandbox
 
 PROVE_WORKFLOW = "prove"
@@ -208,10 +208,9 @@ def build_reading_request(
 
 def advise_sandbox(cluster: str, settings: Cluster) -> Advice:
     """Advise how a command gets the sandbox that it lacks. A small cluster can spare no member for it."""
-    has_spare_member = len(settings.members) >= MEMBERS_MIN
-    place = "member" if has_spare_member else "{host: ADDRESS}"
+    place = "member" if settings.has_spare_member else "{host: ADDRESS}"
     addition = "{api_server: …}" if settings.sandbox else place
-    repetition = "repeat your command with --on-member, or " if has_spare_member else ""
+    repetition = "repeat your command with --on-member, or " if settings.has_spare_member else ""
     return advise(
         "page", "prove", comment=f"{repetition}add `sandbox: {addition}` to clusters.{cluster} in the inventory"
     )

@@ -12,7 +12,6 @@ from quorate.node.free_space import MIB, compute_staging_bytes, format_mib
 from quorate.remote.command import Command, Node
 from quorate.sandbox.member_limits import MemberLimits, WriteLimit, find_write_limit
 
-MEMBERS_MIN = 3  # a smaller cluster has no quorum without one of its members
 MEMORY_RESERVE_BYTES = 512 * MIB  # stays available to the node when the sandbox is at its limit
 PROGRAMS_BYTES = 256 * MIB  # for the copies of etcd, its restore tool and kube-apiserver
 EVICTION_PERCENT = 15  # by default a kubelet evicts pods if less than this of its disk is free

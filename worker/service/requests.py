@@ -10,7 +10,6 @@ from pydantic import ValidationError
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST
 from quorate.backup.request import build_backup_request
-from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.finding import Remedy
 from quorate.engine.operation import AdoptedOperation, OperationRequest, build_operation_request
 from quorate.engine.options import (
@@ -109,10 +108,8 @@ def approve_shown_plan(request: OperationRequest[Any], plan: Plan, timeout_s: fl
     """Add the requester's approval, which covers exactly this plan, and the `--timeout` with which it was made."""
     if plan.chosen.replaced:  # the plan may have chosen the member
         request = replace(request, options=ReplacementOptions(plan.chosen.replaced.member))
-    if plan.chosen.moment:  # `latest` would be another moment when the daemon plans again
-        moment = plan.chosen.moment.moment
-        options = replace(request.options, snapshot=moment.backup, moment=MomentChoice(revision=moment.revision))
-        request = replace(request, options=options)
+    if plan.chosen.moment:
+        request = replace(request, options=request.options.pin_moment(plan.chosen.moment.moment))
     return replace(request, approved=plan.chosen.digest(), shown=plan.chosen, timeout_s=timeout_s)
 
 

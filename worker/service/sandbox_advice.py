@@ -60,10 +60,8 @@ def get_cluster_name(target: str) -> str:
 
 
 def has_spare_member(inventory: "Inventory", target: str) -> bool:
-    from quorate.sandbox.member_choice import MEMBERS_MIN
-
     settings = inventory.clusters.get(get_cluster_name(target))
-    return settings is not None and len(settings.members) >= MEMBERS_MIN
+    return settings is not None and settings.has_spare_member
 
 
 def can_read_objects(inventory: "Inventory", cluster: str) -> bool:

@@ -8,7 +8,6 @@ from quorate.advice import advise
 from quorate.inventory.backup_policy import INTERVAL_S_MAX, INTERVAL_S_MIN
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.writer import format_scalar
-from quorate.sandbox.member_choice import MEMBERS_MIN
 from quorate.ssh_signatures import parse_public_key
 from worker.inventory_file import Settings
 from worker.runtime.daemon_status import is_daemon_running
@@ -141,7 +140,7 @@ def check_proofs(settings: Settings, name: str) -> DoctorCheck:
         interval = format_setting_duration(within_s)
         message = f"a new backup is restored in the sandbox whenever the last proof is older than {interval}"
         return DoctorCheck("proof", name, ok=True, evidence=message)
-    if cluster.sandbox is None and len(cluster.members) >= MEMBERS_MIN:
+    if cluster.sandbox is None and cluster.has_spare_member:
         lines += (InventoryLine(f"clusters.{name}", "sandbox: member"),)
     elif cluster.sandbox is None:
         hint = "# SANDBOX_ADDRESS is a machine with SSH and systemd that belongs to no cluster."
