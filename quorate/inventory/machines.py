@@ -166,13 +166,17 @@ class Authority(StrictModel):
 
 
 class EtcdSettings(StrictModel):
-    """How etcd runs on a node, a unit or a static pod; `restore_tool` is etcdutl, or etcdctl before 3.5."""
+    """How etcd runs on a node, a unit or a static pod; `restore_tool` is etcdutl, or etcdctl before 3.5.
+
+    `programs` is a directory or a release archive of etcd on Quorate's machine, for programs that the nodes lack.
+    """
 
     unit: UnitName | None = None
     manifest: AbsolutePath | None = None
     data_dir: AbsolutePath
     wal_dir: AbsolutePath | None = None  # only if etcd has this flag
     restore_tool: AbsolutePath = "/usr/local/bin/etcdutl"
+    programs: AbsolutePath | None = Field(default=None, exclude_if=is_unset)
     tls: Tls | None = None
     auth: Auth | None = None
     authority: Authority | None = None
