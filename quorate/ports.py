@@ -109,6 +109,9 @@ class ReleaseFiles(Protocol):
     def list_programs(self, source: str) -> tuple[ReleaseProgram, ...]:
         """List the programs in an archive or a directory; BadInput if it is unreadable or has no etcd."""
 
+    def find_program(self, source: str, name: str) -> ReleaseProgram:
+        """Describe one program of an archive or a directory; BadInput if it is unreadable or lacks the program."""
+
     def hash_archive(self, source: str) -> str:
         """Return the SHA-256 of an archive, as etcd publishes it; "" for a directory."""
 

@@ -4,6 +4,7 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 
 from activities.backup.tool_upload import ProgramUpload, abandon_dead_uploads, drop_progress, upload_in_time
 from activities.cluster.queries import ask_all
@@ -79,7 +80,7 @@ class ImageProgramUpload:
     def _store(self, found: ImageProgram, limit: float, tick: Heartbeat) -> ProgramRecord:
         ticket, clock = self.ticket, self.services.clock
         command = build_image_read_command(found.image, found.program)
-        upload = ProgramUpload(self.services.hosts, found.node, command, self.store, clock, limit, tick)
+        upload = ProgramUpload(partial(self.services.hosts.read, found.node, command), self.store, clock, limit, tick)
         attempt = f"{ticket.operation}-{ticket.turn}-{ticket.attempt}"
         prefix = format_program_prefix(self.cluster, found)
         # An upload that ran out of time may have left its object. Without this, every backup would leave another.

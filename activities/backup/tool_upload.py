@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 from functools import partial
 
 from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
-from activities.engine.audited import AuditedHosts
 from activities.engine.services import Services
 from activities.streams.checksums import StreamChecksum, drain_stream
 from activities.streams.compression import compress_zstd, decompress_zstd
@@ -25,7 +24,7 @@ from quorate.backup.restore_tools import (
 from quorate.converge import Clock, Heartbeat
 from quorate.errors import AlreadyThere, Corrupt, Missing, Unreachable
 from quorate.ports import ObjectStore
-from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.command import Command, Ticket
 from quorate.runbooks.backup import BackupStepInput, get_node_information
 
 KEEP_S = 30.0  # half of the step's time, because the snapshot is already published
@@ -87,7 +86,9 @@ class RestoreToolUpload:
         """
         node = next(node for node in task.request.nodes if node.name == offer.node)
         command = Command(("cat", "--", offer.path))
-        passage = ProgramUpload(self.services.hosts, node, command, store, self.services.clock, limit, drop_progress)
+        passage = ProgramUpload(
+            partial(self.services.hosts.read, node, command), store, self.services.clock, limit, drop_progress
+        )
         laid = passage.finished(left) or passage.put(f"{offer.name}.{ticket.operation}-{ticket.attempt}.zst")
         made = ToolManifest(
             key=laid.key,
@@ -121,11 +122,9 @@ class StoredProgram:
 
 @dataclass(frozen=True, slots=True)
 class ProgramUpload:
-    """The upload of one program from its node into the store."""
+    """The upload of one program into the store."""
 
-    hosts: AuditedHosts
-    node: Node
-    command: Command  # prints the program
+    read: Callable[[], Iterable[bytes]]
     store: ObjectStore
     clock: Clock
     limit: float
@@ -157,7 +156,7 @@ class ProgramUpload:
         return laid
 
     def _program(self) -> Iterator[bytes]:
-        return self._within(self.hosts.read(self.node, self.command))
+        return self._within(self.read())
 
     def _within(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         for chunk in chunks:

@@ -119,6 +119,11 @@ class AuditedHosts:
     def read(self, node: Node, command: Command) -> Iterator[bytes]:
         return self.hosts.read(node, command)
 
+    def try_program(self, node: Node, words: tuple[str, ...], program: Iterable[bytes], ticket: Ticket) -> str:
+        """Send a program along, run it and return its output. It leaves no file on the node."""
+        writer = AuditWriter(self.journals(ticket.operation), ticket, node.name, self.clock)
+        return writer.record_call(("try-program", *words), lambda: self.hosts.tried(node, words, program))
+
     def process_output(
         self, node: Node, command: Command, ticket: Ticket, process: Callable[[Iterator[bytes]], T]
     ) -> T:

@@ -18,6 +18,7 @@ from quorate.ports import (
     KeySigner,
     ObjectStore,
     ObjectStores,
+    ReleaseFiles,
     RemoteNodes,
     SignatureVerifier,
 )
@@ -44,6 +45,7 @@ class Services:
     cipher: Cipher
     signatures: SignatureVerifier
     certificates: Certificates
+    releases: ReleaseFiles
     tick: Heartbeat
     load_key: Callable[[], KeySigner]  # of this machine, which signs marks
     find_signers: Callable[[str], TrustedSigners]  # by cluster
@@ -62,6 +64,7 @@ def build_services(
     cipher: Cipher,
     signatures: SignatureVerifier,
     certificates: Certificates,
+    releases: ReleaseFiles,
     tick: Heartbeat,
     load_key: Callable[[], KeySigner],
     find_signers: Callable[[str], TrustedSigners],
@@ -79,6 +82,7 @@ def build_services(
         cipher,
         signatures,
         certificates,
+        releases,
         tick,
         load_key,
         find_signers,

@@ -4,6 +4,7 @@ import time
 
 from activities.adapters.age import PyrageCipher
 from activities.adapters.local_secrets import LocalSecrets
+from activities.adapters.release_files import LocalReleases
 from activities.adapters.signature_check import SshSignatures
 from activities.adapters.x509 import X509Reader
 from activities.engine.audited import OpenJournal
@@ -31,6 +32,7 @@ def memory_services(
         etcds=etcds or FakeCluster(),
         stores=stores or MemoryStores(MemoryStore()),
         journals=journals,
+        releases=LocalReleases(),
         cipher=PyrageCipher(LocalSecrets({})),
         signatures=signatures or SshSignatures(),
         certificates=X509Reader(),

@@ -435,6 +435,7 @@ class Wiring:
             cipher=self.cipher,
             signatures=self.signatures,
             certificates=self.certificate_reader,
+            releases=self.releases,
             tick=send_heartbeat,
             load_key=lambda: self.signing_key,
             find_signers=self.find_signers,
