@@ -35,7 +35,15 @@ from quorate.errors import (
     Unreachable,
 )
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
-from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue, ListedMember, parse_vendor_version
+from quorate.etcd.members import (
+    EtcdStatus,
+    EtcdTarget,
+    HashKV,
+    KeyValue,
+    ListedMember,
+    parse_vendor_version,
+    rename_members,
+)
 from quorate.ports import EtcdClient, SecretResolver
 
 R = TypeVar("R", bound=Message)
@@ -148,7 +156,7 @@ class GrpcEtcd:
             downgrade_target=status.downgradeInfo.targetVersion if status.downgradeInfo.enabled else "",
             errors=tuple(status.errors),
             alarms=parse_alarms(status.errors),
-            members=tuple(build_member(each) for each in listed.members),
+            members=rename_members(map(build_member, listed.members), self.target.member_names),
         )
 
     def linearizable_revision(self) -> int:

@@ -30,7 +30,9 @@ def tunnel_to_member(tunnels: Tunnels, node: Node, target: EtcdTarget, host: str
 
 
 def read_metrics(tunnels: Tunnels, target: EtcdTarget, read: Callable[[EtcdTarget], T]) -> T:
-    """Read a member's metrics, through its node if the inventory says so."""
+    """Read a member's metrics, through its node if only the node reaches them or the inventory says so."""
+    if target.metrics:
+        target = EtcdTarget(target.name, target.metrics.url, through=target.metrics.node)
     if target.through is None:
         return read(target)
     with tunnel_to_member(tunnels, target.through, target) as dialled:

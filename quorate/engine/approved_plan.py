@@ -235,6 +235,7 @@ class ApprovedPlan:
         """Drop measured values, and empty fields that were added after the first release."""
         share["node"]["ssh"] = drop_empty_fields(share["node"]["ssh"].model_dump(mode="json"), ADDED_TO_SSH)
         del share["target"]["through"]  # derived from the node
+        del share["target"]["member_names"], share["target"]["metrics"]  # derived from the members
         share["target"] = drop_empty_fields(share["target"], ADDED_TO_TARGET)
         del share["note"], share["peers"]
         if share["pushed"]:

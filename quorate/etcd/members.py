@@ -1,9 +1,10 @@
 """Status and identity of members, including ids that can be computed before etcd runs."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha1
 
+from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.remote.command import Node, build_node
@@ -24,6 +25,7 @@ class ListedMember:
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...]
     learner: bool = False
+    own_name: str = ""  # the name in etcd, if `name` is another one from the inventory
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,14 @@ class HashKV:
 
 
 @dataclass(frozen=True, slots=True)
+class MetricsEndpoint:
+    """A URL of etcd's metrics that only the member's own node reaches."""
+
+    node: Node
+    url: str
+
+
+@dataclass(frozen=True, slots=True)
 class EtcdTarget:
     """How to reach one member; secrets are references only."""
 
@@ -90,6 +100,8 @@ class EtcdTarget:
     through: Node | None = None  # node through which to connect
     user: str = ""  # if authentication is enabled and the certificate's name is not the user
     password: str = ""
+    member_names: tuple[tuple[str, str], ...] = ()  # (peer URL, name), if a distribution names the members itself
+    metrics: MetricsEndpoint | None = None  # if `url` serves none
 
 
 def build_etcd_target(settings: Cluster, member: Member) -> EtcdTarget:
@@ -98,9 +110,39 @@ def build_etcd_target(settings: Cluster, member: Member) -> EtcdTarget:
     ca, cert, key = (tls.ca, tls.cert, tls.key) if tls else ("", "", "")
     through = build_node("", settings, member) if settings.ssh.forward else None
     user, password = (settings.etcd.auth.user, settings.etcd.auth.password) if settings.etcd.auth else ("", "")
+    metrics_url = locate_files(settings.distribution, settings.etcd.data_dir).metrics_url
     return EtcdTarget(
-        member.name, member.client_urls[0], ca, cert, key, through=through, user=user, password=password
+        member.name,
+        member.client_urls[0],
+        ca,
+        cert,
+        key,
+        through=through,
+        user=user,
+        password=password,
+        member_names=list_member_names(settings),
+        metrics=MetricsEndpoint(build_node("", settings, member), metrics_url) if metrics_url else None,
     )
+
+
+def list_member_names(settings: Cluster) -> tuple[tuple[str, str], ...]:
+    """List the inventory's name of each peer URL, if a distribution chooses the names in etcd."""
+    members = settings.members if settings.distribution else ()
+    return tuple((url, member.name) for member in members for url in member.peer_urls)
+
+
+def rename_members(rows: Iterable[ListedMember], names: Iterable[tuple[str, str]]) -> tuple[ListedMember, ...]:
+    """Give each member the name of its peer URL. One that never started keeps its empty name.
+
+    K3s and RKE2 give a member a new name whenever it joins, so only its peer URL says which one it is.
+    """
+    names_by_url = dict(names)
+
+    def rename(row: ListedMember) -> ListedMember:
+        name = next((names_by_url[url] for url in row.peer_urls if url in names_by_url), row.name)
+        return replace(row, name=name, own_name=row.own_name or row.name) if row.name not in {"", name} else row
+
+    return tuple(map(rename, rows))
 
 
 def compute_member_id(peer_urls: Iterable[str], token: str) -> str:
