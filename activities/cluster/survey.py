@@ -38,6 +38,7 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.node.certificates import Certificate, normalize_address
+from quorate.node.etcd_config import build_config_probe
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import find_restore_tool
 from quorate.ports import Certificates, Cipher, EtcdClients, ObjectStore, ObjectStores, RemoteNodes, SignatureVerifier
@@ -356,7 +357,7 @@ class ClusterSurveyor:
 
     def _node(self, name: str, cluster: Cluster, member: Member) -> NodeState:
         node = build_node(name, cluster, member)
-        seen = self.hosts.survey(node, build_survey_probe(cluster))
+        seen = self.hosts.survey(node, build_survey_probe(cluster) | build_config_probe(cluster))
         return add_unread_certificates(self.hosts, node, cluster, seen)
 
     def _etcd(self, member: EtcdTarget) -> EtcdStatus:

@@ -9,6 +9,7 @@ from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT, Lock
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
+from quorate.node.etcd_config import build_config_probe
 from quorate.node.probe import Probe
 from quorate.node.processes import KUBELET_UNIT
 from quorate.node.supervised_processes import build_process_probe
@@ -104,7 +105,8 @@ def build_backup_request(
 def build_backup_probe(cluster: Cluster) -> Probe:
     """Build a probe for etcd's flags, which are read only together with free space, and for the restore tool."""
     etcd = cluster.etcd
-    return build_process_probe(etcd.process) | Probe(spaces=(etcd.data_dir,), tools=(etcd.restore_tool,))
+    tools = Probe(spaces=(etcd.data_dir,), tools=(etcd.restore_tool,))
+    return build_process_probe(etcd.process) | tools | build_config_probe(cluster)
 
 
 def list_etcd_targets(cluster: Cluster) -> tuple[EtcdTarget, ...]:

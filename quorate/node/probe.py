@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from quorate.node import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
 from quorate.node.diagnostics import DiagnosticsRequest, NodeDiagnostics
@@ -39,6 +39,7 @@ class Probe:
     mentions: tuple[TextSearch, ...] = ()
     crons: bool = False  # find cron jobs that touch backups
     running: bool = False  # of `programs`, only running processes and manifests
+    etcd_configs: tuple[tuple[str, str], ...] = ()  # (unit, file with the flags of the etcd that it runs)
 
     def __or__(self, other: "Probe") -> "Probe":
         return Probe(
@@ -56,6 +57,7 @@ class Probe:
             mentions=tuple(dict.fromkeys(self.mentions + other.mentions)),
             crons=self.crons or other.crons,
             running=self.running or other.running,
+            etcd_configs=tuple(dict.fromkeys(self.etcd_configs + other.etcd_configs)),
         )
 
 
@@ -216,7 +218,7 @@ def parse_probe_output(output: str) -> NodeState:
         memory_bytes=1024 * int(only.get("memory", "0") or 0),
         habits=diagnostics.parse_cron_backups(rows),
         paths={r[1]: _parse_path(*r[2:]) for r in rows if r[0] == "path" and len(r) == 9},
-        units={**_parse_units(lines, running), **_parse_pods(rows)},
+        units=_apply_etcd_configs({**_parse_units(lines, running), **_parse_pods(rows)}, rows),
         texts={r[1]: r[2].strip() for r in rows if r[0] == "text" and len(r) == 3},
         spaces={r[1]: int(r[3]) for r in rows if r[0] == "space" and len(r) == 4 and r[3].isdigit()},
         devices={r[1]: r[2] for r in rows if r[0] == "space" and len(r) == 4},
@@ -233,6 +235,15 @@ def parse_probe_output(output: str) -> NodeState:
         runtimes=containers.parse_runtimes(rows),
         unsupervised=running.list_unsupervised(),
     )
+
+
+def _apply_etcd_configs(units: dict[str, UnitState], rows: list[list[str]]) -> dict[str, UnitState]:
+    """Give units the flags of their etcd. Their own arguments are dropped, because a token may be among them."""
+    configs = {r[1]: r[2] for r in rows if r[0] == "etcd-config" and len(r) == 3 and r[1] in units}
+    return units | {
+        name: replace(units[name], argv=units[name].argv[:1], told=effective_flags.parse_config_file(text) or {})
+        for name, text in configs.items()
+    }
 
 
 def _parse_path(kind: str, names: str, mode: str, device: str, size_bytes: str, ids: str, inode: str) -> PathState:

@@ -32,6 +32,9 @@ def _build_file_lines(probe: Probe) -> Iterator[str]:
     yield from (_build_directory_line(path) for path in probe.directories)
     for path in map(shlex.quote, probe.texts):
         yield rf"[ -f {path} ] && {{ printf 'text\t%s\t' {path}; head -c 2048 {path} | tr '\n\t' '  '; echo; }}"
+    for unit, path in probe.etcd_configs:
+        text = f'"$(base64 -w0 {shlex.quote(path)} 2>/dev/null)"'
+        yield rf"printf 'etcd-config\t%s\t%s\n' {shlex.quote(unit)} {text}"
 
 
 def _build_process_lines(probe: Probe) -> Iterator[str]:
@@ -64,7 +67,7 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
     elif probe.running:
         yield processes.build_process_script()
     if probe.signs:
-        yield from _build_diagnostics_lines(probe.signs)
+        yield from _build_diagnostics_lines(probe.signs, dict(probe.etcd_configs))
     if probe.dials:
         yield diagnostics.build_dial_script(probe.dials)
     if probe.spaces:
@@ -80,11 +83,12 @@ def build_mention_script(mention: text_search.TextSearch) -> str:
     return text_search.build_search_script(mention, get_process(mention.where).build_settings_words())
 
 
-def _build_diagnostics_lines(request: diagnostics.DiagnosticsRequest) -> Iterator[str]:
+def _build_diagnostics_lines(request: diagnostics.DiagnosticsRequest, configs: dict[str, str]) -> Iterator[str]:
     etcd, api = get_process(request.etcd), get_process(request.api)
+    config = configs.get(request.etcd)
     yield diagnostics.build_diagnostics_script(
         request,
-        etcd_query=etcd.build_settings_query(),
+        etcd_query=f"cat {shlex.quote(config)} 2>/dev/null" if config else etcd.build_settings_query(),
         api_query=api.build_settings_query(),
         control_plane_query=api.build_control_plane_query(),
     )
