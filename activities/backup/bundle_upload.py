@@ -128,7 +128,7 @@ class NodeFileReader:
         signing = bundle.find_signing_keys(flags)
         first = {
             *bundle.list_unit_paths(units),
-            *bundle.list_flag_paths(flags),
+            *bundle.list_named_files(self.wanted, flags),
             *self.wanted.manifests,
             *bundle.NODE_SETTINGS_FILES,
         }
@@ -138,9 +138,10 @@ class NodeFileReader:
         )
         files, users, groups = bundle.parse_file_listing(printed(command).decode(errors="replace"))
         kept = tuple(each for each in files if self.wanted.ca_keys or not bundle.is_ca_key(each.path, signing))
-        fit, large = bundle.select_files_by_size(kept)
+        fit, large = bundle.select_files_by_size(bundle.order_by_need(self.wanted, kept))
         packed = self._packed([each.path for each in fit], printed)
-        more = bundle.find_referenced_paths(packed) - {each.path for each in files}
+        settings = (each for each in packed if not bundle.is_workload(self.wanted, each.path))
+        more = bundle.find_referenced_paths(settings) - {each.path for each in files}
         if more:
             named, *_ = bundle.parse_file_listing(
                 printed(bundle.build_file_listing_command(more)).decode(errors="replace")
@@ -192,10 +193,12 @@ class NodeFileReader:
             "groups": sorted(line for line in groups.values() if {line.split(":")[0], line.split(":")[2]} & owning),
             "files": {each.path: describe_file(each) for each in packed},
         }
-        found = (f"the bundle lacks files of {node.name} that are too large: {', '.join(large)}",) if large else ()
+        found = [f"the bundle lacks files of {node.name} that are too large: {', '.join(large)}"] if large else []
+        if self.wanted.token and self.wanted.token not in {each.path for each in packed}:
+            found.append(f"the bundle lacks the token of {node.name}: {self.wanted.token} does not exist")
         pods = {*self.wanted.manifests, *(each.path for each in seen.programs.manifests)}
         lays = build_bundle_script(node.name, about, packed, self.wanted.directories, pods)
-        return NodeBundle(node.name, about, packed, lays, found)
+        return NodeBundle(node.name, about, packed, lays, tuple(found))
 
 
 def locate_programs(seen: NodeState) -> dict[str, str]:

@@ -40,6 +40,10 @@ QUORATE_FILES = re.compile(
     r"|\.(?:quorate|before)-rotate-authority-"  # a key whose authority no file has would not be recognised as one
 )
 CA_KEY_FILE = re.compile(r"(^|[/.-])ca(-key\.pem|\.key)$")
+CA_CERTIFICATE_FILE = re.compile(r"(^|[/.-])ca\.(crt|pem)$")
+# RKE2 writes these manifests at every start. Each has a whole chart in it, unlike the settings that people add.
+PACKAGED_CHART_FILE = re.compile(r"/server/manifests/rke2-[^/]*(?<!-config)\.yaml$")
+PACKAGED_CHART_BYTES_MIN = 32 << 10
 SIGNING_KEY_OPTION = re.compile(r"^cluster-signing-.*key-file$")
 UNIT_FILE_PROPERTIES = "Id,FragmentPath,DropInPaths,EnvironmentFiles,User,Group,UnitFileState"
 
@@ -89,8 +93,17 @@ def build_unit_query(request: BundleRequest, seen: NodeState) -> Command:
 
 def parse_unit_blocks(output: str) -> dict[str, dict[str, str]]:
     """Parse the output by unit; units without a file are left out."""
-    blocks = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in output.split("\n\n")]
+    blocks = map(parse_unit_block, output.split("\n\n"))
     return {block["Id"]: block for block in blocks if block.get("FragmentPath")}
+
+
+def parse_unit_block(text: str) -> dict[str, str]:
+    """Parse the properties of one unit. systemd prints a line for each environment file."""
+    properties: dict[str, str] = {}
+    for line in text.splitlines():
+        name, _, value = line.partition("=")
+        properties[name] = f"{properties[name]} {value}" if name in properties else value
+    return properties
 
 
 def list_unit_paths(units: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
@@ -120,6 +133,37 @@ def list_flag_paths(flags: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
     for told_ in flags.values():
         for value in told_.values():
             yield from (word for word in value.split(",") if word.startswith("/"))
+
+
+def list_ca_key_paths(certificate: str) -> tuple[str, ...]:
+    """List the usual paths of an authority's key beside its certificate; none for any other file."""
+    stem = certificate.rpartition(".")[0]
+    return (f"{stem}.key", f"{stem}-key.pem") if CA_CERTIFICATE_FILE.search(certificate) else ()
+
+
+def list_named_files(request: BundleRequest, flags: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+    """List the files that the flags name, and the keys of their authorities if those are wanted.
+
+    With a token there are none: the distribution writes them from the snapshot.
+    """
+    for path in () if request.token else list_flag_paths(flags):
+        yield path
+        yield from list_ca_key_paths(path) if request.ca_keys else ()
+
+
+def order_by_need(request: BundleRequest, files: Iterable[NodeFile]) -> tuple[NodeFile, ...]:
+    """Put the token first and a distribution's manifests last, so that a size limit cuts only those."""
+    needed = (
+        each
+        for each in files
+        if each.size_bytes < PACKAGED_CHART_BYTES_MIN or not PACKAGED_CHART_FILE.search(each.path)
+    )
+    return tuple(sorted(needed, key=lambda each: (each.path != request.token, is_workload(request, each.path))))
+
+
+def is_workload(request: BundleRequest, path: str) -> bool:
+    """Tell whether a file is in a bundled directory of manifests, whose paths are those of containers."""
+    return any(each.endswith("/manifests") and path.startswith(f"{each}/") for each in request.paths)
 
 
 def find_signing_keys(flags: Mapping[str, Mapping[str, str]]) -> frozenset[str]:

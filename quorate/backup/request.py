@@ -7,6 +7,7 @@ import yaml
 from quorate.backup.pod_sources import PodSource, list_pod_sources
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT, Lock
+from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.node.etcd_config import build_config_probe
@@ -18,6 +19,10 @@ from quorate.remote.command import Node, build_node
 NO_RECIPIENTS = (
     "the backup has no bundle: backup.recipients is empty, and private keys are not stored unencrypted (to "
     f"change this, set backup.bundle: off, or backup.bundle.unencrypted: {UNENCRYPTED_CONSENT!r})"
+)
+NO_RECIPIENTS_FOR_TOKEN = (
+    "the backup has no bundle: backup.recipients is empty, and the server token is never stored unencrypted. If "
+    "all servers are lost, the snapshot cannot be restored without that token"
 )
 
 
@@ -36,6 +41,7 @@ class BundleRequest:
     paths: tuple[str, ...] = ()
     ca_keys: bool = False
     inventory: str = ""
+    token: str = ""  # path of a token that decrypts the certificates and keys in the snapshot
 
     @property
     def etcd(self) -> str:
@@ -119,18 +125,24 @@ def build_bundle_request(inventory: Inventory, name: str) -> BundleRequest | Non
     wanted, etcd = cluster.backup.bundle, cluster.etcd
     if wanted is None:
         return None
+    files = locate_files(cluster.distribution, etcd.data_dir)
+    if not cluster.backup.recipients and files.token:  # the unit and the configuration may hold it too
+        return BundleRequest(NO_RECIPIENTS_FOR_TOKEN)
     if not cluster.backup.recipients and not wanted.unencrypted:
         return BundleRequest(NO_RECIPIENTS)
     processes = (etcd.process, *(each.process for each in cluster.control_plane))
     units = tuple(each for each in processes if each.endswith(".service"))
     return BundleRequest(
-        look=build_process_probe(etcd.process) | Probe(spaces=(etcd.data_dir,), running=True),
+        look=build_process_probe(etcd.process)
+        | Probe(spaces=(etcd.data_dir,), running=True)
+        | build_config_probe(cluster),
         units=(*units, KUBELET_UNIT),
         manifests=tuple(each for each in processes if each not in units),
         directories=etcd.directories,
-        paths=wanted.paths,
+        paths=(*files.bundled, *wanted.paths),
         ca_keys=wanted.ca_keys,
         inventory=dump_cluster_inventory(inventory, name, cluster),
+        token=files.token,
     )
 
 
