@@ -466,6 +466,14 @@ def find_backup(
             f"the store cannot be read, so it is unknown whether {cluster} has a snapshot {wanted}: {unread}",
             next=advise("doctor", cluster),
         )
+    usable = (each for each in known if each.id not in discounted)
+    if found is None and wanted == LATEST and (other := find_newest_backup(usable, ())):
+        raise BadInput(
+            f"all backups of {cluster} are from another cluster id, so `latest` chooses none. The newest is "
+            f"{other.id} with the id {other.cluster_id}, and the cluster has {', '.join(sorted(lineage))}. A restore "
+            "by hand changes the id. If that backup is the right one, name it",
+            next=advise("snapshots ls", cluster),
+        )
     if found is None:
         there = ", ".join(each.id for each in sorted(known, key=age)[-3:]) or "none"
         if wanted == LATEST and any(each.id in discounted for each in known):

@@ -34,10 +34,18 @@ class DiagnosisContext:
 
     @property
     def newest(self) -> Manifest | None:
-        """The newest backup that counts of this cluster, including cluster ids linked by restores."""
+        """The newest backup that counts of this cluster, including cluster ids linked by restores.
+
+        Without one, it is the newest under the cluster's name: a restore by hand changes the id and leaves no link.
+        """
         ids = self.seen.related()
-        mine = [each for each in self.seen.counting if not ids or each.cluster_id in ids]
-        return max(mine, key=lambda each: each.created_at, default=None)
+        mine = [each for each in self.seen.counting if each.cluster_id in ids]
+        return max(mine or self.seen.counting, key=lambda each: each.created_at, default=None)
+
+    @property
+    def is_newest_unlinked(self) -> bool:
+        """Tell whether the newest backup has a cluster id that no restore on record links with the present one."""
+        return self.newest is not None and self.newest.cluster_id not in self.seen.related()
 
     @property
     def gone(self) -> dict[str, str]:

@@ -23,7 +23,7 @@ def find_future_members(case: DiagnosisContext) -> tuple[str, ...]:
         return ()
     if len(case.settings.members) <= len(rows):
         return ()
-    backed_up = {each.name for each in case.newest.members} if case.newest else set()
+    backed_up = {each.name for each in case.newest.members} if case.newest and not case.is_newest_unlinked else set()
     unlisted = (each.name for each in case.settings.members if not find_member_row(rows, each.name, each.peer_urls))
     return tuple(name for name in unlisted if name not in seen.answering and name not in backed_up)
 

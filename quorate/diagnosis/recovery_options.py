@@ -350,9 +350,10 @@ def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:
     if newest.outcome != "verified":
         which = f"{which.replace('verified', 'usable')} ({newest.outcome})"
     what = f"restore {newest.id}, {which}, {age} old"
+    by_name = ("--snapshot", newest.id) if case.is_newest_unlinked else ()
     return build_option(
         "backup",
         what,
         "; ".join(describe_backup_losses(newest, case.seen, case.now.timestamp())),
-        advise("restore", case.name),
+        advise("restore", case.name, *by_name),
     )

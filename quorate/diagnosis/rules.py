@@ -133,6 +133,13 @@ def diagnose_backups(case: DiagnosisContext) -> Iterator[Finding]:
     if (newest := case.newest) is None:
         evidence = "the store has no backup of this cluster, so it cannot be restored"
         yield Finding("no-backup", "FAIL", "there is no backup", evidence, take)
+    elif case.is_newest_unlinked:
+        evidence = (
+            f"{newest.id} has the cluster id {newest.cluster_id}, and the members have "
+            f"{', '.join(case.seen.cluster_ids)}. A restore by hand changes the id. You can restore that backup by "
+            "its name, but `latest` does not choose it"
+        )
+        yield Finding("backup-other-id", "WARN", "all backups are from another cluster id", evidence, take)
     elif (age_s := (case.now - newest.created_at).total_seconds()) > allowed_s:
         evidence = f"{newest.id} is {age_s / 60:.0f} minutes old, {allowed_s / 60:.0f} are allowed"
         yield Finding("backup-late", "WARN", "the newest backup is too old", evidence, take)

@@ -86,6 +86,8 @@ def format_newest_backup(health: ClusterHealth) -> str:
     if (newest := health.context.newest) is None:
         return "none"
     age = f"{format_seconds(health.get_age_s(newest.created_at))} ago"
+    if health.context.is_newest_unlinked:
+        return f"{age}, other id"
     return age if newest.outcome == "verified" else f"{age}, {newest.outcome}"
 
 
