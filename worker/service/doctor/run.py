@@ -27,6 +27,7 @@ from worker.service.doctor.node import check_etcd, check_jump_host, check_node
 from worker.service.doctor.object_lock import check_object_lock
 from worker.service.doctor.protection import check_protection, warn_of_no_encryption
 from worker.service.doctor.sandbox import check_sandbox
+from worker.service.doctor.site_loss import check_site_loss
 from worker.service.doctor.store import check_store
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.threads import start_thread
@@ -142,6 +143,7 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
     survey = wiring.surveyor.with_forwarding(name, cluster, survey)
     cluster_ids[name] = survey.cluster_id
     yield from check_other_signers(name, cluster, survey)
+    yield check_site_loss(name, cluster, survey)
 
     def check_member(member: Member) -> list[DoctorCheck]:
         node = build_node(name, cluster, member)

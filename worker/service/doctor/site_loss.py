@@ -1,0 +1,52 @@
+"""The check that says whether a cluster would survive the loss of all its machines."""
+
+from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.backup import site_loss
+from quorate.backup.catalogue import find_newest_backup
+from quorate.cluster.state import ClusterState
+from quorate.inventory.models import Cluster
+from quorate.inventory.writer import format_scalar
+from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
+from worker.service.doctor.protection import build_backup_lines
+
+CHECK_ID = "site-loss"
+EVENT = "the loss of all its machines"
+
+
+def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> DoctorCheck:
+    """Judge the inventory first, then the files of the newest backup."""
+
+    def warn_of_loss(reason: str, advice: Advice, lines: tuple[InventoryLine, ...] = ()) -> DoctorCheck:
+        return build_warning(CHECK_ID, name, f"this cluster would NOT survive {EVENT}: {reason}", advice, lines)
+
+    def warn_of_doubt(reason: str) -> DoctorCheck:
+        message = f"it is unknown whether this cluster would survive {EVENT}: {reason}"
+        return build_warning(CHECK_ID, name, message, advise("page", CHECK_ID))
+
+    if reason := site_loss.explain_left_out_keys(cluster):
+        lines = list_bundle_lines(name, cluster)
+        return warn_of_loss(reason, NO_ADVICE if lines else advise("page", "encryption"), lines)
+    if survey.store:
+        return warn_of_doubt("the store cannot be read")
+    if (newest := find_newest_backup(survey.counting, ())) is None:
+        return warn_of_loss("the store has no backup that counts", advise("backup", name))
+    if reason := site_loss.explain_missing_keys(cluster, newest):
+        advice = advise("backup", name, comment="if the warning stays", then=advise("page", CHECK_ID))
+        return warn_of_loss(reason, advice)
+    if keyless := site_loss.list_keyless_authorities(cluster, newest):
+        return warn_of_doubt(f"the bundle of {newest.id} has no key beside {', '.join(keyless)}")
+    condition = "the store and a key of `backup.identities` survive" if newest.encryption else "the store survives"
+    contents = f"{newest.id} has the data and {site_loss.name_needed_files(cluster)}"
+    return DoctorCheck(CHECK_ID, name, True, f"this cluster would survive {EVENT} if {condition}: {contents}")
+
+
+def list_bundle_lines(name: str, cluster: Cluster) -> tuple[InventoryLine, ...]:
+    """List the line that puts the keys into the bundle; none if only encryption is missing."""
+    bundle, needs_keys = cluster.backup.bundle, site_loss.needs_ca_keys(cluster)
+    if bundle is None and not needs_keys:
+        return build_backup_lines(name, "bundle: on")
+    if not needs_keys or not cluster.backup.recipients or (bundle and bundle.ca_keys):
+        return ()
+    paths = f", paths: {format_scalar(bundle.paths)}" if bundle and bundle.paths else ""
+    risk = "# With ca_keys, whoever can decrypt a backup can issue certificates for this cluster."
+    return build_backup_lines(name, risk, f"bundle: {{ca_keys: true{paths}}}")
