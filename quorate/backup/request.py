@@ -20,7 +20,7 @@ NO_RECIPIENTS = (
     "the backup has no bundle: backup.recipients is empty, and private keys are not stored unencrypted (to "
     f"change this, set backup.bundle: off, or backup.bundle.unencrypted: {UNENCRYPTED_CONSENT!r})"
 )
-NO_RECIPIENTS_FOR_TOKEN = (
+ENCRYPTION_REQUIRED = (
     "the backup has no bundle: backup.recipients is empty, and the server token is never stored unencrypted. If "
     "all servers are lost, the snapshot cannot be restored without that token"
 )
@@ -127,7 +127,7 @@ def build_bundle_request(inventory: Inventory, name: str) -> BundleRequest | Non
         return None
     files = locate_files(cluster.distribution, etcd.data_dir)
     if not cluster.backup.recipients and files.token:  # the unit and the configuration may hold it too
-        return BundleRequest(NO_RECIPIENTS_FOR_TOKEN)
+        return BundleRequest(ENCRYPTION_REQUIRED)
     if not cluster.backup.recipients and not wanted.unencrypted:
         return BundleRequest(NO_RECIPIENTS)
     processes = (etcd.process, *(each.process for each in cluster.control_plane))

@@ -241,9 +241,14 @@ def _apply_etcd_configs(units: dict[str, UnitState], rows: list[list[str]]) -> d
     """Give units the flags of their etcd. Their own arguments are dropped, because a token may be among them."""
     configs = {r[1]: r[2] for r in rows if r[0] == "etcd-config" and len(r) == 3 and r[1] in units}
     return units | {
-        name: replace(units[name], argv=units[name].argv[:1], told=effective_flags.parse_config_file(text) or {})
+        name: replace(units[name], argv=units[name].argv[:1], told=_parse_etcd_config(text))
         for name, text in configs.items()
     }
+
+
+def _parse_etcd_config(text: str) -> dict[str, str]:
+    """Parse the flags, without the name: the distribution chooses it, and the inventory has another one."""
+    return {flag: value for flag, value in (effective_flags.parse_config_file(text) or {}).items() if flag != "name"}
 
 
 def _parse_path(kind: str, names: str, mode: str, device: str, size_bytes: str, ids: str, inode: str) -> PathState:

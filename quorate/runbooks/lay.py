@@ -75,9 +75,9 @@ def choose_bundle_backup(request: OperationRequest[LayOptions], seen: ClusterSta
     lost = find_lost_files(request.settings, node) if isinstance(node, NodeState) else ()
     if most := find_fullest_backup(holding, seen, request.options.member, lost):
         return most
-    if usable := [each for each in holding if each in seen.counting]:
+    if usable := [each for each in holding if each in seen.counting and each.cluster_id not in seen.related()]:
         raise Refusal(
-            f"only backups from another cluster id have files of {request.options.member}; nothing was changed",
+            f"the backups with the files of {request.options.member} have another cluster id; nothing was changed",
             next=advise("lay", request.cluster, "--node", request.options.member, "--snapshot", usable[-1].id),
         )
     message = f"no backup that counts has a bundle with files of {request.options.member}; nothing was changed"
