@@ -1,6 +1,6 @@
 """The steps of an upgrade around its restarts: bring the new version, rehearse it, move the cluster's version."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -11,7 +11,7 @@ from activities.drill.sandbox_restore import SandboxActivities
 from activities.restore.node_activities import define_activity
 from activities.rolling.other_etcds import list_other_clusters
 from activities.rolling.rolling_cluster import RollingCluster, RollingServices
-from activities.streams.node_upload import send_to_node
+from activities.streams.node_upload import send_release_program
 from quorate.advice import advise
 from quorate.converge import Receipt, require_success
 from quorate.engine.step_input import ClusterStepInput
@@ -29,8 +29,8 @@ from quorate.node.etcd_release import (
     parse_program_version,
 )
 from quorate.node.probe import Probe
-from quorate.node.restore_tool import PROGRAM_BYTES, ImagePrograms, UploadedTool
-from quorate.ports import ReleaseFiles, RemoteNode
+from quorate.node.restore_tool import PROGRAM_BYTES, ImagePrograms
+from quorate.ports import ReleaseFiles
 from quorate.remote.command import Command
 from quorate.runbooks.prove import ProveRequest, ProveStepInput, build_sandbox_request
 from quorate.runbooks.upgrade import V2_UNCHECKED
@@ -88,11 +88,12 @@ class UpgradeActivities:
             cluster.converge(name, release.get_copy(home).look(), release.get_copy(home).copy)
         for program in release.programs:
             upload = program.get_upload(home)
-            send_program(
-                cluster,
+            send_release_program(
                 cluster.open_node(name, upload.look()),
                 upload,
                 self.releases.read_program(release.source, program),
+                cluster.ticket,
+                cluster.tick,
             )
         printed = cluster.read_output(name, build_flag_trial(release.locate_etcd(home), read_arguments(cluster)))
         if (version := parse_program_version(printed)) != release.version:
@@ -141,13 +142,6 @@ def get_release(cluster: RollingCluster) -> EtcdRelease:
 def read_arguments(cluster: RollingCluster) -> tuple[str, ...]:
     process = cluster.task.get_share().etcd
     return process.seen(cluster.claim(cluster.task.member, process.look() | Probe(spaces=("/",)))).argv
-
-
-def send_program(cluster: RollingCluster, node: RemoteNode, upload: UploadedTool, chunks: Iterable[bytes]) -> None:
-    if upload.path not in node.look().paths:
-        arriving = upload.arriving(*cluster.ticket.order)
-        send_to_node(node, upload.receive(arriving), chunks, upload.tool.program, cluster.tick)
-        require_success(node.do(upload.place(arriving), cluster.tick))
 
 
 def remove_copies(cluster: RollingCluster) -> None:
@@ -249,4 +243,5 @@ def copy_to_sandbox(cluster: RollingCluster, request: ProveRequest, program: str
     upload = ReleaseProgram(REHEARSED_PROGRAM, PROGRAM_BYTES, sha256).get_upload(request.trial.home)
     sandbox = hosts.at(request.node, upload.look(), cluster.ticket)
     require_success(sandbox.do(request.trial.prepare(), cluster.tick))
-    send_program(cluster, sandbox, upload, hosts.read(share.node, Command(("cat", program), silence_s=60)))
+    chunks = hosts.read(share.node, Command(("cat", program), silence_s=60))
+    send_release_program(sandbox, upload, chunks, cluster.ticket, cluster.tick)

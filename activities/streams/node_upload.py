@@ -27,3 +27,13 @@ def send_restore_tool(
     stored = verify_sha256(store.get(key), pushed.tool.stored_sha256, key)
     send_to_node(host, pushed.receive(arriving), decompress_zstd(stored, key), key, tick)
     return require_success(host.do(pushed.place(arriving), tick)).ran
+
+
+def send_release_program(
+    host: RemoteNode, upload: UploadedTool, chunks: Iterable[bytes], ticket: Ticket, tick: Heartbeat
+) -> None:
+    """Send a program of this machine unless it is there. Its checksum is verified on the node."""
+    if upload.path not in host.look().paths:
+        arriving = upload.arriving(*ticket.order)
+        send_to_node(host, upload.receive(arriving), chunks, upload.tool.program, tick)
+        require_success(host.do(upload.place(arriving), tick))
