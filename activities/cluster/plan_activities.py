@@ -99,7 +99,7 @@ class PlanActivities:
         return runbook.plan(request, self.surveyor.survey(request.cluster, request.settings, request.store))
 
     def restore(self, request: OperationRequest[RestoreOptions]) -> Plan:
-        request.settings.check_managed(request.cluster)
+        request.settings.check_managed(request.cluster, "restore")
         return self.surveyor.plan(request)
 
     def freeze(self, request: OperationRequest) -> Plan:

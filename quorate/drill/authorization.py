@@ -66,7 +66,9 @@ def build_drill_restore_request(
     if not any(stage.run in CHANGING_RUNBOOKS for stage in scenario.stages):
         return None
     settings = inventory.cluster(cluster)
-    settings.check_managed(cluster)
+    for stage in scenario.stages:
+        if stage.run in CHANGING_RUNBOOKS:
+            settings.check_managed(cluster, stage.run)
     if scenario.absent:
         others = tuple(each for each in settings.approval.approvers if each.name != actor)
         approval = settings.approval.model_copy(update={"approvers": others, "people": 1})

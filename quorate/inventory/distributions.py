@@ -1,11 +1,19 @@
-"""Kubernetes distributions that start and stop etcd themselves and have their own restore command."""
+"""Kubernetes distributions that run etcd themselves: their paths and units, and what Quorate does on each."""
 
-from dataclasses import dataclass
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Literal
 
 DistributionId = Literal["rke2", "k3s", "k0s", "openshift"]
 RANCHER_DIRECTORY = "/var/lib/rancher"
 OPENSHIFT_DIRECTORY = "/etc/kubernetes/static-pod-resources/etcd-certs"
+API_PORT = 6443
+
+# The runbooks that Quorate runs on a distribution, of those that change nodes. All others are refused.
+K3S_RUNBOOKS: frozenset[str] = frozenset()
+RKE2_RUNBOOKS: frozenset[str] = frozenset()
+K0S_RUNBOOKS: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,10 +26,31 @@ class Distribution:
     data_dir: str
     files: tuple[tuple[str, str, str], ...]  # a client's CA, certificate and key; none if named after the node
     restore: str  # its own restore command, for one control plane node
-    unit: str = ""  # the unit that runs etcd, if etcd is a process of its own
+    unit: str = ""  # the usual unit of a server, which runs etcd and the control plane
+    unit_pattern: str = ""  # all names of that unit, if its installer can give it others
+    agent_unit: str = ""  # the unit of a node that is no server
+    api_ports: tuple[int, ...] = (API_PORT,)  # on which a server answers clients, agents and other servers
+    runbooks: frozenset[str] = frozenset()
+    own_commands: Mapping[str, str] = field(default_factory=dict, hash=False)  # by runbook, other than `restore`
+
+    def has_unit(self, name: str) -> bool:
+        """Tell whether this is the name of a server's unit."""
+        return bool(re.fullmatch(self.unit_pattern, name) if self.unit_pattern else name and name == self.unit)
+
+    def get_own_command(self, runbook: str) -> str:
+        """Return the distribution's command for the work of a runbook; "" if it has none."""
+        return self.restore if runbook == "restore" else self.own_commands.get(runbook, "")
 
 
-def build_rancher_distribution(name: Literal["rke2", "k3s"], title: str, unit: str) -> Distribution:
+def build_rancher_distribution(
+    name: Literal["rke2", "k3s"],
+    title: str,
+    unit: str,
+    *,
+    runbooks: frozenset[str],
+    unit_pattern: str = "",
+    api_ports: tuple[int, ...] = (API_PORT,),
+) -> Distribution:
     server = f"{RANCHER_DIRECTORY}/{name}/server"
     tls = f"{server}/tls/etcd"
     return Distribution(
@@ -31,12 +60,29 @@ def build_rancher_distribution(name: Literal["rke2", "k3s"], title: str, unit: s
         data_dir=f"{server}/db/etcd",
         files=((f"{tls}/server-ca.crt", f"{tls}/client.crt", f"{tls}/client.key"),),
         restore=f"systemctl stop {unit} && {name} server --cluster-reset --cluster-reset-restore-path=FILE",
+        unit=f"{unit}.service",
+        unit_pattern=unit_pattern,
+        agent_unit=f"{name}-agent.service",
+        api_ports=api_ports,
+        runbooks=runbooks,
+        own_commands={
+            "freeze": f"systemctl stop {unit}",
+            "thaw": f"systemctl start {unit}",
+            "start-member": f"systemctl start {unit}",
+            "rotate-certificates": f"systemctl stop {unit} && {name} certificate rotate && systemctl start {unit}",
+            "rotate-authority": f"{name} certificate rotate-ca --path DIRECTORY",
+            "upgrade": f"INSTALL_{name.upper()}_VERSION=VERSION sh install.sh && systemctl restart {unit}",
+            **dict.fromkeys(("scale", "migrate", "replace-member"), f"{name} server --server URL --token-file FILE"),
+        },
     )
 
 
 DISTRIBUTIONS = (
-    build_rancher_distribution("rke2", "RKE2", "rke2-server"),
-    build_rancher_distribution("k3s", "K3s", "k3s"),
+    build_rancher_distribution("rke2", "RKE2", "rke2-server", runbooks=RKE2_RUNBOOKS, api_ports=(API_PORT, 9345)),
+    # The installer names a unit k3s-NAME. A unit k3s-etcd is rather an etcd of its own that serves a K3s.
+    build_rancher_distribution(
+        "k3s", "K3s", "k3s", runbooks=K3S_RUNBOOKS, unit_pattern=r"k3s(-(?!agent\.|etcd).+)?\.service"
+    ),
     Distribution(
         id="k0s",
         title="k0s",
@@ -51,6 +97,17 @@ DISTRIBUTIONS = (
         ),
         restore="k0s restore FILE",
         unit="k0scontroller.service",
+        agent_unit="k0sworker.service",
+        api_ports=(API_PORT, 9443),
+        runbooks=K0S_RUNBOOKS,
+        own_commands={
+            "freeze": "k0s stop",
+            "thaw": "k0s start",
+            "start-member": "k0s start",
+            "rotate-certificates": "systemctl restart k0scontroller",
+            "upgrade": "k0sctl apply",
+            **dict.fromkeys(("scale", "migrate", "replace-member"), "k0s token create --role controller"),
+        },
     ),
     Distribution(
         id="openshift",
@@ -64,9 +121,22 @@ DISTRIBUTIONS = (
 DISTRIBUTION_BY_ID = {each.id: each for each in DISTRIBUTIONS}
 
 
-def describe_distribution_support(found: Distribution) -> str:
-    """Say what Quorate can do on such a cluster, and which command does the rest."""
+def find_unit_distribution(unit: str) -> Distribution | None:
+    """Find the distribution whose servers run in a unit of this name."""
+    return next((each for each in DISTRIBUTIONS if each.has_unit(unit)), None)
+
+
+def describe_distribution_support(found: Distribution, runbook: str = "restore") -> str:
+    """Say what Quorate can do on such a cluster, and which command does the work of a runbook that it refuses."""
+    working = "".join(f", `{each}`" for each in sorted(found.runbooks))
+    work = "a restore" if runbook == "restore" else f"`{runbook}`"
+    if runbook in found.runbooks:
+        rest = "upgrades and certificates stay its own work"
+    elif command := found.get_own_command(runbook):
+        rest = f"for {work}, use its own command: `{command}`"
+    else:
+        rest = f"Quorate does not run {work} there"
     return (
-        f"{found.title} starts and stops etcd itself. Backups, proofs in a sandbox and `snapshots import` work; "
-        f"for a restore, use its own command: `{found.restore}` (`quorate page distributions`)"
+        f"{found.title} starts and stops etcd itself. Backups{working}, proofs in a sandbox and `snapshots import` "
+        f"work; {rest} (`quorate page distributions`)"
     )

@@ -2,13 +2,26 @@
 
 from typing import Annotated, Literal, Self
 
-from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 
 from quorate.advice import advise
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.daemon_settings import Metrics, Notify, Records, Temporal
-from quorate.inventory.distributions import DISTRIBUTION_BY_ID, DistributionId, describe_distribution_support
+from quorate.inventory.distributions import (
+    DISTRIBUTION_BY_ID,
+    Distribution,
+    DistributionId,
+    describe_distribution_support,
+)
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
 from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset, list_repeated
 from quorate.inventory.machines import (
@@ -93,14 +106,35 @@ class Cluster(StrictModel):
             self if self.sandbox and self.sandbox.on_member else self.model_copy(update={"sandbox": MEMBER_SANDBOX})
         )
 
-    def check_managed(self, cluster: str) -> None:
-        """Raise Refusal if a distribution starts and stops etcd itself: it would undo Quorate's changes."""
-        if self.distribution:
-            distribution = DISTRIBUTION_BY_ID[self.distribution]
-            raise Refusal(
-                f"{cluster}: {describe_distribution_support(distribution)}; nothing was done",
-                next=advise("page", "distributions"),
-            )
+    @property
+    def own_distribution(self) -> Distribution | None:
+        return DISTRIBUTION_BY_ID[self.distribution] if self.distribution else None
+
+    def is_managed(self, runbook: str) -> bool:
+        """Tell whether Quorate runs a runbook that changes nodes on this cluster."""
+        own = self.own_distribution
+        return own is None or (runbook in own.runbooks and own.has_unit(self.etcd.process))
+
+    def check_managed(self, cluster: str, runbook: str) -> None:
+        """Raise Refusal if the cluster is a distribution that would undo the changes of this runbook."""
+        own = self.own_distribution
+        if own is None or self.is_managed(runbook):
+            return
+        reason = (
+            f"the inventory says that etcd runs in {self.etcd.process}, which is no unit of a server of {own.title}; "
+            f"set etcd.unit to that unit, such as {own.unit}"
+            if runbook in own.runbooks
+            else describe_distribution_support(own, runbook)
+        )
+        raise Refusal(f"{cluster}: {reason}; nothing was done", next=advise("page", "distributions"))
+
+    @field_validator("etcd")
+    @classmethod
+    def add_distribution_unit(cls, etcd: EtcdSettings, info: ValidationInfo) -> EtcdSettings:
+        """Fill in the usual unit of a distribution, if the inventory names no process."""
+        own = DISTRIBUTION_BY_ID.get(info.data.get("distribution", ""))
+        is_missing = not (etcd.unit or etcd.manifest)
+        return etcd.model_copy(update={"unit": own.unit}) if own and own.unit and is_missing else etcd
 
     def member(self, name: str, cluster: str) -> Member:
         """Return a member; BadInput lists the known names."""

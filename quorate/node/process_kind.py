@@ -6,6 +6,7 @@ from typing import ClassVar, Protocol, Self
 
 from quorate.advice import Advice
 from quorate.converge import RemainingActs
+from quorate.inventory.distributions import Distribution
 from quorate.node.file_users import FileUser
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command
@@ -33,7 +34,8 @@ class ProcessKind(ABC):
     """The base of every kind of process. `supervised_processes.py` lists the kinds.
 
     A kind is a frozen dataclass with the fields role, name, ports, grace_s and before, in this order. It travels in
-    payloads without its class, so each kind has a word of its own for the field that holds the name.
+    payloads without its class, so each kind has a word of its own for the field that holds the name, or
+    refuses the names that it does not recognize.
 
     Methods named `format_…` and `advise_…` return what a person types after `ssh NODE`. Methods named `build_…`
     return what Quorate runs on the node.
@@ -52,6 +54,8 @@ class ProcessKind(ABC):
     is_run_by_kubelet: ClassVar[bool]  # then the kubelet starts it again, and no unit says who it runs as
     runs_from_image: ClassVar[bool]  # then its program is no file of the node, and an upgrade changes the image
     may_be_from_kubeadm: ClassVar[bool]  # then kubeadm may have made its settings, certificates and records
+    runs_control_plane: ClassVar[bool] = False  # then the API server and the controllers stop and start with etcd
+    distribution: ClassVar[Distribution | None] = None  # whose unit it is
 
     # Name and state
 
@@ -124,6 +128,10 @@ class ProcessKind(ABC):
     @abstractmethod
     def stop_all(cls, processes: Sequence[Self], seen: NodeState, waited_s: float) -> list[RemainingActs[Command]]:
         """List what is left to stop processes that have started although they should not run."""
+
+    def build_staging_commands(self, _live: str, _built: str, /) -> tuple[Command, ...]:
+        """Build the commands that add the process's own files to a restored data directory, beside `member`."""
+        return ()
 
     # Restart with other files
 

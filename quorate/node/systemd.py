@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Self
+from typing import ClassVar, Self
 
 from quorate.advice import Advice
 from quorate.converge import RemainingActs, Wait
@@ -23,7 +23,7 @@ RESTART_POLL_S = 0.5
 INTERRUPT_POLL_S = 0.2
 
 _RESTART = 'systemctl daemon-reload && { systemctl reset-failed "$1"; systemctl restart --no-block "$1"; }'
-_KILL = '[ "$(systemctl is-active "$1")" != deactivating ] || systemctl kill --signal=SIGKILL "$1"; true'
+_KILL = '[ "$(systemctl is-active "$1")" != deactivating ] || systemctl kill OPTIONS "$1"; true'
 # The unit, its drop-ins, its files of variables, and the script that it starts.
 _UNIT_FILES = r"""
 w=$(systemctl show -p ExecStart --value -- "$1" | sed -n 's/.*argv\[\]=\(.*\) ; ignore_errors=.*/\1/p')
@@ -52,6 +52,9 @@ class SystemdUnit(ProcessKind):
     ports: tuple[int, ...] = ()
     grace_s: float = 2.0
     before: str = "active"
+
+    kill_options: ClassVar[str] = "--signal=SIGKILL"  # of `systemctl kill`: they say which processes it reaches
+    bar_settings: ClassVar[str] = ""  # further text of the drop-in that bars it
 
     inventory_key = "unit"
     stop_words = "systemctl stop "
@@ -192,7 +195,7 @@ class SystemdUnit(ProcessKind):
     def finish_restart(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         state = self.seen(seen)
         if state.state == "deactivating" and waited_s >= self.grace_s:
-            return (Command(("sh", "-c", _KILL, "kill", self.unit)),)
+            return (Command(("sh", "-c", _KILL.replace("OPTIONS", self.kill_options), "kill", self.unit)),)
         if (state.gone and not state.queued) or (state.sub == "auto-restart" and self.role == ETCD_PROGRAM):
             raise DidNotConverge(f"{self.unit} has ended right after its start")
         return () if self.up(seen) and not state.queued else Wait(f"{self.unit} is {state.state}", RESTART_POLL_S)
@@ -202,7 +205,7 @@ class SystemdUnit(ProcessKind):
         if self.seen(seen).gone:
             return Wait(f"{self.unit} still answers", INTERRUPT_POLL_S) if self.answers(seen) else ()
         stop = Command(("systemctl", "stop", self.unit))
-        return (Command(("systemctl", "kill", "--signal=SIGKILL", self.unit)), stop) if kill else (stop,)
+        return (Command(("systemctl", "kill", *self.kill_options.split(), self.unit)), stop) if kill else (stop,)
 
     def build_revival_script(self) -> str:
         return self.format_start_command()
@@ -269,7 +272,7 @@ class SystemdUnit(ProcessKind):
 
     def _bar(self) -> tuple[Command, ...]:
         """Write both files, which survive a reboot. systemd then refuses every start with "Assertion failed"."""
-        text = f"[Unit]\nAssertPathExists=!{self.flag}\n"
+        text = f"[Unit]\nAssertPathExists=!{self.flag}\n{self.bar_settings}"
         return (
             Command(("install", "-D", "-m", "0644", "/dev/stdin", self.drop_in), stdin=text),
             Command(("install", "-D", "-m", "0644", "/dev/null", self.flag)),
@@ -338,12 +341,12 @@ class SystemdUnits:
 def build_stop_command(units: Sequence[SystemdUnit]) -> Command:
     """Build a blocking stop: it returns when the last process is gone.
 
-    After the grace period the processes are killed.
+    After the grace period the processes are killed. All units are of one kind.
 
     The second stop waits for the end of the first, because unmapping a gigabyte takes time.
     """
     grace_s, names = max(unit.grace_s for unit in units), " ".join(unit.unit for unit in units)
-    kill = f"systemctl kill --signal=SIGKILL {names}; systemctl stop {names}"
+    kill = f"systemctl kill {units[0].kill_options} {names}; systemctl stop {names}"
     if not grace_s:
         return Command(("sh", "-c", kill))  # `timeout 0` would never end
     return Command(("sh", "-c", f"timeout {grace_s:g} systemctl stop {names} || {{ {kill}; }}"))

@@ -49,9 +49,9 @@ def test_init_drafts_inventory_for_kubernetes_distribution(own: Distribution) ->
     assert [member.client_urls for member in cluster.members] == [
         (f"https://{node_address(name)}:2379",) for name in "abc"
     ]
-    assert own.restore in found.findings[0]
-    with pytest.raises(Refusal, match="for a restore, use its own command"):
-        cluster.check_managed("prod")
+    assert (own.restore in found.findings[0]) is ("restore" not in own.runbooks)
+    with pytest.raises(Refusal, match="starts and stops etcd itself"):
+        cluster.check_managed("prod", "upgrade")
 
 
 @pytest.mark.parametrize("own", DISTRIBUTIONS, ids=lambda own: own.id)
@@ -83,7 +83,7 @@ def test_client_certificate_of_distribution_is_used_for_etcd() -> None:
 
 def test_cluster_without_distribution_can_be_restored(tmp_path: Path) -> None:
     cluster: Cluster = inventory(tmp_path).clusters["demo"]
-    cluster.check_managed("demo")
+    cluster.check_managed("demo", "restore")
 
 
 def test_healthy_distribution_has_no_findings_about_missing_units(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ from quorate.discovery.etcd_settings import build_process_entry
 from quorate.inventory.machines import Component, EtcdSettings
 from quorate.node import supervised_processes
 from quorate.node.diagnostics import DiagnosticsRequest
+from quorate.node.distribution_unit import K3sUnit
 from quorate.node.log_errors import build_error_query
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.probe_script import build_probe_script
@@ -28,7 +29,7 @@ from quorate.node.systemd import SystemdUnit
 from quorate.remote.command import Command
 
 UNIT, MANIFEST = "etcd.service", "/etc/kubernetes/manifests/etcd.yaml"
-EXAMPLE_NAMES: dict[type[ProcessKind], str] = {SystemdUnit: UNIT, StaticPod: MANIFEST}
+EXAMPLE_NAMES: dict[type[ProcessKind], str] = {K3sUnit: "k3s.service", SystemdUnit: UNIT, StaticPod: MANIFEST}
 each_kind = pytest.mark.parametrize("kind", PROCESS_KINDS)
 
 

@@ -53,7 +53,7 @@ def build_request(
     """Build the request. BadInput for an unknown name, or for options that do not fit each other or the cluster."""
     assert type(options) is OPTIONS_BY_RUNBOOK.get(runbook, Options), f"these are not the options of {runbook}"
     entry = settings.get_cluster(cluster)
-    entry.check_managed(cluster)
+    entry.check_managed(cluster, runbook)
     actor = get_actor(requester.name)
     check_gates(requester.overrides, get_runbook(runbook).gates, requester.reason)
     check_break_glass(requester)
