@@ -87,17 +87,17 @@ test-long: setup tools  ## one more of each kind; PART=2/8 runs an eighth, and w
 	$(call test_on_labs,-n 2 --dist loadfile,"long and not kubeadm",$(LONG),tests)
 	$(call test_on_labs,,"long and kubeadm",$(LONG),tests)
 
-robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd) LOST=
+robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd, k3s) LOST=
 	@$(BIN)/python -m deploy.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \
 		$(if $(ONLY),--only $(ONLY)) $(if $(AT),--at $(AT)) $(if $(LOST),--lost)
 
-year: setup  ## 17 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, kubespray, cfssl) SEED=1 SEQUENCE=
+year: setup  ## 17 operations and faults in a row, each judged by the cluster alone: ON=kubeadm (or systemd, kubespray, cfssl, k3s) SEED=1 SEQUENCE=
 	@$(BIN)/python -m deploy.year --lab $(ON) --seed $(SEED) $(if $(SEQUENCE),--sequence $(SEQUENCE))
 
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000
 	@$(BIN)/python -m deploy.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS))
 
-lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved, kubespray, cfssl) SANDBOX= SPARES=0 NEXT_ETCD=
+lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD=
 	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) \
 		$(if $(CONTROL_PLANE),--control-plane $(CONTROL_PLANE)) $(if $(SANDBOX),--sandbox) $(if $(NEXT_ETCD),--next-etcd $(NEXT_ETCD))
 

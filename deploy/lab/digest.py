@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from deploy.lab.errors import LabError
-from deploy.lab.https import Caller, NoAnswerError
+from deploy.lab.https import NoAnswerError
 from deploy.lab.load import PREFIX, count_objects, encode_base64
-from deploy.lab.ready import etcd_healthy, etcd_identity
+from deploy.lab.ready import connect_etcd, etcd_healthy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -50,7 +50,7 @@ def sum_hashes(found: Iterator[tuple[bytes, bytes]]) -> tuple[int, str]:
 def read_pairs(lab: Lab) -> Iterator[tuple[bytes, bytes]]:
     """Read keys and values in pages from the first member that answers, all at one revision."""
     url = next((url for url in lab.etcd.endpoints if etcd_healthy(lab, url)), lab.etcd.endpoints[0])
-    caller = Caller(url, etcd_identity(lab))
+    caller = connect_etcd(lab, url)
     start, end, revision = PREFIX.encode(), PREFIX[:-1].encode() + b"0", "0"  # "0" comes right after "/"
     while True:
         asked = {"key": encode_base64(start), "range_end": encode_base64(end), "limit": PAGE, "revision": revision}

@@ -13,12 +13,14 @@ from docker.errors import APIError, DockerException, NotFound
 from deploy.lab import addresses, age, engine, image, kubeadm, machine, parts, pod_images, s3
 from deploy.lab.cache import lock_cache
 from deploy.lab.digest import Digest, digest
+from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.load import load
 from deploy.lab.node_files import (
     INSTALLERS,
     Trust,
+    list_identity_files,
     node_files,
     outside_files,
     sandbox_files,
@@ -74,7 +76,8 @@ def up(spec: LabSpec, say: Say = ignore_progress) -> Lab:
         node_image = make_image_and_programs(spec, client, say)
         began = time.monotonic()
         remove_machines(spec.name, client)
-        say(f"lab: starting {spec.name}: {describe_shape(spec)} (usually 20 s to 30 s)")
+        usual = "" if find_distribution(spec) else " (usually 20 s to 30 s)"
+        say(f"lab: starting {spec.name}: {describe_shape(spec)}{usual}")
         lab = assemble_lab(spec, client, node_image)
         say(f"lab: {spec.name} is up after {time.monotonic() - began:.0f} s; config: {lab.config}")
         return lab
@@ -82,6 +85,9 @@ def up(spec: LabSpec, say: Say = ignore_progress) -> Lab:
 
 def make_image_and_programs(spec: LabSpec, client: DockerClient, say: Say) -> str:
     """Make the node's image beside the programs, then what needs both. Return the name of the image."""
+    if distribution := find_distribution(spec):
+        parts.make_parts(spec, say)
+        return distribution.make_parts(spec, client, say)
     has_pods = spec.control_plane == "static-pods"
     with ThreadPoolExecutor(1) as pool:
         programs = pool.submit(parts.make_parts, spec, say)
@@ -121,8 +127,10 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     )
     taken = spec.machines - spec.spares
     nodes, beside, spares = machines[: spec.members], machines[spec.members : taken], machines[taken:]
-    outside, sandbox = beside[: spec.outside], next(iter(beside[spec.outside :]), None)
-    lab = replace(write_lab(spec, nodes, outside, trust := new_trust(spec, machines), sandbox), spares=spares)
+    outside, agents = beside[: spec.outside], beside[spec.outside :][: spec.agents]
+    sandbox, trust = beside[-1] if spec.sandbox else None, new_trust(spec, machines)
+    lab = replace(write_lab(spec, nodes, outside, trust, sandbox), spares=spares, agents=agents)
+    distribution = find_distribution(spec)
     host_keys = [ssh_key() for _ in machines]
     write_known_hosts(spec.folder / "ssh", {node.address: key for node, key in zip(machines, host_keys, strict=True)})
 
@@ -131,6 +139,9 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
         programs = parts.node_programs(spec)
         if node == sandbox:
             files, programs = sandbox_files(spec, trust, host_key), parts.sandbox_programs(spec)
+        elif distribution:
+            own = distribution.list_blank_files(spec) if node in spares else distribution.list_files(lab, node, trust)
+            files, programs = list_identity_files(spec, trust, host_key) + own, distribution.list_programs(spec)
         elif node in spares:
             files = spare_files(spec, nodes, node, trust, host_key)
         elif node in nodes:
@@ -144,6 +155,8 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
             list(pool.map(boot, range(1, len(machines) + 1)))
     except APIError as error:
         raise LabError(f"Docker refused to start a node: {error.explanation or error}") from error
+    if distribution:
+        distribution.set_up(lab)
     await_ready(lab, READY_S, new=True)
     if spec.shape == "moved":
         leave_old_data(lab)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, NoAnswerError
-from deploy.lab.ready import api_identity, etcd_identity
+from deploy.lab.ready import api_identity, connect_etcd
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -59,7 +59,7 @@ def load(lab: Lab, mib: int, seed: int = SEED) -> None:
 
 def put_all(lab: Lab, writer: int, batches: Iterable[range], seed: int) -> None:
     """One writer, one member."""
-    caller = Caller(lab.etcd.endpoints[writer % len(lab.etcd.endpoints)], etcd_identity(lab))
+    caller = connect_etcd(lab, lab.etcd.endpoints[writer % len(lab.etcd.endpoints)])
     for batch in batches:
         puts = [
             {"requestPut": {"key": encode_base64(build_key(at)), "value": encode_base64(build_value(seed, at))}}

@@ -29,6 +29,7 @@ KUBERNETES_PARTS: dict[str, tuple[Recipe, ...]] = {
     "systemd": (CONTROL_PLANE,),
     "static-pods": (CONTROL_PLANE, NODE_AGENT, CRICTL),
     "external": (CONTROL_PLANE,),
+    "distribution": (),
 }
 UNPACK = (
     "set -e; cd /tmp; apt-get -qq update; apt-get -qq download etcd-server etcd-client; "
@@ -39,7 +40,10 @@ UNPACK = (
 def list_recipes(spec: LabSpec) -> tuple[Recipe, ...]:
     """Return the programs that this lab needs."""
     wanted = (*(() if spec.etcd == "3.4" else (get_release(spec),)), VERSITYGW, TEMPORAL)
-    return (*wanted, *filter(None, [get_next_release(spec)]), *KUBERNETES_PARTS[spec.control_plane])
+    kubernetes = KUBERNETES_PARTS[spec.control_plane]
+    if spec.sandbox and spec.control_plane == "distribution":
+        kubernetes = (CONTROL_PLANE,)
+    return (*wanted, *filter(None, [get_next_release(spec)]), *kubernetes)
 
 
 def make_parts(spec: LabSpec, say: Say) -> None:

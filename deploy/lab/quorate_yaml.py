@@ -8,7 +8,8 @@ import yaml
 
 from deploy.lab.age import OURS
 from deploy.lab.cache import get_cache
-from deploy.lab.etcd_release import restore_tool
+from deploy.lab.distributions import find_distribution
+from deploy.lab.etcd_release import get_release, restore_tool
 from deploy.lab.s3 import REGION
 from deploy.lab.supervised import MANIFESTS, get_supervisor
 
@@ -47,6 +48,7 @@ def build_cluster_entry(
 ) -> dict[str, object]:
     text: dict[str, object] = {
         "environment": "staging",
+        **({"distribution": spec.shape} if find_distribution(spec) else {}),
         "ssh": {
             "user": spec.account,
             "identity": format_file_reference(spec.folder, "ssh/id_ed25519"),
@@ -55,7 +57,7 @@ def build_cluster_entry(
         "etcd": {
             **build_process_entry(spec, "etcd"),
             "data_dir": get_supervisor(spec).data_dir,
-            "restore_tool": restore_tool(spec),
+            **build_tool_entry(spec),
             "tls": {
                 "ca": format_file_reference(spec.folder, "pki/ca.crt"),
                 "cert": format_file_reference(spec.folder, "pki/client.crt"),
@@ -74,6 +76,13 @@ def build_cluster_entry(
         }
     policy = {"backup": build_backup_entry(spec, recipients), "objectives": {"rto": "15m", "rpo": "30m"}}
     return text | policy | {"drills": "allowed"}
+
+
+def build_tool_entry(spec: LabSpec) -> dict[str, str]:
+    """Say where etcdutl is. No distribution ships one, so it comes from the lab's build of etcd on this machine."""
+    if find_distribution(spec):
+        return {"programs": str(get_release(spec).folder)}
+    return {"restore_tool": restore_tool(spec)}
 
 
 def build_authority_entry(spec: LabSpec) -> dict[str, str]:
@@ -106,6 +115,8 @@ def build_backup_entry(spec: LabSpec, recipients: tuple[str, ...]) -> dict[str, 
 
 def build_process_entry(spec: LabSpec, name: str) -> dict[str, object]:
     """A unit, or the manifest of a static pod."""
+    if distribution := find_distribution(spec):
+        return {"unit": distribution.unit}
     if spec.control_plane == "static-pods":
         return {"manifest": f"{MANIFESTS}/{name}.yaml"}
     return {"unit": f"{name}.service"}

@@ -8,8 +8,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab import kubespray, s3
+from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
-from deploy.lab.https import Caller, Identity, NoAnswerError
+from deploy.lab.etcd_grpc import GrpcCaller
+from deploy.lab.https import TIMEOUT_S, Caller, Identity, NoAnswerError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
     from deploy.lab.spec import Lab, Node
 
 Check = tuple[str, "Callable[[], bool]"]
+EtcdCaller = Caller | GrpcCaller
 
 PATIENCE_S = 3
 STATIC_PODS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
@@ -38,6 +41,8 @@ def list_checks(lab: Lab) -> Iterator[Check]:
         yield from control_plane_checks(lab)
     if lab.spec.control_plane == "static-pods":
         yield from pod_checks(lab)
+    if distribution := find_distribution(lab.spec):
+        yield from distribution.list_checks(lab)
     yield "S3 server", partial(s3.is_answering, lab.folder / "s3", lab.s3)
 
 
@@ -101,9 +106,15 @@ def api_identity(lab: Lab) -> Identity:
     return Identity(str(folder / "ca.crt"), str(folder / "admin.crt"), str(folder / "admin.key"))
 
 
+def connect_etcd(lab: Lab, url: str, timeout_s: float = TIMEOUT_S) -> EtcdCaller:
+    """Connect to a member. A distribution may have no JSON gateway at its client port."""
+    caller = GrpcCaller if lab.spec.control_plane == "distribution" else Caller
+    return caller(url, etcd_identity(lab), timeout_s)
+
+
 def etcd_healthy(lab: Lab, url: str) -> bool:
     try:
-        answer = Caller(url, etcd_identity(lab), PATIENCE_S).call("GET", "/health")
+        answer = connect_etcd(lab, url, PATIENCE_S).call("GET", "/health")
     except NoAnswerError:
         return False
     return bool(answer.get("health") == "true")

@@ -13,7 +13,7 @@ HOME = Path(__file__).resolve().parents[2] / ".lab"
 
 MEMBERS = (1, 3, 5)
 ETCD = ("3.4", "3.5", "3.6", "3.7")
-CONTROL_PLANES = ("none", "systemd", "static-pods", "external")
+CONTROL_PLANES = ("none", "systemd", "static-pods", "external", "distribution")
 UNITS, PODS = ("systemd", "none", "external"), ("static-pods",)
 # How people have their nodes, and the control planes that fit; the first is taken where none is asked for.
 SHAPES = {
@@ -25,6 +25,7 @@ SHAPES = {
     "cfssl": UNITS,
     "kubeadm": PODS,
     "moved": PODS,
+    "k3s": ("distribution",),
 }
 NAME = re.compile(r"[a-z][a-z0-9-]{0,19}")
 LABEL = "quorate-lab"
@@ -62,8 +63,10 @@ class LabSpec:
             )
         if self.control_plane == "static-pods" and self.etcd == "3.4":
             raise LabError("static pods need etcd 3.5 or later: kubeadm asks /livez of it, which 3.4 does not answer")
-        if self.shape == "moved" and self.data_tmpfs_mib is not None:
-            raise LabError("a lab of shape moved has its data outside the filesystem that can be bounded")
+        if (self.shape == "moved" or self.control_plane == "distribution") and self.data_tmpfs_mib is not None:
+            raise LabError(f"a lab of shape {self.shape} has its data outside the filesystem that can be bounded")
+        if self.shape == "k3s" and (self.etcd, self.next_etcd) != ("3.6", None):
+            raise LabError("K3s has etcd 3.6 in its program: a lab of shape k3s takes no other etcd")
 
     @property
     def outside(self) -> int:
@@ -71,8 +74,13 @@ class LabSpec:
         return 1 if self.control_plane == "external" else 0
 
     @property
+    def agents(self) -> int:
+        """How many machines only run pods. A single server of K3s is a whole cluster, and has none."""
+        return 1 if self.shape == "k3s" and self.members > 1 else 0
+
+    @property
     def machines(self) -> int:
-        return self.members + self.outside + int(self.sandbox) + self.spares
+        return self.members + self.outside + self.agents + int(self.sandbox) + self.spares
 
     @property
     def account(self) -> str:
@@ -147,10 +155,11 @@ class Lab:
     outside: tuple[Node, ...] = ()  # with a control plane, and no etcd
     sandbox: Node | None = None  # with etcd's programs, and no cluster
     spares: tuple[Node, ...] = ()  # installed as the nodes are; nothing runs, and the inventory lacks them
+    agents: tuple[Node, ...] = ()  # with a kubelet, and no control plane
 
     @property
     def machines(self) -> tuple[Node, ...]:
-        return self.nodes + self.outside + ((self.sandbox,) if self.sandbox else ()) + self.spares
+        return self.nodes + self.outside + self.agents + ((self.sandbox,) if self.sandbox else ()) + self.spares
 
     @property
     def api_nodes(self) -> tuple[Node, ...]:
@@ -200,4 +209,5 @@ def load_lab(name: str) -> Lab:
         tuple(Node(**node) for node in said.get("outside", ())),
         Node(**said["sandbox"]) if said.get("sandbox") else None,
         tuple(Node(**node) for node in said.get("spares", ())),
+        tuple(Node(**node) for node in said.get("agents", ())),
     )

@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from deploy.lab.distributions import find_distribution
 from deploy.lab.units import DATA_DIR, data_dir
 
 if TYPE_CHECKING:
+    from deploy.lab.distribution import LabDistribution
     from deploy.lab.spec import LabSpec
 
 MANIFESTS = "/etc/kubernetes/manifests"
@@ -61,7 +63,23 @@ STATIC_POD = Supervised(
 )
 
 
+def build_distribution_supervisor(distribution: LabDistribution) -> Supervised:
+    """Signal only the main process: the shims of the pods are in the same unit."""
+    unit = distribution.unit
+    kill = ("systemctl", "kill", "--kill-who=main", "--signal=SIGKILL", unit)
+    return Supervised(
+        data_dir=distribution.data_dir,
+        kill=kill,
+        comes_back=f"{unit} says Restart=always, so it comes back",
+        stop=("sh", "-c", f"{' '.join(kill)}; systemctl stop {unit}"),
+        start=("systemctl", "start", "--no-block", unit),
+        restart=("systemctl", "restart", "--no-block", unit),
+    )
+
+
 def get_supervisor(spec: LabSpec) -> Supervised:
+    if distribution := find_distribution(spec):
+        return build_distribution_supervisor(distribution)
     if spec.shape == "moved":
         return replace(STATIC_POD, data_dir=MOVED_DATA_DIR)
     return STATIC_POD if spec.control_plane == "static-pods" else replace(UNIT, data_dir=data_dir(spec))

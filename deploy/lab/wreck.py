@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import tarfile
 from datetime import UTC, datetime, timedelta
+from io import BytesIO
 from typing import TYPE_CHECKING
 
 from docker.errors import APIError, NotFound
@@ -80,6 +82,13 @@ def run_checked(lab: Lab, node: Node, *argv: str) -> str:
     return output
 
 
+def read_node_file(lab: Lab, node: Node, path: str) -> bytes:
+    """Read a file through Docker's archive call, which unlike `exec` loses no output under load."""
+    with tarfile.open(fileobj=BytesIO(b"".join(get_container(lab, node).get_archive(path)[0]))) as archive:
+        file = archive.extractfile(archive.getmembers()[0])
+        return file.read() if file else b""
+
+
 def kill_etcd(lab: Lab, node: Node) -> str:
     """Send SIGKILL; systemd or the kubelet may start etcd again."""
     run_checked(lab, node, *get_supervisor(lab.spec).kill)
@@ -129,7 +138,7 @@ def delete_data(lab: Lab, node: Node) -> str:
 def lose_kubernetes(lab: Lab, node: Node) -> str:
     """The data of etcd too, as with a new disk."""
     if lab.spec.control_plane not in {"systemd", "static-pods"}:
-        raise LabError(f"{node.name} has no control plane")
+        raise LabError(f"{node.name} has no control plane in /etc/kubernetes")
     wipe_data(lab, node)
     run_checked(lab, node, "sh", "-c", "rm -rf /etc/kubernetes/*")
     return f"{node.name}: etcd is stopped; its data and what was in /etc/kubernetes are gone"
@@ -186,7 +195,7 @@ def start_kubelet(lab: Lab, node: Node) -> str:
 
 def control_kubelet(lab: Lab, node: Node, verb: str) -> None:
     if lab.spec.control_plane != "static-pods":
-        raise LabError(f"{node.name} has no kubelet: that takes a lab with --control-plane static-pods")
+        raise LabError(f"{node.name} has no unit of a kubelet: that takes a lab with --control-plane static-pods")
     run_checked(lab, node, "systemctl", verb, "kubelet")
 
 
@@ -201,6 +210,8 @@ def renew_certificates(lab: Lab, node: Node) -> str:
 
 
 def sign_leaves(lab: Lab, node: Node, ends: datetime | None = None) -> str:
+    if lab.spec.control_plane == "distribution":
+        raise LabError(f"{lab.spec.shape} renews its certificates at every start, so none can be left expired")
     paths = leaf_certificates(lab.spec, node)
     for path in paths:
         signed = sign_again(lab.folder / "pki", run_checked(lab, node, "cat", path), ends)
@@ -236,6 +247,10 @@ def start_impostor(lab: Lab, node: Node) -> str:
     """All but this node come back as an empty cluster with the same ids."""
     if len(lab.nodes) == 1:
         raise LabError("an impostor needs at least three members")
+    if lab.spec.control_plane == "distribution":
+        raise LabError(
+            f"emptied servers of {lab.spec.shape} get new ids; `reinstall` on the first founds a new cluster"
+        )
     stop_etcd(lab, node)
     others = [other for other in lab.nodes if other != node]
     for other in others:

@@ -1,0 +1,32 @@
+"""What the lab has to know of a distribution: one unit that runs etcd and the control plane."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+    from pathlib import Path
+
+    from docker import DockerClient
+
+    from deploy.lab.machine import NodeFile
+    from deploy.lab.node_files import Trust
+    from deploy.lab.process import Say
+    from deploy.lab.ready import Check
+    from deploy.lab.spec import Lab, LabSpec, Node
+
+
+@dataclass(frozen=True, slots=True)
+class LabDistribution:
+    """The parts of a lab that differ by its distribution. `lab.up` calls them in this order."""
+
+    unit: str
+    data_dir: str  # of etcd
+    make_parts: Callable[[LabSpec, DockerClient, Say], str]  # fills the cache, and returns the node's image
+    list_programs: Callable[[LabSpec], list[Path]]  # folders of the cache that a machine sees under /opt
+    list_files: Callable[[Lab, Node, Trust], list[NodeFile]]  # of a server or an agent
+    list_blank_files: Callable[[LabSpec], list[NodeFile]]  # of a spare machine
+    set_up: Callable[[Lab], None]  # runs once, when all machines are on
+    list_checks: Callable[[Lab], Iterable[Check]]  # beyond SSH, etcd and the control plane

@@ -1,0 +1,22 @@
+"""The distributions that a lab can have, by its shape."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from deploy.lab.distribution import LabDistribution
+    from deploy.lab.spec import LabSpec
+
+
+def find_distribution(spec: LabSpec) -> LabDistribution | None:
+    return load_distributions()[spec.shape] if spec.control_plane == "distribution" else None
+
+
+@cache
+def load_distributions() -> dict[str, LabDistribution]:
+    """Import them late: they set a lab up with the modules that ask for them."""
+    from deploy.lab.k3s import K3S
+
+    return {"k3s": K3S}

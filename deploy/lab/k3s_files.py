@@ -1,0 +1,85 @@
+"""The files of a K3s machine before its first start. K3s makes all authorities and keys itself."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import TYPE_CHECKING
+
+import yaml
+
+from deploy.lab.image import HERE
+from deploy.lab.k3s_program import PROGRAM
+from deploy.lab.kubeadm import build_kubelet_config
+from deploy.lab.machine import NodeFile
+from deploy.lab.pod_images import PAUSE, PodImage
+
+if TYPE_CHECKING:
+    from deploy.lab.node_files import Trust
+    from deploy.lab.spec import Lab, LabSpec, Node
+
+CONTEXT = HERE / "k3s_node"
+ROOT = "/var/lib/rancher/k3s"
+DATA_DIR = f"{ROOT}/server/db/etcd"
+CONFIG = "/etc/rancher/k3s/config.yaml"
+SERVER_UNIT, AGENT_UNIT = "k3s.service", "k3s-agent.service"
+PAUSE_IMAGE, PAUSE_ARCHIVE = PodImage("pause", PAUSE), "pause.tar"
+CONTAINERD_TEMPLATE = "config-v3.toml.tmpl"
+ADD_ONS = ("coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes")  # they need images
+SWITCHED_OFF = ("kube-proxy", "network-policy", "helm-controller", "cloud-controller")
+
+
+def list_blank_files(_: LabSpec) -> list[NodeFile]:
+    """List what lets a container without a registry run pods. The node's image has the links to the program."""
+    kubelet: dict[str, object] = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+    kubelet_config = kubelet | build_kubelet_config()
+    return [
+        NodeFile(f"{ROOT}/agent/images/{PAUSE_ARCHIVE}", PROGRAM.path(PAUSE_ARCHIVE).read_bytes()),
+        NodeFile(f"{ROOT}/agent/etc/containerd/{CONTAINERD_TEMPLATE}", (CONTEXT / CONTAINERD_TEMPLATE).read_bytes()),
+        NodeFile(f"{ROOT}/agent/etc/kubelet.conf.d/50-lab.conf", yaml.safe_dump(kubelet_config).encode()),
+    ]
+
+
+def list_files(lab: Lab, node: Node, trust: Trust) -> list[NodeFile]:
+    """List the files of a server or an agent. Its unit is not enabled yet."""
+    config = build_config(lab, node, derive_token(trust))
+    files = [*list_blank_files(lab.spec), NodeFile(CONFIG, yaml.safe_dump(config, sort_keys=False).encode(), 0o600)]
+    if node in lab.agents:
+        return [*files, *list_unit_files(AGENT_UNIT, "agent")]
+    bindings = NodeFile(f"{ROOT}/server/manifests/rolebindings.yaml", PROGRAM.path("rolebindings.yaml").read_bytes())
+    return [*files, *list_unit_files(SERVER_UNIT, "server"), bindings]
+
+
+def derive_token(trust: Trust) -> str:
+    """Derive the token from a key of the lab, so that all its machines get the same."""
+    return hashlib.sha256(trust.service_accounts.key).hexdigest()[:32]
+
+
+def build_config(lab: Lab, node: Node, token: str) -> dict[str, object]:
+    """Build `config.yaml`. The first server founds the cluster, and all other machines join it."""
+    first = lab.nodes[0]
+    config: dict[str, object] = {
+        **({"cluster-init": True} if node == first else {"server": first.api_url}),
+        "token": token,
+        "node-ip": node.address,
+        "snapshotter": "native",
+        "pause-image": PAUSE_IMAGE.reference,
+        "kubelet-arg": ["fail-cgroupv1=false", "cgroups-per-qos=false", "enforce-node-allocatable="],
+    }
+    if node in lab.agents:
+        return config
+    return config | {
+        "secrets-encryption": True,
+        "flannel-backend": "none",
+        "disable": list(ADD_ONS),
+        **{f"disable-{part}": True for part in SWITCHED_OFF},
+        "etcd-arg": [f"quota-backend-bytes={lab.spec.quota_mib << 20}"],
+    }
+
+
+def list_unit_files(unit: str, role: str) -> list[NodeFile]:
+    """List the unit of K3s's source and its environment file. In a container, the network never counts as online."""
+    lines = PROGRAM.path(SERVER_UNIT).read_text().splitlines(keepends=True)
+    text = "".join(line for line in lines if "network-online.target" not in line)
+    text = text.replace(SERVER_UNIT, unit).replace("k3s server", f"k3s {role}")
+    path = f"/etc/systemd/system/{unit}"
+    return [NodeFile(path, text.encode()), NodeFile(f"{path}.env", mode=0o600)]

@@ -1,0 +1,95 @@
+"""The real K3s, built once from its Go module and kept in the cache with the two files that it needs."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from deploy.lab.binaries import Recipe
+from deploy.lab.cache import get_cache, lock_cache
+from deploy.lab.errors import LabError
+from deploy.lab.process import run_program
+from deploy.lab.toolchain import ENVIRONMENT, find_go
+
+if TYPE_CHECKING:
+    from deploy.lab.process import Say
+
+MODULE = "github.com/k3s-io/k3s"
+RELEASE, ETCD_VERSION = "v1.35.1+k3s1", "3.6.7"
+PROGRAM = Recipe("k3s", "1.35.1-0.20260211145931-c5b158798933", (("k3s", f"{MODULE}/cmd/server"),), (MODULE,), 900)
+# A release has these in its installer and in its program; a build from the module embeds no manifest.
+SOURCE_FILES = ("k3s.service", "manifests/rolebindings.yaml")
+TAGS = "ctrd netcgo osusergo providerless urfave_cli_no_docs sqlite_omit_load_extension no_cri_dockerd"
+# Without inlining and without optimised C, the build takes less time.
+BUILD_FLAGS = ("-mod=mod", "-p=2", "-trimpath", "-tags", TAGS, "-gcflags=all=-l -dwarf=false")
+BUILD_ENVIRONMENT = {**ENVIRONMENT, "CGO_ENABLED": "1", "GOGC": "1000", "CGO_CFLAGS": "-O0"}
+
+
+def make_k3s(say: Say) -> None:
+    """Put K3s into the cache unless it is there; another process may be building it."""
+    with lock_cache("build-k3s"):
+        if PROGRAM.made:
+            return
+        if not shutil.which("gcc"):
+            raise LabError("K3s is built with cgo, and this machine has no gcc: apt-get install gcc libc6-dev")
+        say(f"lab: building K3s {RELEASE} from its Go module, once (about 4,100 packages)")
+        go = find_go(say)
+        source = download_module(go)
+        PROGRAM.folder.mkdir(parents=True, exist_ok=True)
+        for name in SOURCE_FILES:
+            shutil.copyfile(source / name, PROGRAM.path(Path(name).name))
+        build_program(go, source, say)
+
+
+def download_module(go: str) -> Path:
+    """Return the folder with the source of K3s."""
+    wanted = f"{MODULE}@v{PROGRAM.version}"
+    ran = run_go(go, "mod", "download", "-json", wanted)
+    answer = json.loads(ran.stdout or "{}")
+    if ran.returncode:
+        raise LabError(
+            f"the Go module proxy does not deliver {wanted}: {answer.get('Error') or ran.stderr.strip()}. "
+            "A lab of shape k3s needs this module: set GOPROXY to a proxy that has it. Other shapes do not need it"
+        )
+    return Path(answer["Dir"])
+
+
+def run_go(go: str, *words: str) -> subprocess.CompletedProcess[str]:
+    environment = {**os.environ, **ENVIRONMENT}
+    return subprocess.run([go, *words], capture_output=True, text=True, check=False, cwd=get_cache(), env=environment)
+
+
+def build_program(go: str, source: Path, say: Say) -> None:
+    """Build beside, then rename: a half-built program is never taken for a whole one."""
+    work, log = get_cache() / "work" / PROGRAM.part, get_cache() / "logs" / f"k3s-{PROGRAM.version}.log"
+    shutil.rmtree(work, ignore_errors=True)
+    work.mkdir(parents=True)
+    (work / "go.mod").write_text(format_go_mod((source / "go.mod").read_text()))
+    ldflags = format_linker_flags(run_go(go, "env", "GOVERSION").stdout.strip())
+    ((name, package),) = PROGRAM.programs
+    with lock_cache("compiler"):
+        argv = [go, "build", "-v", *BUILD_FLAGS, "-ldflags", ldflags, "-o", name, package]
+        run_program(argv, log, say, cwd=work, env=BUILD_ENVIRONMENT)
+    (work / name).replace(PROGRAM.path(name))
+    shutil.rmtree(work)
+
+
+def format_go_mod(upstream: str) -> str:
+    """Format a module that requires K3s and repeats its replacements, without which it does not resolve."""
+    replacements = re.findall(r"^replace \(.*?^\)", upstream, re.MULTILINE | re.DOTALL)
+    return "\n".join(["module lab.quorate/k3s", "go 1.25", f"require {MODULE} v{PROGRAM.version}", *replacements, ""])
+
+
+def format_linker_flags(go_version: str) -> str:
+    """Tell K3s and Kubernetes their versions. K3s does not start if it expects another Go than its own."""
+    major, minor, _ = RELEASE.removeprefix("v").split(".")
+    kubernetes = {"gitVersion": RELEASE, "gitMajor": major, "gitMinor": minor, "gitTreeState": "clean"}
+    values = {f"{MODULE}/pkg/version.Version": RELEASE, f"{MODULE}/pkg/version.UpstreamGolang": go_version}
+    for package in ("k8s.io/component-base/version", "k8s.io/client-go/pkg/version"):
+        values |= {f"{package}.{name}": value for name, value in kubernetes.items()}
+    return " ".join(["-s -w", *(f"-X {name}={value}" for name, value in values.items())])
