@@ -22,6 +22,7 @@ from deploy.bench import (
     fleet,
     follower,
     heartbeats,
+    k3s,
     maintenance,
     member_sandbox,
     moment,
@@ -99,6 +100,7 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
         "heartbeats": ("the followers of idle clusters", partial(heartbeats.measure_heartbeats, sizes=sizes)),
         "moment": (f"a moment, {mib} MiB", partial(moment.measure_moment, sizes=sizes)),
         "undelete": (f"a deleted namespace, {small.mib} MiB", partial(undelete.measure_undelete, sizes=small)),
+        "k3s": (f"K3s, three servers, {small.mib} MiB", partial(k3s.measure_k3s, sizes=small)),
     }
 
 

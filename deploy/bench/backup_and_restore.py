@@ -22,10 +22,9 @@ from deploy.bench.usual import describe_stages, run_script
 from deploy.bench.write_latency import Waits, measure_waits, typical_waits
 from deploy.lab.binaries import AGE, make_recipe
 from deploy.lab.errors import LabError
-from deploy.lab.https import Caller
 from deploy.lab.lab import LabSpec, down, load, up, wreck
 from deploy.lab.load import PREFIX, VALUE_BYTES, encode_base64
-from deploy.lab.ready import etcd_identity
+from deploy.lab.ready import connect_etcd
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -256,6 +255,6 @@ def require_all_keys(lab: Lab, shape: Shape) -> None:
     """A fast restore of half the keys is worth nothing."""
     start, end = PREFIX.encode(), PREFIX[:-1].encode() + b"0"
     asked = {"key": encode_base64(start), "range_end": encode_base64(end), "count_only": True}
-    answer = Caller(lab.etcd.endpoints[0], etcd_identity(lab)).call("POST", "/v3/kv/range", asked)
+    answer = connect_etcd(lab, lab.etcd.endpoints[0]).call("POST", "/v3/kv/range", asked)
     if int(answer["count"]) != (wanted := shape.mib * MIB // VALUE_BYTES):
         raise LabError(f"{lab.name} came back with {answer['count']} keys instead of {wanted}")

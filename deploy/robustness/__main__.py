@@ -16,7 +16,7 @@ from docker.errors import DockerException
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, LabSpec, down, up
 from deploy.lab.wreck import run_checked
-from deploy.robustness.faults import FAULTS, LOCKS
+from deploy.robustness.faults import FAULTS, K3S_FAULTS, LOCKS
 from deploy.robustness.moments import COUNTED, OF_SHAPE
 from deploy.robustness.product import Product, remove_lab
 from deploy.robustness.restore import World
@@ -93,6 +93,10 @@ def build_parser() -> argparse.ArgumentParser:
 def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
     """Parse the arguments; a moment has to be one of its fault."""
     asked = top.parse_args()
+    if asked.control_plane == "k3s":
+        asked.only = asked.only or K3S_FAULTS[0]
+        if asked.only not in K3S_FAULTS or asked.faults > 1:
+            top.error(f"a run on K3s has one fault, of these: {', '.join(K3S_FAULTS)}")
     if asked.at and not asked.only:
         top.error("--at needs --only FAULT")
     if asked.faults > 1 and asked.only and FAULTS[asked.only].bounded:
@@ -134,7 +138,10 @@ def in_one_lab(world: World, left: list[Case], limit: float) -> Iterator[Ran]:
 def prepare_lab(name: str, case: Case) -> World:
     """Three members, a few MiB, the daemon."""
     down(name)
-    lab = up(LabSpec(name, 3, "3.6", case.control_plane, ROOM_MIB if case.bounded else None), say)
+    if case.control_plane == "k3s":
+        lab = up(LabSpec(name, control_plane="distribution", shape="k3s"), say)
+    else:
+        lab = up(LabSpec(name, 3, "3.6", case.control_plane, ROOM_MIB if case.bounded else None), say)
     if case.bounded:
         for node in lab.nodes:
             run_checked(lab, node, "sh", "-c", f"mkdir -p {LOCKS}; mount -t tmpfs -o size={LOCKS_MIB}m tmpfs {LOCKS}")

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from deploy.robustness.readings import Evidence, Write
 
 SHOWN = 3
-OF_API_SERVERS = ("/registry/", "compact_rev_key")  # judged through them
+OF_API_SERVERS = ("/registry/", "compact_rev_key", "/bootstrap/", "k3s/")  # judged through them, or K3s's own
 
 
 def hash_value(value: bytes) -> str:

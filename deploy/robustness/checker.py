@@ -9,7 +9,7 @@ from deploy.robustness.acknowledged import gone_clusters, lost_and_found, went_b
 from deploy.robustness.cluster_checks import list_flaws
 from deploy.robustness.hold_checks import list_false_statements, list_misplaced_data
 from deploy.robustness.objects import list_unready_servers, objects_astray
-from deploy.robustness.readings import LIVE, NOTHING, RESTORED
+from deploy.robustness.readings import NOTHING, RESTORED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -56,13 +56,14 @@ def failed_or(end: str, wrong: tuple[str, ...]) -> Verdict:
 def not_new(seen: Evidence) -> Iterator[str]:
     """A cluster of its own, the backup and nothing else in it, and the old data kept on every node."""
     yield from same_ids(seen)
-    kept = f"{LIVE}.before-{seen.operation}"
+    live = seen.before.live
+    kept = f"{live}.before-{seen.operation}"
     for name, node in seen.after.nodes.items():
-        old = seen.before.nodes[name].directories.get(LIVE)
+        old = seen.before.nodes[name].directories.get(live)
         if old and node.directories.get(kept) != old:
             yield f"{name}: the previous data is not in {kept}: {describe_directories(seen, name)}"
-        if node.directories.get(LIVE, old) == old:
-            yield f"{name}: no new data in {LIVE}: {describe_directories(seen, name)}"
+        if node.directories.get(live, old) == old:
+            yield f"{name}: no new data in {live}: {describe_directories(seen, name)}"
     for name, member in seen.after.members.items():
         for flaw in lost_and_found(seen, member.keys, restored=True):
             yield f"{name}: {flaw}"
@@ -109,10 +110,11 @@ def not_before(seen: Evidence) -> Iterator[str]:
             yield f"{name} has another member id than before, {member.member_id}"
         for flaw in lost_and_found(seen, member.keys, restored=False):
             yield f"{name}: {flaw}"
-    kept = f"{LIVE}.before-{seen.operation}"
+    live = seen.before.live
+    kept = f"{live}.before-{seen.operation}"
     for name, node in seen.after.nodes.items():
-        if node.directories.get(LIVE) != seen.before.nodes[name].directories.get(LIVE):
-            yield f"{name}: another directory than before is in {LIVE}: {describe_directories(seen, name)}"
+        if node.directories.get(live) != seen.before.nodes[name].directories.get(live):
+            yield f"{name}: another directory than before is in {live}: {describe_directories(seen, name)}"
         if kept in node.directories:
             yield f"{name} still has {kept}"
     yield from objects_wrong(seen, restored=False)

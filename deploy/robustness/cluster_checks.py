@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from deploy.robustness.hold_checks import restored_at
-from deploy.robustness.readings import LIVE, NOTHING
+from deploy.robustness.readings import NOTHING
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -74,11 +74,13 @@ def list_leftovers(name: str, node: NodeReading, seen: Evidence) -> Iterator[str
         yield f"{name} still has the firewall table {table}"
     for unit in sorted(set(node.units) - set(seen.before.nodes[name].units)):
         yield f"{name} still has the unit {unit}"
-    expected = {LIVE, f"{LIVE}.before-{seen.operation}", *restored_at(name, seen.told)}
+    expected = {seen.before.live, f"{seen.before.live}.before-{seen.operation}", *restored_at(name, seen.told)}
     for path in sorted(set(node.directories) - set(seen.before.nodes[name].directories) - expected):
         yield f"{name} still has {path}"
     if (node.unit, node.processes) != ("active", 1):
         yield f"{name}: etcd.service is {node.unit}, {node.processes} processes of etcd"
+    if ended := sorted(set(seen.before.nodes[name].pods) - set(node.pods)):
+        yield f"{name}: processes of running pods have ended: {', '.join(ended)}"
 
 
 def is_orphaned(claim: str, seen: Evidence) -> bool:

@@ -294,3 +294,5 @@ ALL = (
     Fault("flip-arrived", "a byte of what has arrived on a node is flipped", flip_arrived, heal_nothing, at=ARRIVED),
 )
 FAULTS = {fault.name: fault for fault in ALL}
+# On K3s, running pods have to survive, and etcd is no program of its own. The first one is the default.
+K3S_FAULTS = ("kill-daemon", "kill-temporal", "kill-both", "lose-state", "lose-state-back", "none")

@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from deploy.robustness.readings import LIVE
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -49,7 +47,7 @@ def restored_at(name: str, told: Told) -> set[str]:
 def check_inodes(seen: Evidence, parts: re.Match[str]) -> Iterator[str]:
     """An inode tells whose data it is."""
     for name in parts["names"].split(", "):
-        there, old = seen.after.nodes[name].directories, seen.before.nodes[name].directories.get(LIVE)
+        there, old = seen.after.nodes[name].directories, seen.before.nodes[name].directories.get(seen.before.live)
         before = parts["other"] if parts["other"] and parts["before"] not in there else parts["before"]
         if there.get(before) != old:
             yield f"{name}: the previous data is not in {before}"

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import re
 import time
 from base64 import b64decode
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
+from deploy.lab import k3s_files
 from deploy.lab.errors import LabError
-from deploy.lab.https import Caller, NoAnswerError
+from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import node_exec
 from deploy.lab.load import encode_base64
-from deploy.lab.ready import etcd_identity
+from deploy.lab.ready import EtcdCaller, connect_etcd
 from deploy.robustness.acknowledged import hash_value
 from deploy.robustness.configmaps import read_config_maps
-from deploy.robustness.readings import Listed, MemberReading, NodeReading, Reading
+from deploy.robustness.readings import LIVE, Listed, MemberReading, NodeReading, Reading
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,14 +27,26 @@ PAGE = 500
 ANSWER_S = 5
 TRIES = 3
 CATCH_UP_S = 10
+LOOK_AT_ETCD = """
+unit=etcd.service
+find /var/lib/etcd -mindepth 1 -maxdepth 1 -printf 'path %i %p\\n' || exit 1
+for p in $(pidof etcd); do echo "process $p"; done
+"""
+# At every start, K3s copies the data to etcd-tmp.
+LOOK_AT_K3S = f"""
+unit={k3s_files.SERVER_UNIT}
+find {k3s_files.ROOT}/server/db -mindepth 1 -maxdepth 1 ! -name etcd-tmp ! -name snapshots -printf 'path %i %p\\n' || exit 1
+for p in $(pgrep --full '^/usr/local/bin/k3s server'); do echo "process $p"; done
+for p in $(pgrep --exact pause); do echo "pod $p"; done
+"""  # noqa: E501
+RANDOM_ENDING = re.compile(r"-[0-9a-f]{8}$")  # K3s adds it to the host name, and draws a new one at every rejoin
 LOOK = """
 whole=$(
-find /var/lib/etcd -mindepth 1 -maxdepth 1 -printf 'path %i %p\\n' || exit 1
-echo "unit $(systemctl show -p ActiveState --value etcd.service)"
-for p in $(pidof etcd); do echo "process $p"; done
+eval "$1"
+echo "unit $(systemctl show -p ActiveState --value $unit)"
 find /etc/systemd/system /run/systemd/system -name '0?-quorate-*' -printf 'bar %p\\n'
 find /var/lib/quorate/fence -type f -printf 'bar %p\\n' 2>/dev/null
-systemctl show -p DropInPaths --value etcd.service | tr ' ' '\\n' | sed -n '/quorate/s/^/bar loaded /p'
+systemctl show -p DropInPaths --value $unit | tr ' ' '\\n' | sed -n '/quorate/s/^/bar loaded /p'
 systemctl list-units --all --plain --no-legend 'quorate*' | sed 's/^/ours /; s/ *loaded .*//'
 nft list tables
 for p in /var/lib/quorate/*/claim; do [ -e "$p" ] && echo "claim $(cat "$p")"; done; true
@@ -67,13 +81,15 @@ def read_lab(lab: Lab) -> Reading:
         silent,
         objects={name: objects for name, objects in held.items() if not isinstance(objects, str)},
         unheard={name: reason for name, reason in held.items() if isinstance(reason, str)},
+        live=k3s_files.DATA_DIR if lab.spec.shape == "k3s" else LIVE,
     )
 
 
 def read_node(lab: Lab, node: Node) -> NodeReading:
     """Read a node. Docker may lose the first lines of output under load, so only a complete answer counts."""
+    own = LOOK_AT_K3S if lab.spec.shape == "k3s" else LOOK_AT_ETCD
     for _ in range(TRIES):
-        code, said = node_exec(lab, node, ["sh", "-c", LOOK])
+        code, said = node_exec(lab, node, ["sh", "-c", LOOK, "look", own])
         if not code and (lines := verify_output(said)):
             return node_reading(lines)
     raise LabError(f"{node.name} cannot be read: {code}, {said[-200:]}")
@@ -100,11 +116,12 @@ def node_reading(said: str) -> NodeReading:
         tables=tuple(found.get("table", ())),
         claim="; ".join(found.get("claim", ())),
         units=tuple(found.get("ours", ())),
+        pods=tuple(found.get("pod", ())),
     )
 
 
-def connect_member(lab: Lab, node: Node) -> Caller:
-    return Caller(node.client_url, etcd_identity(lab), ANSWER_S)
+def connect_member(lab: Lab, node: Node) -> EtcdCaller:
+    return connect_etcd(lab, node.client_url, ANSWER_S)
 
 
 def heard_from(lab: Lab, node: Node) -> dict[str, Any] | str:
@@ -122,7 +139,7 @@ def read_member(lab: Lab, node: Node, revision: int) -> MemberReading:
     header = etcd.call("POST", "/v3/maintenance/status", {})["header"]
     listed = etcd.call("POST", "/v3/cluster/member/list", {})["members"]
     hashed = etcd.call("POST", "/v3/maintenance/hashkv", {"revision": revision})
-    alarms = etcd.call("POST", "/v3/maintenance/alarm", {"action": "GET"}).get("alarms", ())
+    alarms = etcd.call("POST", "/v3/maintenance/alarm", {}).get("alarms", ())
     return MemberReading(
         cluster_id=str(header["cluster_id"]),
         member_id=str(header["member_id"]),
@@ -134,7 +151,7 @@ def read_member(lab: Lab, node: Node, revision: int) -> MemberReading:
     )
 
 
-def caught_up(etcd: Caller, revision: int) -> None:
+def caught_up(etcd: EtcdCaller, revision: int) -> None:
     """A follower applies a moment later what the leader has acknowledged."""
     limit = time.monotonic() + CATCH_UP_S
     while int(etcd.call("POST", "/v3/maintenance/status", {})["header"]["revision"]) < revision:
@@ -144,10 +161,11 @@ def caught_up(etcd: Caller, revision: int) -> None:
 
 
 def parse_listed_member(each: dict[str, Any]) -> Listed:
-    return Listed(each.get("name", ""), str(each["ID"]), tuple(each["peerURLs"]), tuple(each.get("clientURLs", ())))
+    name = RANDOM_ENDING.sub("", each.get("name", ""))
+    return Listed(name, str(each["ID"]), tuple(each["peerURLs"]), tuple(each.get("clientURLs", ())))
 
 
-def read_pairs(etcd: Caller, revision: int) -> Iterator[tuple[str, str]]:
+def read_pairs(etcd: EtcdCaller, revision: int) -> Iterator[tuple[str, str]]:
     """Read keys and values from the member itself, not from its leader."""
     start = b"\0"
     while True:

@@ -21,6 +21,7 @@ class NodeReading:
     tables: tuple[str, ...] = ()
     claim: str = ""
     units: tuple[str, ...] = ()  # of ours, timers too
+    pods: tuple[str, ...] = ()  # process ids, on K3s
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,11 +68,12 @@ class Reading:
     silent: Mapping[str, str] = field(default_factory=dict)
     objects: Mapping[str, Mapping[str, Stored]] = field(default_factory=dict)  # of each API server, by name
     unheard: Mapping[str, str] = field(default_factory=dict)
+    live: str = LIVE  # the data directory
 
     @property
     def bare(self) -> tuple[str, ...]:
         """Nodes without live data."""
-        return tuple(name for name, node in self.nodes.items() if LIVE not in node.directories)
+        return tuple(name for name, node in self.nodes.items() if self.live not in node.directories)
 
 
 @dataclass(frozen=True, slots=True)

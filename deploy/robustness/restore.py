@@ -12,7 +12,7 @@ from deploy.robustness.checker import judge_ending
 from deploy.robustness.lab_reader import read_lab
 from deploy.robustness.moments import Trail
 from deploy.robustness.product import await_output, parse_object, parse_result
-from deploy.robustness.readings import LIVE, NOTHING, Evidence, Reading, Told
+from deploy.robustness.readings import NOTHING, Evidence, Reading, Told
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -105,7 +105,7 @@ def about_to_be(world: World, writers: Writers, *, lost: bool = False) -> Restor
     revision, before = product.backup(), read_lab(lab)
     if before.bare:
         raise LabError(
-            f"no {LIVE} was seen on {', '.join(before.bare)}, so nobody could tell later whose data is whose"
+            f"no {before.live} was seen on {', '.join(before.bare)}, so nobody could tell later whose data is whose"
         )
     if lost:
         wreck(lab, "quorum-loss", lab.nodes[revision % len(lab.nodes)].name)

@@ -10,10 +10,11 @@ from deploy.lab.errors import LabError
 from deploy.lab.lab import node_exec
 from deploy.lab.process import poll_until
 from deploy.lab.ready import await_ready
+from deploy.lab.supervised import get_supervisor
 from deploy.robustness.checker import BEFORE, HELD
 from deploy.robustness.fault_injection import struck_while
 from deploy.robustness.hold_resolution import resolve_hold
-from deploy.robustness.readings import LIVE, NOTHING, RESTORED
+from deploy.robustness.readings import NOTHING, RESTORED
 from deploy.robustness.restore import about_to_be
 from deploy.robustness.writers import delete_earlier_writes, run_writers
 
@@ -98,7 +99,7 @@ def add_verdict(restore: Restore, ends: Ends, wrong: Ends) -> tuple[Ends, Ends]:
 def tidy_lab(lab: Lab) -> bool:
     """Make room for the next run; false if the cluster does not settle."""
     for node in lab.nodes:
-        node_exec(lab, node, ["sh", "-c", f"rm -rf {LIVE}.before-*"])
+        node_exec(lab, node, ["sh", "-c", f"rm -rf {get_supervisor(lab.spec).data_dir}.before-*"])
     try:
         await_ready(lab, READY_S)
     except LabError:

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 
     from deploy.robustness.faults import Fault
 
-USUAL_S = {"none": 6.0, "systemd": 16.0}  # from the first record of a restore to its end, by the control plane
+# From the first record of a restore to its end, by the control plane. On K3s, every moment belongs to a step.
+USUAL_S = {"none": 6.0, "systemd": 16.0}
 JITTER_S = 0.3
 WHENEVER = 0.4  # of all instants are at no step in particular
 COUNT = re.compile(rf"(?P<when>{'|'.join(COUNTED)}):(?P<first>[1-9][0-9]*)(?:-(?P<last>[1-9][0-9]*))?")
@@ -141,6 +142,6 @@ def parse_moment(rest: random.Random, fault: Fault, control_plane: str) -> Momen
     anywhere = rest.random() < WHENEVER
     when, step = rest.choice(("in", "after")), rest.choice(list_fault_steps(fault, control_plane))
     later_s = rest.uniform(0, JITTER_S)
-    if anywhere and fault.steps == STEPS:
+    if anywhere and fault.steps == STEPS and control_plane in USUAL_S:
         return Moment("", "", round(rest.uniform(0, USUAL_S[control_plane]), 2))
     return Moment(when, step, round(later_s, 2))

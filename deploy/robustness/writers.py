@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from deploy.lab.https import Caller, NoAnswerError
+from deploy.lab.https import NoAnswerError
 from deploy.lab.load import encode_base64
-from deploy.lab.ready import etcd_identity
+from deploy.lab.ready import EtcdCaller, connect_etcd
 from deploy.robustness.acknowledged import hash_value, value_of
 from deploy.robustness.configmaps import build_client, prepare_namespace
 from deploy.robustness.readings import Write
@@ -41,7 +41,7 @@ class Writers:
     def clients(self) -> Iterator[tuple[Callable[[int], Write], list[Write]]]:
         """What each does again and again, and where it is remembered."""
         for node in self.lab.nodes:
-            etcd = Caller(node.client_url, etcd_identity(self.lab), ANSWER_S)
+            etcd = connect_etcd(self.lab, node.client_url, ANSWER_S)
             yield partial(self.put, etcd, node.name), self.writes
             if self.lab.kubeconfig:
                 yield build_client(self.lab, node, self.run).write, self.objects
@@ -52,7 +52,7 @@ class Writers:
                 return
             written.append(write(number))
 
-    def put(self, etcd: Caller, through: str, number: int) -> Write:
+    def put(self, etcd: EtcdCaller, through: str, number: int) -> Write:
         """A key is never written twice, so that an answer that was lost leaves no doubt about another."""
         key, began = f"{PREFIX}{self.run}/{through}/{number:06d}", time.monotonic()
         try:
@@ -89,7 +89,7 @@ def run_writers(lab: Lab, run: str, earlier: Writers | None = None) -> Iterator[
 
 def load_base_keys(lab: Lab) -> dict[str, str]:
     """A few MiB that every backup holds; the keys and the sha256 of each value."""
-    etcd = Caller(lab.etcd.endpoints[0], etcd_identity(lab))
+    etcd = connect_etcd(lab, lab.etcd.endpoints[0])
     values = {f"{LOAD}{number:06d}": f"{number:06d} ".encode() * (VALUE_BYTES // 7) for number in range(KEYS)}
     for names in split_batches(list(values)):
         puts = [
@@ -110,6 +110,6 @@ def delete_earlier_writes(lab: Lab) -> None:
     if lab.kubeconfig:
         prepare_namespace(lab)
     start, end = PREFIX.encode(), PREFIX[:-1].encode() + b"0"
-    Caller(lab.etcd.endpoints[0], etcd_identity(lab)).call(
+    connect_etcd(lab, lab.etcd.endpoints[0]).call(
         "POST", "/v3/kv/deleterange", {"key": encode_base64(start), "range_end": encode_base64(end)}
     )

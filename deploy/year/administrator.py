@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from deploy.lab import kubeadm, kubespray
 from deploy.lab.https import Caller
+from deploy.lab.k3s_files import AGENT_UNIT
 from deploy.lab.lab import put_files
 from deploy.lab.machine import NodeFile
 from deploy.lab.node_files import list_client_certificates, list_member_certificates, sign_shared_pairs
@@ -110,6 +111,9 @@ def follow_restore(lab: Lab, advice: str) -> None:
     for node in lab.outside:
         if node.name in advice or node.address in advice:
             restart_api_server(lab, node)
+    for node in lab.agents:
+        if AGENT_UNIT.removesuffix(".service") in advice:
+            run_checked(lab, node, "systemctl", "restart", "--no-block", AGENT_UNIT)
     for node in lab.spares:
         if re.search(rf"kubectl delete node [\w -]*{node.name}\b", advice):
             delete_node(lab, node)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from deploy.lab.https import Caller
 from deploy.lab.load import encode_base64
-from deploy.lab.ready import api_identity, etcd_identity
+from deploy.lab.ready import api_identity, connect_etcd
 from deploy.robustness.acknowledged import hash_value
 from deploy.year.observations import Data
 
@@ -44,7 +44,7 @@ def apply_changes(values: Mapping[str, str], changes: Changes) -> dict[str, str]
 
 
 def write_keys(lab: Lab, node: Node, changes: Changes) -> None:
-    etcd = Caller(node.client_url, etcd_identity(lab))
+    etcd = connect_etcd(lab, node.client_url)
     for name, value in changes.items():
         key = {"key": encode_base64(f"{PREFIX}{name}".encode())}
         if value is None:
@@ -55,7 +55,7 @@ def write_keys(lab: Lab, node: Node, changes: Changes) -> None:
 
 def mark_revision(lab: Lab) -> int:
     """Write a key that is not judged, and return its revision. It follows all acknowledged writes."""
-    etcd = Caller(lab.nodes[-1].client_url, etcd_identity(lab))
+    etcd = connect_etcd(lab, lab.nodes[-1].client_url)
     return int(etcd.call("POST", "/v3/kv/put", {"key": encode_base64(b"/quorate-mark")})["header"]["revision"])
 
 

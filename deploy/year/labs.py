@@ -1,4 +1,4 @@
-"""The four labs of `make year`. Each begins with three members of etcd 3.5."""
+"""The labs of `make year`. Each begins with three members of etcd 3.5, except that K3s has its own etcd."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ LABS = {
     "systemd": ("plain", "systemd"),
     "kubespray": ("kubespray", "external"),
     "cfssl": ("cfssl", "none"),
+    "k3s": ("k3s", "distribution"),
 }
 
 
@@ -29,7 +30,7 @@ def build_spec(name: str, lab: str, steps: Iterable[Step]) -> LabSpec:
     return LabSpec(
         name,
         MEMBERS,
-        FIRST_ETCD,
+        NEXT_ETCD if shape == "k3s" else FIRST_ETCD,
         control_plane,
         shape=shape,
         spares=SPARES if kinds & {"scale", "migrate"} else 0,

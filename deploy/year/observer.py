@@ -19,12 +19,12 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 from docker.errors import NotFound
 
-from deploy.lab import kubespray
+from deploy.lab import k3s_files, kubespray
 from deploy.lab.binaries import KUBERNETES
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, NoAnswerError
 from deploy.lab.load import encode_base64
-from deploy.lab.ready import KUBE_SYSTEM, LEASES, api_identity, etcd_identity, is_node_ready
+from deploy.lab.ready import KUBE_SYSTEM, LEASES, api_identity, connect_etcd, etcd_identity, is_node_ready
 from deploy.lab.wreck import get_container, run_checked
 from deploy.robustness.lab_reader import read_lab
 from deploy.year.client_data import read_secrets
@@ -40,11 +40,11 @@ T = TypeVar("T")
 
 ANSWER_S = 15
 LEASE_AGE = timedelta(seconds=30)  # a leader renews its lease every 2 s
-CERTIFICATE_DIRS = ("/etc/etcd", "/etc/ssl/etcd", "/etc/kubernetes/pki")
+CERTIFICATE_DIRS = ("/etc/etcd", "/etc/ssl/etcd", "/etc/kubernetes/pki", f"{k3s_files.ROOT}/server/tls")
 CONTROL_PLANE_ROLE = "node-role.kubernetes.io/control-plane"
 ETCD_URL_ANNOTATION = "kubeadm.kubernetes.io/etcd.advertise-client-urls"
 SERVICES = """
-units='etcd*.service kube*.service containerd.service ssh.service'; set -f
+units='etcd*.service k3s.service kube*.service containerd.service ssh.service'; set -f
 systemctl list-units --state=running --plain --no-legend $units | awk '{ print "running unit", $1 }'
 systemctl list-unit-files --state=enabled --no-legend $units | awk '{ print "enabled unit", $1 }'
 ! command -v crictl >/dev/null || crictl ps -o yaml | awk '$1 == "io.kubernetes.container.name:" { print "running container", $2 }'
@@ -74,7 +74,8 @@ class Attempts:
 def observe_cluster(lab: Lab) -> Observation:
     """Observe a lab whose `nodes` are the expected members, and whose `spares` are all that are not."""
     attempts, api_nodes = Attempts(lab), lab.api_nodes if lab.kubeconfig else ()
-    servers = attempts.run_on(lab.nodes, "etcd takes no write", probe_member)
+    probe = probe_k3s_member if lab.spec.shape == "k3s" else probe_member
+    servers = attempts.run_on(lab.nodes, "etcd takes no write", probe)
     secrets = attempts.run_on(api_nodes, "the API server does not serve", probe_api_server)
     attempts.run_on(api_nodes[:1], "a controller has no leader", probe_leaders)
     attempts.run_on(lab.spares, "it is no member", require_no_etcd)
@@ -109,6 +110,14 @@ def probe_member(lab: Lab, node: Node) -> Server:
     certificate = hashlib.sha256(etcd.connection.sock.getpeercert(binary_form=True) or b"").hexdigest()
     (quota,) = re.findall(r"^etcd_server_quota_backend_bytes (\S+)", etcd.call("GET", "/metrics"), re.MULTILINE)
     return Server(etcd.call("GET", "/version")["etcdserver"], int(float(quota)), certificate)
+
+
+def probe_k3s_member(lab: Lab, node: Node) -> Server:
+    """Ask by gRPC alone. No step replaces a certificate of K3s, so none is read."""
+    etcd = connect_etcd(lab, node.client_url, ANSWER_S)
+    etcd.call("POST", "/v3/kv/put", {"key": encode_base64(b"/quorate-probe")})
+    status = etcd.call("POST", "/v3/maintenance/status", {})
+    return Server(status["version"], int(status["dbSizeQuota"]), certificate="")
 
 
 def probe_events_member(lab: Lab, node: Node) -> None:

@@ -6,6 +6,7 @@ import time
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from deploy.lab import k3s_program
 from deploy.lab.errors import LabError
 from deploy.lab.etcd_release import get_release
 from deploy.lab.https import NoAnswerError
@@ -118,7 +119,8 @@ def begin_run(lab: Lab, record: Path | None = None, *, continuous: bool = False)
     data = write_changes(lab, Data(load_base_keys(lab)), 0)
     first = observe_cluster(lab)
     services = first.machines[lab.nodes[0].name].services
-    expected = Expected(lab.nodes, release.version, lab.spec.quota_mib << 20, data, services)
+    version = k3s_program.ETCD_VERSION if lab.spec.shape == "k3s" else release.version
+    expected = Expected(lab.nodes, version, lab.spec.quota_mib << 20, data, services)
     return Run(Site(product, expected, release, lab.spares, record, continuous), first)
 
 

@@ -28,6 +28,8 @@ KINDS = (
     "moment",
     "deletion",
 )
+# Quorate leaves the other kinds to K3s.
+K3S_KINDS = ("backup", "maintain", "lose-member", "lose-quorum", "edit", "restart", "restore", "moment")
 LOG_KINDS = ("moment", "deletion")  # they need continuous backup
 CHOICES = {"edit": ("schedule", "recipient"), "restart": ("stop", "kill")}
 
@@ -61,6 +63,8 @@ class Situation:
         return [Step(kind, str(argument)) for argument in self._list_arguments(kind)]
 
     def _list_arguments(self, kind: str) -> Iterable[object]:
+        if kind not in list_kinds(self.lab):
+            return ()
         positions, fixed = range(1, self.members + 1), count_fixed_members(LABS[self.lab][1])
         by_kind: dict[str, Iterable[object]] = {
             **CHOICES,
@@ -70,7 +74,7 @@ class Situation:
             "lose-member": positions if self.members > 1 else (),
             "lose-quorum": ("backup", "member") if self.members > 1 else ("backup",),
             "restore": range(self.steps_done + 1),
-            "deletion": ("",) if "deletion" in list_kinds(self.lab) and self.members >= MEMBERS else (),
+            "deletion": ("",) if self.members >= MEMBERS else (),
         }
         return by_kind.get(kind, ("",))
 
@@ -85,6 +89,8 @@ class Situation:
 
 def list_kinds(lab: str) -> tuple[str, ...]:
     """List the kinds of a lab. A deletion is undone on a member's node, which needs an API server there."""
+    if lab == "k3s":
+        return K3S_KINDS
     has_api_server = LABS[lab][1] in ("static-pods", "systemd")
     return tuple(kind for kind in KINDS if kind != "deletion" or has_api_server)
 
@@ -102,7 +108,8 @@ def draw_kinds(possible: tuple[str, ...], chance: random.Random, length: int) ->
     if length <= len(possible):
         return chance.sample(possible, length)
     repeatable = [kind for kind in possible if kind != "upgrade"]
-    kinds = [*possible, "restore", "scale", *chance.choices(repeatable, k=length)][:length]
+    second = [kind for kind in ("restore", "scale") if kind in possible]
+    kinds = [*possible, *second, *chance.choices(repeatable, k=length)][:length]
     return chance.sample(kinds, length)
 
 

@@ -32,6 +32,11 @@ SOUND = Observation(
     {"a": {"latest": "value"}},
     KubeadmState("3.6.14-0", NAMES, NAMES, NAMES, frozenset({NODE.client_url})),
 )
+LEFT_OUT = {
+    "cfssl": {"deletion"},
+    "kubespray": {"deletion"},
+    "k3s": {"certificates", "authority", "upgrade", "scale", "migrate", "deletion"},
+}
 
 
 @pytest.mark.parametrize("lab", LABS)
@@ -39,9 +44,7 @@ def test_drawn_sequence_has_seventeen_possible_steps_of_every_kind(lab: str) -> 
     for seed in range(30):
         steps = draw_sequence(lab, seed)
         assert len(steps) == 17
-        assert {each.kind for each in steps} == set(KINDS) - (
-            {"deletion"} if lab in ("cfssl", "kubespray") else set()
-        )
+        assert {each.kind for each in steps} == set(KINDS) - LEFT_OUT.get(lab, set())
         assert set(KINDS) == set(STEPS)
         assert parse_sequence(lab, format_sequence(steps)) == steps
 
@@ -65,6 +68,11 @@ def test_seed_decides_the_sequence() -> None:
 def test_impossible_sequence_is_refused_with_its_step(sequence: str, message: str) -> None:
     with pytest.raises(SequenceError, match=message):
         parse_sequence("kubeadm", sequence)
+
+
+def test_step_that_quorate_leaves_to_k3s_is_refused() -> None:
+    with pytest.raises(SequenceError, match="no upgrade is"):
+        parse_sequence("k3s", "backup,upgrade")
 
 
 def test_whole_sequence_on_kubeadm_gets_three_members_spares_and_two_versions() -> None:
