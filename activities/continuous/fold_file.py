@@ -137,6 +137,18 @@ def open_backup_copy(backup: Iterable[bytes], directory: Path, tick: Heartbeat) 
 
 
 @contextmanager
+def open_database_copy(database: Iterable[bytes], directory: Path, tick: Heartbeat) -> Iterator[EncryptedFile]:
+    """Copy a snapshot or a member's database file into an encrypted file. It need not end in a sha256."""
+    with _open_encrypted_file(directory) as copy:
+        with prefetch_chunks(join_blobs(database), PREFETCHED_PIECES, tick) as pieces:
+            for number, piece in enumerate(pieces):
+                if not number:
+                    check_fold_room(directory, read_meta_page(piece).db_bytes)
+                copy.append(piece)
+        yield copy
+
+
+@contextmanager
 def open_value_cache(directory: Path, limit_bytes: int = CACHE_BYTES_MAX) -> Iterator[FileValueCache]:
     """Open a cache that takes at most half of the room that the disk can spare. It may have no room at all."""
     with _open_encrypted_file(directory) as file:
