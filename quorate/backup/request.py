@@ -73,6 +73,7 @@ class BackupRequest:
     rate_bytes_s: int = 0  # limit for the member's stream; 0 = none
     bundle: BundleRequest | None = None
     images: tuple[PodSource, ...] = ()  # pods whose programs the store keeps for the sandbox
+    programs: str = ""  # a release of etcd on this machine; its restore tool is stored if no node has one
 
 
 def build_backup_request(
@@ -105,6 +106,7 @@ def build_backup_request(
         rate_bytes_s=(policy.rate_mib_s or 0) << 20,
         bundle=build_bundle_request(inventory, cluster),
         images=list_pod_sources(cluster, settings) if settings.sandbox else (),
+        programs=settings.etcd.programs or "",
     )
 
 
