@@ -1,4 +1,4 @@
-"""Upload a restore tool from a node into the store: streamed, compressed, and read back like a snapshot."""
+"""Upload a restore tool from a node or from this machine into the store: compressed, and read back."""
 
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -15,6 +15,7 @@ from quorate.backup.restore_tools import (
     TOOLS_PREFIX,
     NodeTool,
     ToolManifest,
+    find_tool_key,
     find_undescribed_tool,
     format_tools_prefix,
     list_object_sizes,
@@ -23,6 +24,8 @@ from quorate.backup.restore_tools import (
 )
 from quorate.converge import Clock, Heartbeat
 from quorate.errors import AlreadyThere, Corrupt, Missing, Unreachable
+from quorate.node.probe import Probe
+from quorate.node.restore_tool import RestoreTool, check_release_tool
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Ticket
 from quorate.runbooks.backup import BackupStepInput, get_node_information
@@ -31,6 +34,7 @@ KEEP_S = 30.0  # half of the step's time, because the snapshot is already publis
 BEAT_S = 1.0
 # Clusters share the tools, so an upload may belong to another backup. None takes this long, and no clock is so wrong.
 DEAD_S = 86400.0
+ReadProgram = Callable[[], Iterable[bytes]]
 
 
 def upload_in_time(what: str, upload: Callable[[float], None], clock: Clock, tick: Heartbeat) -> tuple[str, ...]:
@@ -74,21 +78,41 @@ class RestoreToolUpload:
         sizes = list_object_sizes(store, format_tools_prefix(task.choice.version))
         signers = self.services.find_signers(task.request.cluster)
         signed = [each.manifest_key for each in read_signed_tools(store, sizes, signers)]
-        for offer in select_missing_tools(get_node_information(task).tools, task.choice.version, signed):
-            self._store(store, offer, find_undescribed_tool(sizes, offer), task, ticket, limit)
+        on_nodes = select_missing_tools(get_node_information(task).tools, task.choice.version, signed)
+        for offer in on_nodes:
+            node = next(node for node in task.request.nodes if node.name == offer.node)
+            read = partial(self.services.hosts.read, node, Command(("cat", "--", offer.path)))
+            upload = ProgramUpload(read, store, self.services.clock, limit, drop_progress)
+            self._store(upload, offer, find_undescribed_tool(sizes, offer), task, ticket)
+        if task.request.programs and not on_nodes and (found := self._try_release(task, signed, ticket)):
+            offer, read_release = found
+            upload = ProgramUpload(read_release, store, self.services.clock, limit, drop_progress)
+            self._store(upload, offer, find_undescribed_tool(sizes, offer), task, ticket)
+
+    def _try_release(
+        self, task: BackupStepInput, signed: list[str], ticket: Ticket
+    ) -> tuple[NodeTool, ReadProgram] | None:
+        """Run the tool of `etcd.programs` on the node that has sent the snapshot; None if the store has a tool.
+
+        Only that run shows the tool's version, and that it fits the node's architecture.
+        """
+        assert task.choice
+        source, version, releases = task.request.programs, task.choice.version, self.services.releases
+        node = next(node for node in task.request.nodes if node.name == task.choice.target.name)
+        architecture = self.services.hosts.survey(node, Probe(spaces=("/",))).architecture
+        if find_tool_key(signed, version, architecture):
+            return None
+        read = partial(releases.read_program, source, releases.find_program(source, RestoreTool("", version).program))
+        output = self.services.hosts.try_program(node, ("version",), read(), ticket)
+        return NodeTool(node.name, source, check_release_tool(source, output, version), architecture), read
 
     def _store(
-        self, store: ObjectStore, offer: NodeTool, left: str, task: BackupStepInput, ticket: Ticket, limit: float
+        self, passage: "ProgramUpload", offer: NodeTool, left: str, task: BackupStepInput, ticket: Ticket
     ) -> None:
-        """Store and sign the tool of the node.
+        """Store and sign a tool.
 
         Every attempt has its own key, unless the store has this very program already.
         """
-        node = next(node for node in task.request.nodes if node.name == offer.node)
-        command = Command(("cat", "--", offer.path))
-        passage = ProgramUpload(
-            partial(self.services.hosts.read, node, command), store, self.services.clock, limit, drop_progress
-        )
         laid = passage.finished(left) or passage.put(f"{offer.name}.{ticket.operation}-{ticket.attempt}.zst")
         made = ToolManifest(
             key=laid.key,
@@ -108,7 +132,7 @@ class RestoreToolUpload:
         signed = made.sign(self.services.load_key())
         for key, content in ((made.manifest_key, made.encode()), (made.signed_key, signed)):
             with suppress(AlreadyThere):
-                store.put(key, (content,), drop_progress)
+                passage.store.put(key, (content,), drop_progress)
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +148,7 @@ class StoredProgram:
 class ProgramUpload:
     """The upload of one program into the store."""
 
-    read: Callable[[], Iterable[bytes]]
+    read: ReadProgram
     store: ObjectStore
     clock: Clock
     limit: float

@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 from quorate.converge import RemainingActs
 from quorate.errors import CommandFailed, Refusal
 from quorate.etcd.members import get_minor_version, parse_version
+from quorate.inventory.distributions import find_unit_distribution
 from quorate.inventory.machines import EtcdSettings
 from quorate.node.free_space import MIB, RESERVE_BYTES, build_receive_command, build_space_check
 from quorate.node.probe import NodeState, Probe, UnitState
@@ -118,12 +119,30 @@ def describe_missing_tool(settings: EtcdSettings, node: NodeState) -> str:
     if node.stored_problem:
         return f"no {settings.restore_tool}, and it is unknown whether the store has one ({node.stored_problem})"
     if not image:
-        return f"no {settings.restore_tool}"
+        return f"no {settings.restore_tool}{describe_tool_source(settings)}"
     if image not in node.images:
         return f"no {settings.restore_tool}, and containerd (`ctr --namespace k8s.io images ls`) has no {image}"
     if parse_image_version(image):
         return f"no {settings.restore_tool}, and neither {image} nor the store has an etcdutl"
     return f"no {settings.restore_tool}, and the image name {image} has no version"
+
+
+def describe_tool_source(settings: EtcdSettings) -> str:
+    """Say how the store gets a tool, as the end of a sentence about a node without one."""
+    if settings.programs:
+        return f" (the store has none either; a backup copies it there from {settings.programs})"
+    if settings.unit and find_unit_distribution(settings.unit):
+        return " (the store has none either; set `etcd.programs` to a release archive of etcd, and take a backup)"
+    return ""
+
+
+def check_release_tool(source: str, output: str, etcd_version: str) -> str:
+    """Return the version that the tool of a release has printed; Refusal unless it has etcd's minor version."""
+    found = re.search(r"version: (\d+\.\d+\.\d+)", output)
+    if not found or get_minor_version(found[1]) != get_minor_version(etcd_version):
+        told = f"has version {found[1]}" if found else "reports no version"
+        raise Refusal(f"the tool in {source} {told}, but the cluster runs etcd {etcd_version}")
+    return found[1]
 
 
 @dataclass(frozen=True, slots=True)
