@@ -124,16 +124,14 @@ class ClusterVerification:
         ids = {share.member: compute_member_id(share.peer_urls, self.task.token) for share in self.task.shares}
         seen = self.members.until(self.deadline, self._looks)
         require_condition("this is not the restored cluster", find_wrong_identity(seen, ids))
-        restored = self._restored()
-        keys = {prefix: self._count(prefix, restored) for prefix in self.task.snapshot.keys}
-        require_condition("keys are missing", find_missing_keys(self.task.snapshot.keys, keys))
+        uncounted = self._check_keys()
         armed = any(etcd.alarms for etcd in seen.values())
         disarmed = self._any().disarm() if armed else ()
         if self.task.mark:
             self._pass_mark()
         first, written = self._write()
         require_condition("the revision is too low", find_wrong_revision(self.task.lowest_revision, first))
-        hashes = self._hashes(order_leader_last(seen))
+        hashes = self._hashes(order_leader_last(seen), first)
         require_condition("the members differ", find_hash_mismatch(hashes))
         for etcd in self.etcds.values():
             etcd.delete(self.canary)
@@ -143,7 +141,27 @@ class ClusterVerification:
             "first_write": repr(written),
             "disarmed": ", ".join(disarmed),
             "hash_kv": str(next(iter(hashes.values())).hash),
-        }
+        } | ({"uncounted": uncounted} if uncounted else {})
+
+    @property
+    def has_writers(self) -> bool:
+        """Tell whether a control plane has started together with etcd, and writes during these checks."""
+        return any(share.etcd.runs_control_plane for share in self.task.shares)
+
+    def _check_keys(self) -> str:
+        """Compare the numbers of keys with the snapshot's. Return why they cannot be counted any more, or "".
+
+        An API server compacts the restored revision some minutes after its start, so during a long hold.
+        """
+        restored = self._restored()
+        try:
+            keys = {prefix: self._count(prefix, restored) for prefix in self.task.snapshot.keys}
+        except Failed as error:
+            if self.has_writers and "has been compacted" in str(error):
+                return f"the API server had compacted revision {restored} by then"
+            raise
+        require_condition("keys are missing", find_missing_keys(self.task.snapshot.keys, keys))
+        return ""
 
     def _looks(self) -> dict[str, EtcdStatus]:
         """Query all members at the same time, because their first connections are part of the outage."""
@@ -200,12 +218,12 @@ class ClusterVerification:
                 raise Failed(f"a read through {name} did not return the value written through it")
         return first, written
 
-    def _hashes(self, order: tuple[str, ...]) -> dict[str, HashKV]:
+    def _hashes(self, order: tuple[str, ...], first_write: int) -> dict[str, HashKV]:
         """Request the hashes at once if clients are blocked, else one after another.
 
-        Each blocks its member's writes.
+        Each blocks its member's writes. While others write, only the first canary is known to be on every member.
         """
-        revision = self._any().linearizable_revision()
+        revision = first_write if self.has_writers else self._any().linearizable_revision()
         shut = all(share.clients.firewall for share in self.task.shares)
         with ThreadPoolExecutor(len(order) if shut else 1, "hash") as pool:
             asked = {name: pool.submit(self.etcds[name].hash_kv, revision) for name in order}

@@ -20,6 +20,7 @@ from quorate.node.controller_leases import LEASE_CONTROLLERS, LeaderElection
 from quorate.node.log_errors import build_error_query, choose_cause_line
 from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.ports import ApiServerClient, ControllerLease, KubeNode
+from quorate.restore.former_members import list_url_hosts
 from quorate.restore.outage import describe_unreadable_secrets
 
 T = TypeVar("T")
@@ -76,6 +77,8 @@ class ControlPlaneActivities:
         others = list_other_nodes(task, nodes)
         retired = [each.name for each in others if {each.name, *each.addresses} & set(task.former_hosts)]
         workers = [each.name for each in others if each.name not in retired]
+        own = task.shares[0].etcd.distribution
+        first |= {"agent_unit": own.agent_unit} if own else {}
         return first | {"workers": ", ".join(workers), "retired": " ".join(retired), "secrets": secrets}
 
     def _serving(
@@ -118,7 +121,8 @@ class ControlPlaneActivities:
 
     def _complaint(self, task: ClusterStepInput, role: str, host: str) -> str:
         share = next((each for each in task.shares if each.node.host == host), task.shares[0])
-        unit = next((each for each in share.control if each.role == role), None)
+        whole = share.etcd if share.etcd.runs_control_plane else None
+        unit = next((each for each in share.control if each.role == role), whole)
         if unit is None:
             return ""
         try:
@@ -160,8 +164,8 @@ class ControlPlaneActivities:
 
 def list_leases(task: ClusterStepInput) -> tuple[LeaderElection, ...]:
     """List the leases of the plan's controllers; none for a controller without leader election."""
-    roles = sorted(LEASE_CONTROLLERS & {unit.role for share in task.shares for unit in share.control})
     told = {each.role: each for share in task.shares for each in share.elections}
+    roles = sorted(LEASE_CONTROLLERS & {*told, *(unit.role for share in task.shares for unit in share.control)})
     return tuple(each for role in roles if (each := told.get(role, LeaderElection(role, role))).lease)
 
 
@@ -191,6 +195,7 @@ def check_readable_secrets(api: ApiServerClient) -> None:
 def list_other_nodes(task: ClusterStepInput, nodes: tuple[KubeNode, ...]) -> list[KubeNode]:
     """List nodes that are no members' machines: their kubelets are not restarted."""
     hosts = {each for share in task.shares for each in (share.node.host, share.node.name)}
+    hosts |= list_url_hosts(url for share in task.shares if share.etcd.runs_control_plane for url in share.peer_urls)
     return [node for node in nodes if not hosts & {node.name, *node.addresses}]
 
 

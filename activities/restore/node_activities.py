@@ -9,18 +9,19 @@ from activities.engine.services import Services
 from activities.streams.checksums import verify_sha256
 from activities.streams.compression import decompress_zstd
 from activities.streams.encryption import decrypt_stream
-from activities.streams.node_upload import send_restore_tool, send_to_node
+from activities.streams.node_upload import send_release_program, send_restore_tool, send_to_node
 from activities.streams.shared_reads import SharedReads
-from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, converge, require_success
+from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, Wait, converge, require_success
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import CommandFailed, DidNotConverge
+from quorate.node.client_firewall import PEER_TABLE
 from quorate.node.data_directory import RestoreCommand
 from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.log_errors import find_exit_reason
 from quorate.node.member_join_trial import MemberJoinTrial
 from quorate.node.probe import NodeState, Probe
-from quorate.node.restore_tool import UploadedTool
+from quorate.node.restore_tool import IMAGE_ETCD, UploadedTool
 from quorate.node.systemd import merge_acts
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket
@@ -164,6 +165,8 @@ class NodeActivities:
 
         def resume(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             task.data_dir.check_pair(seen, restored=False)
+            if task.share.etcd.runs_control_plane:
+                return resume_distribution(task, seen, waited_s)
             return clients.admit(seen, waited_s) or units.resume(seen, waited_s)
 
         return self._durably(task, look, resume, units.folders)
@@ -184,7 +187,8 @@ class NodeActivities:
         def start(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             if not task.control:
                 task.data_dir.check_pair(seen, restored=True)
-            return load_client_block(task, seen) or task.step_services.start(seen, waited_s) or open_peers(task, seen)
+            starts = close_peers_first(task, seen, task.step_services.start(seen, waited_s))
+            return load_client_block(task, seen) or starts or open_peers(task, seen)
 
         try:
             done = self._loop(task, host, start)
@@ -220,6 +224,13 @@ class NodeActivities:
     def replay(self, task: NodeStepInput) -> Receipt:
         """Start a temporary etcd on a copy. If it cannot replay the log, the error quotes its journal."""
         host = self._host(task, task.data_replay.look())
+        if release := task.data_replay.scratch.release:
+            program = self.services.releases.find_program(release, IMAGE_ETCD)
+            upload, chunks = (
+                program.get_upload(task.claim.home),
+                self.services.releases.read_program(release, program),
+            )
+            send_release_program(host, upload, chunks, build_node_ticket(task), self.services.tick)
         try:
             return self._loop(task, host, task.data_replay.start).receipt
         except (DidNotConverge, CommandFailed) as error:
@@ -340,12 +351,31 @@ def load_client_block(task: NodeStepInput, seen: NodeState) -> tuple[Command, ..
     return (*load, task.share.peers.close()) if load and task.share.peers else load
 
 
+def close_peers_first(task: NodeStepInput, seen: NodeState, starts: RemainingActs[Command]) -> RemainingActs[Command]:
+    """Close the peer ports before the commands that start a distribution's unit, until `open_peers`."""
+    etcd, peers = task.share.etcd, task.share.peers
+    if isinstance(starts, Wait) or not (starts and peers and etcd.runs_control_plane and etcd.seen(seen).gone):
+        return starts
+    return peers.close(), *starts
+
+
+def resume_distribution(task: NodeStepInput, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+    """Admit the clients and start the unit. Its peers get in as soon as etcd listens, since it needs a quorum."""
+    etcd = task.share.etcd
+    if admission := task.share.clients.admit(replace(seen, tables=seen.tables - {PEER_TABLE}), waited_s):
+        return admission
+    left = task.step_services.resume(seen, waited_s)
+    if etcd.before != "active":
+        return left
+    return (open_peers(task, seen) if etcd.answers(seen) else ()) or close_peers_first(task, seen, left)
+
+
 def open_peers(task: NodeStepInput, seen: NodeState) -> tuple[Command, ...]:
     return task.share.peers.open(seen) if task.share.peers else ()
 
 
 def build_restored(task: NodeStepInput) -> RestoreCommand:
-    share = task.share
+    share, data = task.share, task.data_dir
     return RestoreCommand(
         tool=task.restore_tool_path,
         name=share.member,
@@ -356,7 +386,8 @@ def build_restored(task: NodeStepInput) -> RestoreCommand:
         size_bytes=task.snapshot.size_bytes,
         db_sha256=task.snapshot.db_sha256,
         db=DirectoryOwnership(share.owner, share.mode),
-        wal=DirectoryOwnership(share.wal_owner, share.wal_mode) if task.data_dir.wal else None,
+        wal=DirectoryOwnership(share.wal_owner, share.wal_mode) if data.wal else None,
+        additions=() if data.mounted else share.etcd.build_staging_commands(data.live, data.part),
     )
 
 

@@ -44,8 +44,9 @@ ADDED_TO_CHOSEN = (
     "bundle",
     "undeletion",
 )
+ADDED_TO_CLIENTS = ("outgoing",)
 ADDED_TO_SNAPSHOT = ("recipients", "identities")
-ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member")
+ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member", "release")
 ADDED_TO_SHARE = (
     "mounted",
     "wal_dir",
@@ -163,7 +164,7 @@ class NodePlan:
     renews: tuple[LeafRenewal, ...] = ()  # certificates that are replaced, with their keys
     authorities: tuple[AuthorityKey, ...] = ()  # whose keys are on the node and may sign certificates
     note: str = ""  # what runs, recorded for the time of a freeze; measured, so the digest leaves it out
-    peers: PeerFirewall | None = None  # only for a static pod; from measured flags, so the digest leaves it out
+    peers: PeerFirewall | None = None  # closed while etcd starts; from measured flags, so the digest leaves it out
 
     def get_data_dir(self, operation: str) -> DataDir:
         """Return the paths of the data that an operation stages and keeps on this node."""
@@ -221,6 +222,8 @@ class ApprovedPlan:
         if self.source:
             data["source"] = drop_empty_fields(data["source"], ADDED_TO_SOURCE)
             data["source"]["scratch"] = drop_empty_fields(data["source"]["scratch"] or {}, ADDED_TO_SCRATCH) or None
+        if self.rehearsal and self.rehearsal.scratch:
+            data["rehearsal"]["scratch"] = drop_empty_fields(data["rehearsal"]["scratch"], ("release",))
         if self.moment:  # times are measured: two daemons that store one revision note different ones
             del data["moment"]["moment"]["not_before"], data["moment"]["moment"]["not_after"]
         data["shares"] = [self._select_approved_fields(share) for share in data["shares"]]
@@ -243,6 +246,7 @@ class ApprovedPlan:
         for unit in (share["etcd"], *share["control"]):
             del unit["before"]  # measured: a unit that crashes in a loop is in another state each time
         del share["clients"]["lets_in"]  # measured: the plan may be verified on another machine than it was made on
+        share["clients"] = drop_empty_fields(share["clients"], ADDED_TO_CLIENTS)
         if share["clients"]["loaded_by_unit"]:
             del share["clients"]["loaded_by_unit"]
         return drop_empty_fields(share, ADDED_TO_SHARE)

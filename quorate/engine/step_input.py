@@ -61,7 +61,9 @@ class NodeStepInput:
         assert scratch
         if self.source.how == STAGED:
             scratch = replace(scratch, member=self.data_dir.member, wal_dir=self.data_dir.log)
-        if scratch.binary == IMAGE_ETCD:
+        if scratch.release:
+            scratch = replace(scratch, binary=f"{self.claim.home}/{IMAGE_ETCD}")
+        elif scratch.binary == IMAGE_ETCD:
             scratch = replace(scratch, binary=self.image_programs.path(IMAGE_ETCD))
         return DataReplay(scratch, self.operation, self.restore_tool_path if self.source.how == BARE else "")
 

@@ -30,6 +30,7 @@ class Distribution:
     unit_pattern: str = ""  # all names of that unit, if its installer can give it others
     agent_unit: str = ""  # the unit of a node that is no server
     api_ports: tuple[int, ...] = (API_PORT,)  # on which a server answers clients, agents and other servers
+    metrics_url: str = ""  # of its etcd, unless the configuration has another
     runbooks: frozenset[str] = frozenset()
     own_commands: Mapping[str, str] = field(default_factory=dict, hash=False)  # by runbook, other than `restore`
 
@@ -64,6 +65,7 @@ def build_rancher_distribution(
         unit_pattern=unit_pattern,
         agent_unit=f"{name}-agent.service",
         api_ports=api_ports,
+        metrics_url="http://127.0.0.1:2381",
         runbooks=runbooks,
         own_commands={
             "freeze": f"systemctl stop {unit}",

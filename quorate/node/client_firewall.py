@@ -3,6 +3,8 @@
 An API server elsewhere, Cilium or Vault must not write into a cluster that may still be undone. systemd loads the
 rule before etcd starts, so a reboot in between does not open the port. Connections from the node itself are accepted:
 Quorate reaches etcd through SSH. Where sshd forwards no port, Quorate's own address is accepted too.
+
+Where the API server starts together with etcd, its ports are among the client ports.
 """
 
 from dataclasses import dataclass
@@ -28,6 +30,7 @@ class ClientFirewall:
     firewall: bool = True
     loaded_by_unit: bool = True  # False for a static pod: its unit is the kubelet's, which is not restarted
     lets_in: tuple[str, ...] = ()  # addresses that verification connects from, if not from the node
+    outgoing: tuple[int, ...] = ()  # ports of other machines that the node must not reach: it would ask them for keys
 
     @property
     def rules(self) -> str:
@@ -83,13 +86,22 @@ class ClientFirewall:
         lines = (f"    {family} saddr {each} tcp dport {{ {ports} }} accept\n" for each, family in families.items())
         return "".join(lines)
 
+    def _build_output_chain(self) -> str:
+        if not self.outgoing:
+            return ""
+        return (
+            "  chain servers {\n    type filter hook output priority -10; policy accept;\n"
+            f'    oifname != "lo" tcp dport {{ {", ".join(map(str, self.outgoing))} }} reject with tcp reset\n  }}\n'
+        )
+
     def _close(self) -> tuple[Command, ...]:
         ports = ", ".join(map(str, self.ports))
         rules = (
             f"table {CLIENT_TABLE}\ndelete table {CLIENT_TABLE}\ntable {CLIENT_TABLE} {{\n  chain clients {{\n"
             "    type filter hook input priority -10; policy accept;\n"
             f"{self._exceptions(ports)}"
-            f'    iifname != "lo" tcp dport {{ {ports} }} reject with tcp reset\n  }}\n}}\n'
+            f'    iifname != "lo" tcp dport {{ {ports} }} reject with tcp reset\n  }}\n'
+            f"{self._build_output_chain()}}}\n"
         )
         text = f"[Service]\nExecStartPre={'' if self.loaded_by_unit else '-'}+{NFT_PATH} -f {self.rules}\n"
         return (

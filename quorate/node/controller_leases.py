@@ -7,6 +7,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.effective_flags import parse_arguments
 from quorate.node.flag_values import is_same_value
 from quorate.node.probe import NodeState, UnitState
+from quorate.node.supervised_processes import get_etcd_process
 
 LEASE_CONTROLLERS = frozenset({"kube-controller-manager", "kube-scheduler"})
 LEASE_NAMESPACE = "kube-system"
@@ -27,6 +28,8 @@ class LeaderElection:
 
 def list_leader_elections(settings: Cluster, node: NodeState) -> Iterator[LeaderElection]:
     """List the controllers on a node whose leader election differs from the default."""
+    if get_etcd_process(settings).runs_control_plane:  # their flags are not read, and each may be switched off
+        yield from (LeaderElection(role, role, certain=False) for role in sorted(LEASE_CONTROLLERS))
     for component in settings.control_plane:
         unit = node.units.get(component.process, UnitState(component.process))
         if component.role in LEASE_CONTROLLERS and (

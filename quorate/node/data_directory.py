@@ -93,6 +93,7 @@ class RestoreCommand:
     db_sha256: str  # the checksum in the trailer
     db: DirectoryOwnership
     wal: DirectoryOwnership | None = None  # if the WAL has its own directory
+    additions: tuple[Command, ...] = ()  # they add a distribution's own files to the built data directory
 
     def argv(self, snapshot: str, target: str, wal: str) -> tuple[str, ...]:
         bump = ("--bump-revision", str(self.bump), "--mark-compacted") if self.bump else ()
@@ -286,7 +287,8 @@ class DataDir:
     def _finish(self, restored: RestoreCommand, seen: NodeState) -> tuple[Command, ...]:
         status = '"$1" snapshot status "$2" --write-out=json > "$3"'
         argv = ("sh", "-c", status, "status", restored.tool, self.built_database, self.digest)
-        return self.finished(restored.db, restored.wal, seen, (Command(argv, given=(self.part,)),))
+        finish = self.finished(restored.db, restored.wal, seen, (Command(argv, given=(self.part,)),))
+        return *restored.additions, *finish
 
     def finished(
         self, db: DirectoryOwnership, wal: DirectoryOwnership | None, seen: NodeState, told: tuple[Command, ...] = ()

@@ -1,8 +1,8 @@
 """Firewall rule that closes the peer port of a starting member until the member answers on it.
 
-etcd listens before it loads its data, and answers only after its initial corruption check, which kubeadm switches on.
-That check asks each peer, and waits 7 s for one that listens and does not answer. So members that start together wait
-for each other. A peer that refuses the connection is passed over at once, like one that has not started yet.
+etcd listens before it loads its data, and answers only after its initial corruption check, which kubeadm, K3s and
+RKE2 switch on. That check asks each peer, and waits 7 s or more for one that listens and does not answer. So members
+that start together wait for each other. A peer that refuses the connection is passed over at once.
 """
 
 from dataclasses import dataclass
@@ -14,6 +14,7 @@ from quorate.node.systemd import START_WAIT_S
 from quorate.remote.command import Command
 
 EXPIRY_S = 30  # then the kernel opens the port by itself, whatever has become of Quorate
+DISTRIBUTION_EXPIRY_S = 90  # a distribution copies the database and reads its keys before it starts etcd
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,10 +23,11 @@ class PeerFirewall:
 
     ports: tuple[int, ...]
     metrics_port: int
+    expiry_s: int = EXPIRY_S
 
     def close(self) -> Command:
         """Close the ports. The rule only saves time, so a kernel that rejects it does not prevent the start."""
-        elements = ", ".join(f"{port} timeout {EXPIRY_S}s" for port in self.ports)
+        elements = ", ".join(f"{port} timeout {self.expiry_s}s" for port in self.ports)
         rules = (
             f"table {PEER_TABLE}\ndelete table {PEER_TABLE}\ntable {PEER_TABLE} {{\n"
             f"  set closed {{ type inet_service; flags timeout; elements = {{ {elements} }}; }}\n"

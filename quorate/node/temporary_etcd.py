@@ -47,6 +47,7 @@ class TemporaryEtcd:
     tls: tuple[str, ...] = ()
     beside: str = ""  # path beside which the copy is made, if the data directory is a mount point or a link
     member: str = ""  # directory to copy, if it is not in the data directory: then no etcd runs on it
+    release: str = ""  # if the node has no etcd: the directory or archive on the daemon's machine that has one
 
     @property
     def source(self) -> str:
@@ -100,8 +101,13 @@ class DataReplay:
     def unit(self) -> str:
         return self.scratch.unit(self.operation)
 
+    @property
+    def uploads(self) -> tuple[str, ...]:
+        """The program and its unfinished transfers, if it is sent to the node only for this replay."""
+        return (self.scratch.binary, f"{self.scratch.binary}.part") if self.scratch.release else ()
+
     def look(self) -> Probe:
-        paths = (self.scratch.data_dir, self.scratch.source, self.copy, self.part)
+        paths = (self.scratch.data_dir, self.scratch.source, self.copy, self.part, *self.uploads)
         return Probe(paths=paths, units=(self.unit,)) | build_process_probe(self.scratch.process)
 
     def start(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
@@ -124,7 +130,7 @@ class DataReplay:
     def forget(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Stop etcd and remove the copy; only this operation's own names are removed."""
         unit = seen.units.get(self.unit, UnitState(self.unit))
-        left = tuple(path for path in (self.copy, self.part) if path in seen.paths)
+        left = tuple(path for path in (self.copy, self.part, *self.uploads) if path in seen.paths)
         stop = () if unit.gone else (Command(("systemctl", "stop", self.unit)),)
         reset = (Command(("systemctl", "reset-failed", self.unit)),) if unit.state == "failed" else ()
         remove = (Command(("rm", "-rf", *left)),) if left else ()
@@ -184,7 +190,13 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
     """Build it from unit or manifest; raise BadInput if the program is neither on the node nor in an image there."""
     unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
     binary = find_etcd_program(settings, node)
-    if not binary:
+    release = (settings.etcd.programs or "") if settings.distribution and not binary else ""
+    if settings.distribution and not (binary or release):
+        raise BadInput(
+            f"{member.name} has no etcd program to replay the data with, since {settings.etcd.process} has it built "
+            "in; set etcd.programs to a release of etcd on the daemon's machine"
+        )
+    if not (binary or release):
         raise BadInput(
             f"{member.name} does not run, and its node has no etcd program ({settings.etcd.process}) to replay "
             "its data; start etcd there, then its data can be streamed even without a quorum"
@@ -192,13 +204,14 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
     flags = unit.host_flags
     return TemporaryEtcd(
         process=unit.unit,
-        binary=binary,
+        binary=binary or IMAGE_ETCD,
         name=member.name,
         user=unit.user,
         data_dir=settings.etcd.data_dir,
         wal_dir=flags.get("wal-dir", ""),
         tls=list_client_tls_flags(flags),
         beside=get_copy_location(settings.etcd.data_dir, node.directories.get(settings.etcd.data_dir)),
+        release=release,
     )
 
 

@@ -15,7 +15,7 @@ from quorate.node.client_firewall import NFT_PATH, ClientFirewall
 from quorate.node.controller_leases import list_leader_elections
 from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.etcd_servers_flag import find_listed_urls
-from quorate.node.peer_firewall import PeerFirewall
+from quorate.node.peer_firewall import DISTRIBUTION_EXPIRY_S, PeerFirewall
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
@@ -66,7 +66,11 @@ def build_node_plan(
         ),
         control=tuple(build_component(settings, each, seen, quorum=quorum) for each in settings.control_plane),
         clients=build_client_firewall(
-            settings, list_client_ports(member, unit), firewall=NFT_PATH in seen.paths and reached, lets_in=direct
+            settings,
+            (*list_client_ports(member, unit), *list_api_ports(settings, member)),
+            firewall=NFT_PATH in seen.paths and reached,
+            lets_in=direct,
+            outgoing=list_join_ports(settings, member, whole),
         ),
         data_dir=where.real,
         owner=looks.owner,
@@ -90,7 +94,7 @@ def list_image_programs(tool: RestoreTool, scratch: TemporaryEtcd | None) -> tup
     """List the programs to copy from etcd's image: the restore tool, and etcd itself where a member is replayed."""
     return (
         *((tool.program,) if tool.image else ()),
-        *((IMAGE_ETCD,) if scratch and scratch.binary == IMAGE_ETCD else ()),
+        *((IMAGE_ETCD,) if scratch and scratch.binary == IMAGE_ETCD and not scratch.release else ()),
     )
 
 
@@ -124,7 +128,12 @@ def build_supervised_process(
 
 
 def build_client_firewall(
-    settings: Cluster, listens: tuple[int, ...], *, firewall: bool, lets_in: tuple[str, ...]
+    settings: Cluster,
+    listens: tuple[int, ...],
+    *,
+    firewall: bool,
+    lets_in: tuple[str, ...],
+    outgoing: tuple[int, ...] = (),
 ) -> ClientFirewall:
     """Build the firewall of the client ports.
 
@@ -132,20 +141,47 @@ def build_client_firewall(
     """
     etcd = get_etcd_process(settings)
     return ClientFirewall(
-        etcd.starting_unit, listens, firewall, loaded_by_unit=not etcd.is_run_by_kubelet, lets_in=lets_in
+        etcd.starting_unit,
+        listens,
+        firewall,
+        loaded_by_unit=not etcd.is_run_by_kubelet,
+        lets_in=lets_in,
+        outgoing=outgoing,
     )
 
 
+def list_api_ports(settings: Cluster, member: Member) -> tuple[int, ...]:
+    """List the ports of an API server that starts together with etcd, so that only a firewall keeps clients out."""
+    own = get_etcd_process(settings).distribution
+    if own is None:
+        return ()
+    urls = settings.kubernetes.api_urls if settings.kubernetes else ()
+    named = list_url_ports(tuple(url for url in urls if urlsplit(url).hostname in member.hosts))
+    return tuple(dict.fromkeys((*own.api_ports, *named)))
+
+
+def list_join_ports(settings: Cluster, member: Member, whole: ClusterState) -> tuple[int, ...]:
+    """List the ports at which a starting server may ask another one for the cluster's keys.
+
+    That may be a server with the previous data, also behind a load balancer. Without an answer it reads its own data.
+    """
+    return list_api_ports(settings, member)
+
+
 def build_peer_firewall(settings: Cluster, member: Member, unit: UnitState) -> PeerFirewall | None:
-    """Build the firewall of the peer ports, if etcd is a static pod and has a port that shows when it answers."""
-    peer_ports = list_url_ports(member.peer_urls)
-    metrics_urls = tuple(url.strip() for url in unit.flags.get("listen-metrics-urls", "").split(","))
+    """Build the firewall of the peer ports, for a static pod or a distribution whose port shows when etcd answers."""
+    peer_ports, etcd = list_url_ports(member.peer_urls), get_etcd_process(settings)
+    listed = unit.flags.get("listen-metrics-urls", etcd.distribution.metrics_url if etcd.distribution else "")
+    metrics_urls = tuple(url.strip() for url in listed.split(","))
     try:
         metrics_ports = list_url_ports(metrics_urls)
     except ValueError:  # a variable or a mistake in the flag; the rule only saves time, so it must not prevent a plan
         return None
-    is_usable = get_etcd_process(settings).is_run_by_kubelet and peer_ports and metrics_ports
-    return PeerFirewall(peer_ports, metrics_ports[0]) if is_usable else None
+    if not (peer_ports and metrics_ports):
+        return None
+    if etcd.runs_control_plane:
+        return PeerFirewall(peer_ports, metrics_ports[0], DISTRIBUTION_EXPIRY_S)
+    return PeerFirewall(peer_ports, metrics_ports[0]) if etcd.is_run_by_kubelet else None
 
 
 def list_verifier_addresses(member: Member, whole: ClusterState, seen: NodeState) -> tuple[str, ...]:

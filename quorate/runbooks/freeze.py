@@ -187,12 +187,12 @@ def find_parked_manifests(settings: Cluster, seen: ClusterState) -> dict[str, tu
 
 
 def is_awaiting_data(settings: Cluster, seen: ClusterState, name: str) -> bool:
-    """Tell whether a member's etcd manifest is parked and has no data, as `quorate lay` leaves it on a new disk.
+    """Tell whether a static pod or a distribution's server is barred and has no data, as on a new disk.
 
     The member is not frozen: after a thaw its etcd would start an empty cluster.
     """
-    node, etcd = seen.reachable.get(name), settings.etcd
-    if node is None or not get_etcd_process(settings).is_run_by_kubelet or node.has_database(etcd.data_dir):
+    node, etcd, process = seen.reachable.get(name), settings.etcd, get_etcd_process(settings)
+    if node is None or not (process.is_run_by_kubelet or process.distribution) or node.has_database(etcd.data_dir):
         return False
     return build_supervised_process("etcd", etcd, (), node, quorum=True).before == FROZEN_STATE
 

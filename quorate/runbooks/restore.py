@@ -51,7 +51,7 @@ from quorate.node.supervised_processes import (
 )
 from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.disk_sync import get_parent
-from quorate.restore import environment_gates, moments
+from quorate.restore import distribution_notes, environment_gates, moments
 from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
@@ -246,6 +246,7 @@ class RestoreContext:
 
 def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
     """Plan one request on an observed cluster. The digest leaves out what was only measured."""
+    distribution_notes.require_no_other_servers(request.settings)
     aim = build_restore_context(request, seen)
     chosen = approve_restore_plan(aim)
     refusals, overridden = split_gates(list_restore_gates(aim.settings, aim.seen, aim.origin), request.overrides)
@@ -269,6 +270,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
                 aim.settings, request.cluster, aim.gone, {each.member: each.unlists for each in chosen.shares}
             ),
             *control_plane.list_external_api_followups(aim.settings),
+            *distribution_notes.list_unit_followups(aim.settings, aim.gone),
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
         incident=request.incident,
@@ -333,6 +335,8 @@ def list_correction_steps(aim: RestoreContext) -> Iterator[Step]:
     settings, changes = aim.settings, aim.member_changes
     if settings.kubernetes is None or (aim.source and not aim.source.operation):
         return
+    if get_etcd_process(settings).distribution:  # each server corrects its own Node when it starts
+        return
     if may_any_be_from_kubeadm(list_processes(settings)) or changes != MemberChanges():
         yield RECORD_STEP
     if settings.control_plane and changes.added:
@@ -342,7 +346,7 @@ def list_correction_steps(aim: RestoreContext) -> Iterator[Step]:
 def list_restore_announcements(aim: RestoreContext) -> Iterator[Announcement]:
     """Announce nodes that are left out, and API servers that the plan tells a person to restart."""
     yield from (Announcement(node=each.name) for each in aim.gone)
-    if not aim.settings.control_plane:
+    if not (aim.settings.control_plane or get_etcd_process(aim.settings).runs_control_plane):
         yield Announcement(Kind.API_SERVER)
 
 
@@ -373,6 +377,7 @@ def describe_restore_costs(aim: RestoreContext) -> Iterator[str]:
     """Describe what will be lost and what may go wrong."""
     yield from describe_losses(aim.origin, aim.source, aim.seen)
     yield from describe_v2_loss(aim)
+    yield from distribution_notes.describe_unit_risks(aim.settings, aim.source, aim.seen)
     yield from describe_open_ports(aim.staying, aim.seen)
     if needs_canary_writes(aim):
         yield describe_canary_writes(aim.seen, aim.origin.revision)
@@ -508,6 +513,8 @@ def select_restore_steps(
 ) -> tuple[Step, ...]:
     """Drop the control plane's steps if there is none, and add the steps that this cluster needs."""
     about = set() if settings.control_plane else {"fence-api", "start-api", "verify-api", "kubelets"}
+    if settings.kubernetes and get_etcd_process(settings).runs_control_plane:
+        about -= {"verify-api"}
     steps = order_restore_steps(tuple(step for step in RESTORE_STEPS if step.key not in about), source)
     if lifts:  # nodes that are let in are fenced first
         steps = insert_after("fence", BLOCK_STEP if any(list_member_addresses(gone)) else UNBLOCK_STEP, steps)
