@@ -1,0 +1,141 @@
+"""Examine whether the servers of K3s or RKE2 would start on some data. A plan and its step use the same code.
+
+Tokens and decrypted keys exist only in memory, and the result holds none of them.
+"""
+
+import base64
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from activities.cluster.queries import ask_all
+from activities.cluster.survey import ClusterSurveyor, ignore_message
+from activities.continuous.fold_file import open_database_copy
+from activities.continuous.moment_snapshot import open_snapshot
+from quorate.backup.catalogue import Manifest
+from quorate.backup.signers import TrustedSigners
+from quorate.converge import Heartbeat
+from quorate.distributions.bootstrap_data import (
+    STORED_PREFIXES,
+    StoredData,
+    hash_bootstrap_files,
+    parse_stored_data,
+    read_last_values,
+)
+from quorate.distributions.server_state import ServerState, read_server_state
+from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS, compute_bootstrap_key
+from quorate.distributions.start_checks import ExaminedServer, StartFindings, StartSituation, judge_start
+from quorate.errors import NoAnswer, QuorateError, Refusal
+from quorate.etcd.members import build_etcd_target
+from quorate.remote.command import Command, build_node
+from quorate.runbooks.restore import RestoreContext
+from quorate.text.quantities import format_size
+
+KEY_ROUNDS, KEY_BYTES, NONCE_BYTES = 4096, 32, 12
+PLAN_READ_BYTES_MAX = 256 << 20  # a plan has to be ready within a minute
+CHECKED_LATER = "the step `bootstrap` checks it before anything is stopped"
+
+
+def survey_start(surveyor: ClusterSurveyor, aim: RestoreContext, directory: Path) -> StartFindings | None:
+    """Examine the servers and the data for a plan; None for other clusters. What cannot be read is named."""
+    settings, nodes = aim.settings, aim.seen.reachable
+    if (program := settings.distribution or "") not in BOOTSTRAP_PROGRAMS:
+        return None
+
+    def read_server(name: str) -> ServerState:
+        node = build_node(aim.request.cluster, settings, settings.member(name, aim.request.cluster))
+        return read_server_state(
+            lambda each: b"".join(surveyor.hosts.read(node, each)), settings.etcd.process, program
+        )
+
+    answers = ask_all(nodes, read_server)
+    unknown = [
+        f"the token of {name} is unknown ({answer}); {CHECKED_LATER}"
+        for name, answer in answers.items()
+        if isinstance(answer, NoAnswer)
+    ]
+    data = None
+    try:
+        with open_planned_database(surveyor, aim, directory) as chunks:
+            data = parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, directory, ignore_message))
+    except QuorateError as error:
+        unknown.append(f"the token that the data needs is unknown ({error}); {CHECKED_LATER}")
+    states = {name: answer for name, answer in answers.items() if isinstance(answer, ServerState)}
+    etcd_dirs = {name: node.lies(settings.etcd.data_dir).real for name, node in nodes.items()}
+    findings = examine_start(program, states, etcd_dirs, data)
+    return replace(findings, unknown=(*unknown, *findings.unknown))
+
+
+@contextmanager
+def open_planned_database(
+    surveyor: ClusterSurveyor, aim: RestoreContext, directory: Path
+) -> Iterator[Iterable[bytes]]:
+    """Open the database that a plan restores. That of a stopped member lacks the last writes of its log."""
+    request, settings, source = aim.request, aim.settings, aim.source
+    if aim.origin.size_bytes > PLAN_READ_BYTES_MAX:
+        raise Refusal(f"a plan reads no data above {format_size(PLAN_READ_BYTES_MAX)}")
+    if source is None:
+        survey = aim.seen.moment_survey
+        backup = survey.backup if survey else aim.origin
+        assert isinstance(backup, Manifest), "what is no member's is a backup"
+        with open_snapshot(
+            surveyor.stores.at(request.store),
+            surveyor.cipher,
+            backup,
+            settings.backup.identities,
+            survey.moment if survey else None,
+            signers=TrustedSigners(surveyor.signatures, settings.trust, surveyor.read_own_key()),
+            directory=directory,
+            tick=ignore_message,
+        ) as snapshot:
+            yield snapshot.read_chunks()
+        return
+    member = settings.member(source.member, request.cluster)
+    if source.scratch:
+        member_dir = source.scratch.member or f"{settings.etcd.data_dir}/member"
+        command = Command(("cat", "--", f"{member_dir}/snap/db"))
+        yield surveyor.hosts.read(build_node(request.cluster, settings, member), command)
+    else:
+        with surveyor.etcds.at(build_etcd_target(settings, member)) as etcd:
+            yield etcd.snapshot()
+
+
+def read_database_keys(
+    chunks: Iterable[bytes], prefixes: tuple[bytes, ...], directory: Path, tick: Heartbeat
+) -> dict[bytes, bytes]:
+    """Read keys of a snapshot or of a member's database, through an encrypted temporary file in `directory`."""
+    with open_database_copy(chunks, directory, tick) as copy:
+        return read_last_values(copy.read, prefixes)
+
+
+def examine_start(
+    program: str, states: Mapping[str, ServerState], etcd_dirs: Mapping[str, str], data: StoredData | None
+) -> StartFindings:
+    """Judge the servers, which are given by member name. Without data, only their settings are checked."""
+    servers = {
+        name: ExaminedServer(state, etcd_dirs[name], decrypt_file_hashes(data, state.password) if data else None)
+        for name, state in sorted(states.items())
+    }
+    return judge_start(StartSituation(program, servers, data))
+
+
+def decrypt_file_hashes(data: StoredData, password: str) -> dict[str, str] | None:
+    """Decrypt the bootstrap data, and hash its files; None if the password does not open it.
+
+    The value is a salt, a colon, and nonce and cipher text in base64. Source in K3s: pkg/cluster/encrypt.go.
+    """
+    value = data.encrypted_values.get(compute_bootstrap_key(password))
+    if not password or not value:
+        return None
+    salt, _, encoded = value.partition(b":")
+    cipher = AESGCM(hashlib.pbkdf2_hmac("sha1", password.encode(), salt, KEY_ROUNDS, KEY_BYTES))
+    try:
+        sealed = base64.b64decode(encoded)
+        return hash_bootstrap_files(cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], None))
+    except (ValueError, InvalidTag):
+        return None

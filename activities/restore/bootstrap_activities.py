@@ -1,0 +1,85 @@
+"""The steps of a restore of K3s or RKE2 that let the servers accept the restored data at their start."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from activities.cluster.start_survey import examine_start, read_database_keys
+from activities.engine.services import Services
+from activities.restore.node_activities import build_node_ticket, define_activity
+from activities.streams.checksums import verify_sha256
+from activities.streams.compression import decompress_zstd
+from activities.streams.encryption import decrypt_stream
+from activities.streams.pipeline import run_with_heartbeat
+from quorate.advice import advise
+from quorate.converge import Heartbeat, Receipt, RemainingActs, converge, require_success
+from quorate.distributions.bootstrap_data import STORED_PREFIXES, StoredData, parse_stored_data
+from quorate.distributions.server_state import ServerState, read_server_state
+from quorate.engine.approved_plan import NodePlan
+from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.errors import Refusal
+from quorate.node.bootstrap_files import LIST_FILE, FilesAside, parse_differing_files
+from quorate.node.probe import NodeState, Probe
+from quorate.remote.command import Command, Ticket
+from quorate.remote.disk_sync import list_missing_syncs
+
+DecideRenames = Callable[[FilesAside, NodeState], RemainingActs[Command]]
+
+
+@dataclass(frozen=True)
+class BootstrapActivities:
+    services: Services
+
+    @define_activity("servers.check_start")
+    def check_start(self, task: ClusterStepInput) -> Receipt:
+        """Check the gates on the snapshot that is staged next, and list on each node its files that differ."""
+        started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
+        run_with_heartbeat(lambda tick: self._check_servers(task, ticket, tick), self.services.tick)
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
+
+    @define_activity("servers.set_aside")
+    def set_files_aside(self, task: NodeStepInput) -> Receipt:
+        return self._rename_files(task, FilesAside.set_aside)
+
+    @define_activity("servers.put_back")
+    def put_files_back(self, task: NodeStepInput) -> Receipt:
+        return self._rename_files(task, FilesAside.put_back)
+
+    def _check_servers(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> None:
+        distribution = task.shares[0].etcd.distribution
+        assert distribution, "only the plan of a distribution has this step"
+        data = self._read_data(task, ticket, tick)
+        states = {share.member: self._read_server(share, distribution.id, ticket) for share in task.shares}
+        findings = examine_start(distribution.id, states, {each.member: each.data_dir for each in task.shares}, data)
+        if refusals := {gate: text for gate, text in findings.evidence.items() if gate not in task.detail.accepted}:
+            reasons = "; ".join(f"gate {gate}: {text}" for gate, text in refusals.items())
+            raise Refusal(f"{reasons}; nothing was stopped", next=advise("page", next(iter(refusals))))
+        for share in task.shares:
+            host = self.services.hosts.at(share.node, Probe(), ticket)
+            host.look()  # raises the claim, without which the node accepts no command
+            commands = findings.differing[share.member].build_list_commands(task.get_claim(share).home)
+            require_success(host.do(commands, tick))
+
+    def _read_data(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> StoredData:
+        assert task.store, "a restore always has one"
+        snapshot, key = task.snapshot, task.snapshot.key
+        stored = verify_sha256(self.services.stores.at(task.store, ticket).get(key), snapshot.stored_sha256, key)
+        compressed = decrypt_stream(self.services.cipher, stored, snapshot.recipients, snapshot.identities, key)
+        chunks = decompress_zstd(compressed, key)
+        return parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, self.services.fold_directory, tick))
+
+    def _read_server(self, share: NodePlan, program: str, ticket: Ticket) -> ServerState:
+        """Read a server. The audit trail gets the commands, and never their output."""
+        hosts = self.services.hosts
+        return read_server_state(lambda each: hosts.read_output(share.node, each, ticket), share.etcd.name, program)
+
+    def _rename_files(self, task: NodeStepInput, decide: DecideRenames) -> Receipt:
+        services, ticket = self.services, build_node_ticket(task)
+        listed = services.hosts.read_file(task.share.node, f"{task.claim.home}/{LIST_FILE}", ticket)
+        files = FilesAside(parse_differing_files(listed.decode()), task.operation)
+        host = services.hosts.at(task.share.node, files.build_probe(), ticket)
+        receipt = converge(
+            host, lambda seen, _: decide(files, seen), task.patience_s, services.clock, services.tick
+        ).receipt
+        syncs = list_missing_syncs(files.folders, receipt.ran)
+        synced = require_success(host.do(syncs, services.tick)).ran if syncs else ()
+        return replace(receipt, ran=receipt.ran + synced)

@@ -1,0 +1,138 @@
+"""The settings with which a K3s or RKE2 server would start. The running process hides its arguments.
+
+An argument of the unit wins over the configuration files, a later file over an earlier one, and a file over the
+environment. Sources in K3s: pkg/configfilearg/parser.go and pkg/cli/cmds/server.go.
+
+The values include the token. So they must not be part of a payload, and no message quotes them.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from urllib.parse import urlsplit
+
+from quorate.inventory.distributions import RANCHER_DIRECTORY
+from quorate.node.unit_command import is_program, resolve_unit_command
+from quorate.text.yaml_reader import YamlError, read_yaml
+
+ARGUMENTS_SOURCE, ENVIRONMENT_SOURCE = "the arguments of its unit", "the environment of its unit"
+SHORT_FLAGS = {"c": "config", "d": "data-dir", "i": "node-ip", "s": "server", "t": "token"}
+# The variable of a setting is the program's name in capitals, an underscore, and this ending.
+VARIABLE_ENDINGS = {
+    "cluster-reset": "CLUSTER_RESET",
+    "data-dir": "DATA_DIR",
+    "node-name": "NODE_NAME",
+    "server": "URL",
+    "token": "TOKEN",
+    "token-file": "TOKEN_FILE",
+}
+HTTPS_PORT = 443
+TRUE_WORDS = frozenset({"1", "t", "true"})
+
+
+@dataclass(frozen=True, slots=True)
+class Setting:
+    value: str = field(default="", repr=False)
+    source: str = ""  # the path of a file, ARGUMENTS_SOURCE or ENVIRONMENT_SOURCE
+
+
+@dataclass(frozen=True, slots=True)
+class ServerSettings:
+    """The settings by the names of their flags. Of a list, only the last item is kept."""
+
+    program: str  # k3s or rke2
+    config_file: str
+    values: Mapping[str, Setting] = field(default_factory=dict, repr=False)
+    problems: tuple[str, ...] = ()  # why some settings may be missing
+
+    def get_setting(self, name: str) -> Setting:
+        return self.values.get(name, Setting())
+
+    def get_value(self, name: str) -> str:
+        return self.get_setting(name).value
+
+    def get_path(self, name: str) -> str:
+        """Return a setting as an absolute path; "" if it is not set."""
+        return posixpath.normpath(posixpath.join("/", value)) if (value := self.get_value(name)) else ""
+
+    def is_enabled(self, name: str) -> bool:
+        return self.get_value(name).lower() in TRUE_WORDS
+
+    @property
+    def join_port(self) -> int:
+        """The port of the URL in `server`; 0 if there is no valid URL."""
+        try:
+            url = urlsplit(self.get_value("server"))
+            port = url.port
+        except ValueError:
+            return 0
+        return port or (HTTPS_PORT if url.hostname else 0)
+
+    @property
+    def server_dir(self) -> str:
+        """The directory with `db`, `tls`, `cred` and `token`."""
+        return posixpath.join(self.get_path("data-dir") or f"{RANCHER_DIRECTORY}/{self.program}", "server")
+
+
+def parse_unit_settings(program: str, words: tuple[str, ...], environment: Mapping[str, str]) -> ServerSettings:
+    """Parse what the unit says, which includes where the configuration file is."""
+    started = resolve_unit_command(words, (program,), environment)
+    is_known = bool(started.argv) and is_program(started.argv[0], (program,))
+    prefix = program.upper()
+    values = {
+        name: Setting(value, ENVIRONMENT_SOURCE)
+        for name, ending in VARIABLE_ENDINGS.items()
+        if (value := started.environment.get(f"{prefix}_{ending}"))
+    }
+    values |= dict(parse_server_arguments(started.argv[1:] if is_known else ()))
+    named_file = started.environment.get(f"{prefix}_CONFIG_FILE") or values.get("config", Setting()).value
+    problems = () if is_known else (f"its unit does not start {program} itself, so the arguments are unknown",)
+    if "://" in named_file:
+        return ServerSettings(program, "", values, (*problems, "its configuration file is a URL"))
+    config_file = posixpath.join("/", named_file or f"/etc/rancher/{program}/config.yaml")
+    return ServerSettings(program, config_file, values, problems)
+
+
+def parse_server_arguments(words: tuple[str, ...]) -> Iterator[tuple[str, Setting]]:
+    """Parse `--name=VALUE`, `--name VALUE` and `--name`. A token may begin with a dash."""
+    remaining = list(words)
+    while remaining:
+        word = remaining.pop(0)
+        if not word.startswith("-"):
+            continue
+        written_name, equals, value = word.lstrip("-").partition("=")
+        name = SHORT_FLAGS.get(written_name, written_name)
+        if not equals:
+            has_value = remaining and (name.endswith("token") or not remaining[0].startswith("-"))
+            value = remaining.pop(0) if has_value else "true"
+        yield name, Setting(value, ARGUMENTS_SOURCE)
+
+
+def add_config_files(settings: ServerSettings, texts: Mapping[str, str]) -> ServerSettings:
+    """Add the configuration file and those in its directory `.d`, which are given by path."""
+    values, problems = dict(settings.values), list(settings.problems)
+    for path in sorted(texts):
+        if path != settings.config_file and not path.lower().endswith((".yaml", ".yml")):
+            continue
+        try:
+            entries = read_yaml(texts[path]).data or {}
+        except YamlError as error:
+            problems.append(f"line {error.line} of {path} is not valid YAML")
+            continue
+        if not isinstance(entries, dict):
+            problems.append(f"{path} is not a YAML mapping")
+            continue
+        for key, value in entries.items():
+            written_name = key.removesuffix("+")
+            name = SHORT_FLAGS.get(written_name, written_name)
+            if settings.get_setting(name).source != ARGUMENTS_SOURCE:
+                values[name] = Setting(format_config_value(value), path)
+    return replace(settings, values=values, problems=tuple(problems))
+
+
+def format_config_value(value: object) -> str:
+    if isinstance(value, list):
+        return format_config_value(value[-1]) if value else ""
+    if isinstance(value, bool):
+        return str(value).lower()
+    return "" if value is None else str(value)

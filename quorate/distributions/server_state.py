@@ -1,0 +1,110 @@
+"""Read a K3s or RKE2 server: its settings, its token, the hashes of its keys, and what runs beside it.
+
+The commands name only units and paths. Their output has the token, so the caller must not record it.
+"""
+
+import base64
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+
+from quorate.distributions.server_settings import (
+    ARGUMENTS_SOURCE,
+    ServerSettings,
+    Setting,
+    add_config_files,
+    parse_unit_settings,
+)
+from quorate.distributions.server_token import parse_token_password
+from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.unit_command import parse_environment, parse_environment_file
+from quorate.remote.command import Command
+
+RANCHER_AGENT_UNIT = "rancher-system-agent.service"
+ReadOutput = Callable[[Command], bytes]
+
+# Each script prints rows of a kind, a name and a text in base64.
+_ROW = r"""export LC_ALL=C
+row() { printf '%s\t%s\t' "$1" "$2"; head -c 1048576 | base64 -w0; echo; }
+files() { for f; do [ ! -f "$f" ] || row file "$f" <"$f"; done; }
+"""
+_UNIT_SCRIPT = r"""show() { systemctl show -p "$1" --value -- "$u"; }
+u=$1
+show ExecStart | sed -n 's/.*argv\[\]=\(.*\) ; ignore_errors=.*/\1/p' | row fact words
+show Environment | row fact environment
+show NeedDaemonReload | row fact stale
+files $(show EnvironmentFiles | sed 's/ (ignore_errors=.*//')
+uname -n | row fact host
+{ hostname -I || ip -o address | awk '{sub("/.*", "", $4); print $4}'; } 2>/dev/null | row fact addresses
+systemctl is-active -- "$2" | row fact rancher
+"""
+_CONFIG_SCRIPT = r"""files "$1" "$1.d"/* "$1.d"/.[!.]*"""
+_KEYS_SCRIPT = r"""d=$1
+files "$d/token" "$2"
+readlink -m -- "$d/db/etcd" | row fact etcd
+shift 2
+for f; do [ ! -f "$d/$f" ] || sha256sum <"$d/$f" | cut -c 1-64 | row hash "$f"; done
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class ServerState:
+    """A server as it would start now. It holds the token, so it must not be part of a payload."""
+
+    settings: ServerSettings
+    token: Setting = field(default_factory=Setting)  # the one that wins, or the file that should have it
+    etcd_dir: str = ""  # without symbolic links
+    file_hashes: Mapping[str, str] = field(default_factory=dict, repr=False)  # by the path below `server`
+    node_name: str = ""
+    addresses: frozenset[str] = frozenset()  # empty if unknown
+    has_rancher_agent: bool = False
+
+    @property
+    def password(self) -> str:
+        return parse_token_password(self.token.value)
+
+
+def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
+    """Read the unit, then the configuration that it names, then the files that the configuration names."""
+    unit_rows = read_rows(read, _UNIT_SCRIPT, unit, RANCHER_AGENT_UNIT)
+    facts = unit_rows["fact"]
+    environment = parse_environment(facts["environment"])
+    for text in unit_rows["file"].values():
+        environment |= parse_environment_file(text)
+    settings = parse_unit_settings(program, tuple(facts["words"].split()), environment)
+    if settings.config_file:
+        settings = add_config_files(settings, read_rows(read, _CONFIG_SCRIPT, settings.config_file)["file"])
+    if facts["stale"].strip() == "yes" and settings.get_setting("token").source == ARGUMENTS_SOURCE:
+        problem = "its unit has the token and may have been edited: run `systemctl daemon-reload` there"
+        settings = replace(settings, problems=(*settings.problems, problem))
+    paths = (settings.server_dir, settings.get_path("token-file"), *BOOTSTRAP_FILES.values())
+    key_rows = read_rows(read, _KEYS_SCRIPT, *paths)
+    return ServerState(
+        settings=settings,
+        token=choose_token(settings, key_rows["file"]),
+        etcd_dir=key_rows["fact"]["etcd"].strip(),
+        file_hashes={path: text.strip() for path, text in key_rows["hash"].items()},
+        node_name=(settings.get_value("node-name") or facts["host"].strip()).lower(),
+        addresses=frozenset(f"{facts['addresses']} {settings.get_value('node-ip')}".replace(",", " ").split()),
+        has_rancher_agent=facts["rancher"].strip() in {"active", "activating", "reloading"},
+    )
+
+
+def read_rows(read: ReadOutput, script: str, *arguments: str) -> dict[str, dict[str, str]]:
+    """Run a script, and return its texts by kind and name, in their order."""
+    output = read(Command(("sh", "-c", _ROW + script, "read-server", *arguments)))
+    rows: dict[str, dict[str, str]] = {"fact": {}, "file": {}, "hash": {}}
+    for line in output.decode(errors="replace").splitlines():
+        kind, _, rest = line.partition("\t")
+        name, _, text = rest.rpartition("\t")
+        if kind in rows:
+            rows[kind][name] = base64.b64decode(text).decode(errors="replace")
+    return rows
+
+
+def choose_token(settings: ServerSettings, texts: Mapping[str, str]) -> Setting:
+    """Choose as the server does: `token-file`, else `token`, else the file that it wrote at its last start."""
+    path = settings.get_path("token-file")
+    if not path and settings.get_value("token"):
+        return settings.get_setting("token")
+    path = path or f"{settings.server_dir}/token"
+    return Setting(texts.get(path, "").strip(), path)

@@ -1,0 +1,156 @@
+"""Decide whether the servers of K3s or RKE2 would start on the data that is restored, and stay members."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from quorate.distributions.bootstrap_data import StoredData
+from quorate.distributions.server_settings import ServerSettings
+from quorate.distributions.server_state import RANCHER_AGENT_UNIT, ServerState
+from quorate.distributions.server_token import compute_bootstrap_key
+from quorate.distributions.stored_nodes import CONTROL_PLANE_ROLE, ETCD_ROLE, StoredNode
+from quorate.node.bootstrap_files import BOOTSTRAP_FILES, DifferingFiles
+
+AUTHORITY_FILES = frozenset(path for name, path in BOOTSTRAP_FILES.items() if name.endswith("CA"))
+
+
+@dataclass(frozen=True, slots=True)
+class ExaminedServer:
+    """A server, and what its token opens."""
+
+    state: ServerState
+    planned_etcd_dir: str  # that Quorate swaps, without symbolic links
+    stored_hashes: Mapping[str, str] | None = field(default=None, repr=False)  # None if nothing was decrypted
+
+    @property
+    def differing_files(self) -> DifferingFiles:
+        """The files that exist and differ from the data. The server writes the missing ones by itself."""
+        present, stored = self.state.file_hashes, self.stored_hashes or {}
+        names = tuple(name for name, digest in stored.items() if present.get(name, digest) != digest)
+        return DifferingFiles(self.state.settings.server_dir, names)
+
+
+@dataclass(frozen=True, slots=True)
+class StartSituation:
+    """The servers by member name, and the data; None if the data was not read."""
+
+    program: str
+    servers: Mapping[str, ExaminedServer]
+    data: StoredData | None
+
+    @property
+    def nodes(self) -> tuple[StoredNode, ...]:
+        return self.data.nodes if self.data else ()
+
+
+@dataclass(frozen=True, slots=True)
+class StartFindings:
+    """The result of the checks. It holds no secret."""
+
+    program: str
+    evidence: Mapping[str, str] = field(default_factory=dict)  # by the id of each gate that refuses
+    differing: Mapping[str, DifferingFiles] = field(default_factory=dict)  # by member
+    join_ports: tuple[int, ...] = ()  # of the URLs at which the servers ask for the keys before they read the data
+    agents: tuple[str, ...] = ()  # Nodes in the data that are no servers
+    unknown: tuple[str, ...] = ()  # what could not be checked, and why
+
+
+def check_tokens(situation: StartSituation) -> Iterator[str]:
+    """Refuse a token that does not open the data. If some settings are unknown, their own gate refuses instead."""
+    data = situation.data
+    if data and not data.encrypted_values:
+        yield f"the data has no key under /bootstrap, so it is not from {situation.program}"
+        return
+    for name, server in situation.servers.items():
+        state, source = server.state, server.state.token.source
+        if state.settings.problems or server.stored_hashes is not None:
+            continue
+        if not state.password:
+            yield f"{name} has no valid token in {source}"
+        elif data and compute_bootstrap_key(state.password) in data.encrypted_values:
+            yield f"the bootstrap data is damaged: the token of {name} has its name, but does not decrypt it"
+        elif data:
+            yield f"the data is encrypted with another token than the one that {name} has in {source}"
+
+
+def check_server_settings(situation: StartSituation) -> Iterator[str]:
+    for name, server in situation.servers.items():
+        yield from (f"{name}: {each}" for each in list_settings_problems(server.state.settings))
+        if server.state.etcd_dir != server.planned_etcd_dir:
+            yield f"{name} would start on {server.state.etcd_dir}, but Quorate restores {server.planned_etcd_dir}"
+
+
+def list_settings_problems(settings: ServerSettings) -> Iterator[str]:
+    yield from settings.problems
+    for name, effect in (("disable-etcd", "would start no etcd"), ("cluster-reset", "would drop the other members")):
+        if settings.is_enabled(name):
+            yield f"{name} is set in {settings.get_setting(name).source}, so the server {effect}"
+
+
+def check_authorities(situation: StartSituation) -> Iterator[str]:
+    for name, server in situation.servers.items():
+        if files := [each for each in server.differing_files.names if each in AUTHORITY_FILES]:
+            yield f"the data has other authorities than {name} ({', '.join(files)})"
+
+
+def check_member_removals(situation: StartSituation) -> Iterator[str]:
+    """Refuse what K3s would continue after its start. Source: pkg/etcd/member_controller.go."""
+    prefix = f"etcd.{situation.program}.cattle.io"
+    for node in situation.nodes:
+        if ETCD_ROLE not in node.labels or f"{prefix}/removed-node-name" in node.annotations:
+            continue
+        if node.annotations.get(f"{prefix}/remove", "").lower() == "true":
+            yield f"in the data, the Node {node.name} has the annotation {prefix}/remove, which removes its member"
+        elif node.is_being_deleted:
+            yield f"in the data, the Node {node.name} is being deleted, which removes its member"
+
+
+def check_node_addresses(situation: StartSituation) -> Iterator[str]:
+    stored = {node.name: node.internal_addresses for node in situation.nodes}
+    for name, server in situation.servers.items():
+        state = server.state
+        if (former := stored.get(state.node_name)) and state.addresses and state.addresses.isdisjoint(former):
+            yield f"in the data, the Node {state.node_name} has the address {', '.join(former)}, which {name} lacks"
+
+
+def check_servers_without_etcd(situation: StartSituation) -> Iterator[str]:
+    stopped = {server.state.node_name for server in situation.servers.values()}
+    for node in situation.nodes:
+        if CONTROL_PLANE_ROLE in node.labels and ETCD_ROLE not in node.labels and node.name not in stopped:
+            yield f"{node.name} is a server without etcd, which Quorate does not stop"
+
+
+def check_etcd_only_servers(situation: StartSituation) -> Iterator[str]:
+    for name, server in situation.servers.items():
+        if server.state.settings.is_enabled("disable-apiserver"):
+            yield f"{name} runs no API server (disable-apiserver), and Quorate restores only servers with both roles"
+
+
+def check_rancher_agent(situation: StartSituation) -> Iterator[str]:
+    if names := [name for name, server in situation.servers.items() if server.state.has_rancher_agent]:
+        yield f"{RANCHER_AGENT_UNIT} runs on {', '.join(names)}, and may change or restart the server at any time"
+
+
+# The id, the check, and whether a person may override the gate.
+SERVER_GATES: tuple[tuple[str, Callable[[StartSituation], Iterator[str]], bool], ...] = (
+    ("rancher-agent", check_rancher_agent, False),
+    ("etcd-only-server", check_etcd_only_servers, False),
+    ("server-settings", check_server_settings, True),
+    ("token-differs", check_tokens, False),
+    ("authority-differs", check_authorities, True),
+    ("member-removal", check_member_removals, True),
+    ("node-address", check_node_addresses, True),
+    ("server-without-etcd", check_servers_without_etcd, True),
+)
+
+
+def judge_start(situation: StartSituation) -> StartFindings:
+    evidence = {gate: "; ".join(check(situation)) for gate, check, _ in SERVER_GATES}
+    unreadable = situation.data.unreadable_nodes if situation.data else 0
+    return StartFindings(
+        program=situation.program,
+        evidence={gate: text for gate, text in evidence.items() if text},
+        differing={name: server.differing_files for name, server in situation.servers.items()},
+        join_ports=tuple(sorted({each.state.settings.join_port for each in situation.servers.values()} - {0})),
+        agents=tuple(node.name for node in situation.nodes if not node.labels & {ETCD_ROLE, CONTROL_PLANE_ROLE}),
+        unknown=(f"{unreadable} Nodes in the data are encrypted, and are not checked",) if unreadable else (),
+    )

@@ -1,0 +1,66 @@
+"""The steps and notes that a restore of K3s or RKE2 has, because their servers check the data at the start."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from quorate.distributions.start_checks import AUTHORITY_FILES, SERVER_GATES, StartFindings
+from quorate.engine.approved_plan import Step
+from quorate.engine.step_detail import StepDetail
+from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+
+NAMES_MAX = 10
+BOOTSTRAP_STEP = Step(
+    "bootstrap",
+    "Check the servers' tokens and keys against the data",
+    "servers.check_start",
+    "cluster",
+    patience_s=1800,
+    expected_s=2,
+)
+SET_ASIDE_STEP = Step(
+    "set-aside",
+    "Rename the key files that differ from the data",
+    "servers.set_aside",
+    undo="servers.put_back",
+    patience_s=30,
+)
+
+
+def add_bootstrap_steps(steps: tuple[Step, ...], overrides: Collection[str]) -> tuple[Step, ...]:
+    """Check right before `stage`, when every source is a snapshot in the store. Rename right after `swap`."""
+    accepted = tuple(gate for gate, _, is_overridable in SERVER_GATES if is_overridable and gate in overrides)
+    before = {"stage": (replace(BOOTSTRAP_STEP, detail=StepDetail(accepted=accepted)),)}
+    after = {"swap": (SET_ASIDE_STEP,)}
+    return tuple(each for step in steps for each in (*before.get(step.key, ()), step, *after.get(step.key, ())))
+
+
+def describe_key_changes(findings: StartFindings | None) -> Iterator[str]:
+    """Describe which keys go back to those of the data, and whom that affects."""
+    if findings is None:
+        return
+    yield from findings.unknown
+    members = sorted(member for member, files in findings.differing.items() if files.names)
+    names = sorted({name for files in findings.differing.values() for name in files.names})
+    if names:
+        yield (
+            f"these files on {', '.join(members)} differ from the data: {', '.join(names)}; Quorate renames and "
+            f"keeps them, and {findings.program} writes those of the data"
+        )
+    if AUTHORITY_FILES.intersection(names):
+        yield (
+            "an authority goes back: agents, kubeconfigs and Quorate's own certificates need new files, and the "
+            "restore holds until Quorate can connect (`quorate page authority-differs`)"
+        )
+    if BOOTSTRAP_FILES["ServiceKey"] in names:
+        yield "the key of the service accounts goes back: restart the pods that got their token with the newer key"
+
+
+def list_agent_followups(findings: StartFindings | None) -> Iterator[str]:
+    """Name the remedy for a reinstalled agent. Quorate has no login on agents, so it cannot compare passwords."""
+    if findings is None or (not findings.agents and not findings.unknown):
+        return
+    names = ", ".join(findings.agents[:NAMES_MAX]) + (", …" if len(findings.agents) > NAMES_MAX else "")
+    yield (
+        f"if an agent{f' ({names})' if names else ''} was reinstalled after this data was written, the servers "
+        f"reject its password: run `kubectl -n kube-system delete secret NODE.node-password.{findings.program}`"
+    )
