@@ -8,6 +8,7 @@ from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_bac
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.database.wal import LogPosition
+from quorate.distributions.start_checks import StartFindings
 from quorate.errors import NoAnswer
 from quorate.etcd.latencies import ClusterVitals
 from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
@@ -70,6 +71,7 @@ class ClusterState:
     latest_moment: Moment | None = None  # of the change log; read only if a restore may be needed
     is_log_asked: bool = False  # for `latest_moment`, also if the store was too slow to tell it
     moment_survey: MomentSurvey | None = None  # of the moment that a restore asks for
+    bootstrap: StartFindings | None = None  # of the servers of K3s and RKE2; examined only for a restore
 
     @property
     def answering(self) -> dict[str, EtcdStatus]:

@@ -9,6 +9,7 @@ from quorate.cluster.deleted_data import is_quorum_ending
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.power import find_power_doubts
 from quorate.cluster.state import ClusterState
+from quorate.distributions.start_checks import SERVER_GATES
 from quorate.engine.plan import Gate
 from quorate.errors import LoginRefused
 from quorate.etcd.members import can_bump_revision, get_minor_version, parse_vendor_version
@@ -388,6 +389,11 @@ def ignore_origin(look: Callable[[Cluster, ClusterState], str]) -> GateCheck:
     return lambda cluster, seen, _: look(cluster, seen)
 
 
+def get_server_evidence(gate: str) -> GateCheck:
+    """Return the check of a gate that the survey of the servers of K3s or RKE2 has already judged."""
+    return lambda _, seen, __: seen.bootstrap.evidence.get(gate, "") if seen.bootstrap else ""
+
+
 def list_tool_versions(cluster: Cluster, seen: ClusterState) -> dict[str, str]:
     return {name: find_restore_tool(cluster.etcd, node).version for name, node in sorted(seen.reachable.items())}
 
@@ -426,6 +432,7 @@ RESTORE_GATES: tuple[tuple[str, GateCheck, bool], ...] = (
     ("not-the-newest", check_newest_member, True),
     ("wal-not-replayed", check_wal_replay, True),
     ("corrupt", check_corrupt_alarm, True),
+    *((gate, get_server_evidence(gate), may) for gate, _, may in SERVER_GATES),
     *environment_gates.ACCESS_GATES,
     *((key, ignore_origin(evidence), may) for key, evidence, may in environment_gates.CONTROL_PLANE_GATES),
 )

@@ -18,6 +18,7 @@ from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.approvals import ApprovalActivities, PreapprovalActivities
 from activities.engine.registration import Activities, collect_activities
+from activities.restore.bootstrap_activities import BootstrapActivities
 from activities.restore.cluster_verification import ClusterActivities
 from activities.restore.control_plane_check import ControlPlaneActivities
 from activities.restore.key_lists import KeyListActivities
@@ -78,6 +79,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         wiring.record_writer,
         # Restores and replacements.
         NodeActivities(services),
+        BootstrapActivities(services),
         LostFilesActivities(services),
         ClusterActivities(services, wiring.hosts),
         MemberReplacementActivities(services),
