@@ -19,6 +19,7 @@ from quorate.converge import Clock
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions, TidyOptions
 from quorate.engine.plan import Plan
@@ -26,6 +27,7 @@ from quorate.engine.runbook import Runbook
 from quorate.errors import Refusal
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.models import Cluster
+from quorate.node.bootstrap_files import list_bootstrap_paths
 from quorate.node.freeze_note import FreezeNote
 from quorate.node.leaf_files import list_replaced_files
 from quorate.node.leftovers import (
@@ -161,7 +163,8 @@ class PlanActivities:
     def _kept(self, name: str, cluster: Cluster, seen: ClusterState) -> tuple[Leftover, ...]:
         """Return the data, certificates and keys that are kept on every node that answers."""
         lives = list_live_paths(cluster.etcd.data_dir)
-        pairs = {member: list_replaced_files(cluster, node) for member, node in seen.reachable.items()}
+        keys = list_bootstrap_paths(cluster.etcd.data_dir) if cluster.distribution in BOOTSTRAP_PROGRAMS else ()
+        pairs = {member: (*list_replaced_files(cluster, node), *keys) for member, node in seen.reachable.items()}
         with ThreadPoolExecutor(PARALLEL) as pool:
             asked = {
                 node.name: pool.submit(try_asking, self._list_leftovers, node, lives, pairs[node.name])

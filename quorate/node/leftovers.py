@@ -8,6 +8,7 @@ from pathlib import PurePosixPath
 
 from quorate.converge import RemainingActs
 from quorate.errors import Refusal
+from quorate.node.bootstrap_files import KEPT_BOOTSTRAP_NAME
 from quorate.node.leaf_renewal import KEPT_PAIR_NAME
 from quorate.node.probe import NodeState, Probe
 from quorate.operation_ids import ULID_LETTERS, parse_operation_time
@@ -74,12 +75,17 @@ done"""
     return Command(("sh", "-c", script, "list", *paths))
 
 
+def match_kept_file(path: str) -> re.Match[str] | None:
+    """Match the name of a certificate or key that an operation has kept. The first group is the operation."""
+    return KEPT_PAIR_NAME.fullmatch(path) or KEPT_BOOTSTRAP_NAME.fullmatch(path)
+
+
 def parse_kept_pairs(node: str, printed: str) -> tuple[Leftover, ...]:
     rows = [line.partition("\t") for line in printed.splitlines()]
     return tuple(
         Leftover(node, path, CERTIFICATE, found[1], int(size))
         for size, _, path in dict.fromkeys(rows)
-        if size.isdigit() and (found := KEPT_PAIR_NAME.fullmatch(path))
+        if size.isdigit() and (found := match_kept_file(path))
     )
 
 
@@ -102,7 +108,7 @@ class LeftoverRemoval:
         return (*acts, Command(("sync", *folders))) if acts else ()
 
     def _is_ours(self, path: str) -> bool:
-        return bool(KEPT_PAIR_NAME.fullmatch(path)) or any(parse_leftover_name(path, live) for live in self.lives)
+        return bool(match_kept_file(path)) or any(parse_leftover_name(path, live) for live in self.lives)
 
 
 def list_live_paths(data_dir: str) -> tuple[str, ...]:
