@@ -6,11 +6,14 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from activities.cluster.queries import ask_all
+from activities.cluster.start_survey import survey_start
 from activities.cluster.survey import ClusterSurveyor
 from activities.continuous.moment_search import find_latest_moment, read_moment_survey
+from activities.engine.services import DEFAULT_FOLD_DIRECTORY
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
@@ -44,7 +47,7 @@ from quorate.restore.removed_members import (
     select_listed,
 )
 from quorate.runbooks import lay
-from quorate.runbooks.restore import plan_restore
+from quorate.runbooks.restore import build_restore_context, plan_restore
 
 OPENED_BYTES = 1 << 17
 REACH_S = 2.0
@@ -73,6 +76,7 @@ class RestoreSurveyor(ClusterSurveyor):
     why_not_forwarded: Callable[[Node, str, int], str] = skip_forwarding_check
     why_no_rights: Callable[[str, Cluster], str] = skip_rights_check  # the missing rights on API servers
     read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
+    fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted copy of data whose keys a plan reads
 
     def plan(self, request: OperationRequest[RestoreOptions]) -> Plan:
         """Survey the cluster, then plan a restore. Commands and workers use the same code.
@@ -106,6 +110,7 @@ class RestoreSurveyor(ClusterSurveyor):
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
                 why = self.why_no_rights(request.cluster, request.settings)
             seen = replace(seen, kubeconfig=why)
+        seen = replace(seen, bootstrap=survey_start(self, build_restore_context(request, seen), self.fold_directory))
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.moment_survey, ways)
