@@ -271,6 +271,7 @@ class Wiring:
             report_progress=self.report_progress,
             read_own_key=self.read_own_key,
             read_removed=self.removed_members.read,
+            fold_directory=self.fold_directory,
         )
 
     def explain_refused_forwarding(self, node: Node, host: str, port: int) -> str:
