@@ -22,6 +22,7 @@ from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
 from quorate.continuous.moment_text import describe_moment_in_utc
+from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
@@ -52,6 +53,7 @@ from quorate.node.supervised_processes import (
 from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.disk_sync import get_parent
 from quorate.restore import distribution_notes, environment_gates, moments
+from quorate.restore.bootstrap_steps import add_bootstrap_steps, describe_key_changes, list_agent_followups
 from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
@@ -260,7 +262,11 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
         high_water=aim.seen.high_water(),
         had_quorum=aim.seen.has_quorum,
         mark=compute_revision_mark(aim.seen) if needs_canary_writes(aim) else 0,
-        changes=(*describe_member_changes(aim.member_changes), *describe_newer_etcd(aim.settings, seen, aim.origin)),
+        changes=(
+            *describe_member_changes(aim.member_changes),
+            *describe_newer_etcd(aim.settings, seen, aim.origin),
+            *describe_key_changes(seen.bootstrap),
+        ),
         added_members=aim.member_changes.added,
         former_hosts=(*aim.member_changes.former_hosts, *(host for each in aim.gone for host in each.hosts)),
         announced=tuple(list_restore_announcements(aim)),
@@ -271,6 +277,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
             ),
             *control_plane.list_external_api_followups(aim.settings),
             *distribution_notes.list_unit_followups(aim.settings, aim.gone),
+            *list_agent_followups(seen.bootstrap),
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
         incident=request.incident,
@@ -304,6 +311,8 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
     steps = select_restore_steps(settings, aim.source, aim.gone, shares, trial, lifts=has_earlier_block(aim))
     if seen.moment_survey:
         steps = insert_after("claim", moments.FOLD_STEP, insert_after("compare", moments.DISCARD_FOLD_STEP, steps))
+    if settings.distribution in BOOTSTRAP_PROGRAMS:
+        steps = add_bootstrap_steps(steps, request.overrides)
     for step in list_correction_steps(aim):
         steps = insert_before("differ", step, steps)
     return ApprovedPlan(
