@@ -21,6 +21,7 @@ from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import Denied, QuorateError, Unreachable
+from quorate.inventory.machines import is_loopback_url
 from quorate.kubernetes.kubeadm_config import has_local_etcd
 from quorate.kubernetes.kubeadm_fields import correct_server_list, correct_versions, list_record_edits
 from quorate.node.probe import NodeState, Probe
@@ -77,7 +78,8 @@ class CorrectionActivities:
             new = correct_versions(old, images, version)
             new = drop_removed_arguments(new, recorded_for=version, running=parse_image_version(images.etcd))
             if task.added_members or task.former_hosts:
-                new = correct_server_list(new, tuple(share.target.url for share in task.shares), task.former_hosts)
+                urls = tuple(share.target.url for share in task.shares if not is_loopback_url(share.target.url))
+                new = correct_server_list(new, urls, task.former_hosts)
             if edits := list_record_edits(old, new):
                 audit.record_call(
                     ("configmap", "kube-system/kubeadm-config", *edits), lambda: api.write_kubeadm_config(new)
@@ -138,4 +140,5 @@ class CorrectionActivities:
 
 def list_node_hosts(share: NodePlan) -> frozenset[str]:
     """List the names and addresses by which Kubernetes may know a member's machine."""
-    return frozenset({share.member, share.node.host, *list_url_hosts((*share.peer_urls, share.target.url))})
+    client_urls = () if is_loopback_url(share.target.url) else (share.target.url,)
+    return frozenset({share.member, share.node.host, *list_url_hosts((*share.peer_urls, *client_urls))})

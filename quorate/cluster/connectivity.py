@@ -24,7 +24,7 @@ def needs_connection_tests(seen: ClusterState) -> bool:
 
 def list_member_ports(member: Member) -> tuple[tuple[str, int], ...]:
     """List the addresses of a member that the others connect to, peer URLs first."""
-    parts = [urlsplit(url) for url in (*member.peer_urls, *member.client_urls)]
+    parts = [urlsplit(url) for url in (*member.peer_urls, *member.remote_client_urls)]
     return tuple(dict.fromkeys((each.hostname or "", each.port or 0) for each in parts))
 
 

@@ -1,5 +1,6 @@
 """Machines: how to reach them and what runs on them."""
 
+from ipaddress import ip_address
 from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
@@ -21,6 +22,15 @@ from quorate.inventory.fields import (
     is_unset,
 )
 from quorate.inventory.proxy_command import ProxyCommand
+
+
+def is_loopback_url(url: str) -> bool:
+    """Tell whether a URL means, on each machine, that machine itself. An invalid URL does not."""
+    try:
+        host = urlsplit(url).hostname or ""
+        return host == "localhost" or ip_address(host).is_loopback
+    except ValueError:
+        return False
 
 
 def strip_slash(url: str) -> str:
@@ -209,9 +219,14 @@ class Member(StrictModel):
     ssh: OwnSsh | None = Field(default=None, exclude_if=is_unset)
 
     @property
+    def remote_client_urls(self) -> tuple[str, ...]:
+        """The client URLs that other machines can use. Only these tell the member from the others."""
+        return tuple(url for url in self.client_urls if not is_loopback_url(url))
+
+    @property
     def hosts(self) -> tuple[str, ...]:
         """All names and addresses of the member."""
-        urls = (urlsplit(each).hostname for each in self.peer_urls + self.client_urls)
+        urls = (urlsplit(each).hostname for each in self.peer_urls + self.remote_client_urls)
         return tuple(dict.fromkeys((self.host, *filter(None, urls))))
 
 

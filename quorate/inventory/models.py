@@ -151,7 +151,10 @@ class Cluster(StrictModel):
             ("name", [m.name for m in self.members] + [each.name for each in self.api_servers]),
             ("host", [m.host for m in self.members] + [each.host for each in self.api_servers]),
             ("peer URL", [u for m in self.members for u in m.peer_urls]),
-            ("client URL", [u for m in self.members for u in m.client_urls]),
+            (
+                "client URL",
+                [u for m in self.members for u in (m.remote_client_urls if self.ssh.forward else m.client_urls)],
+            ),
         ):
             if twice := list_repeated(values):
                 raise ValueError(f"two members have the {what} {', '.join(twice)}")

@@ -10,6 +10,7 @@ from pydantic import ValidationError
 
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.fields import list_repeated
+from quorate.inventory.machines import is_loopback_url
 from quorate.inventory.mistakes import (
     Mistake,
     format_lines,
@@ -76,8 +77,8 @@ def find_cross_field_mistakes(document: object) -> Iterator[Mistake]:
                 ("clusters", name, "sandbox", "host"),
                 f"{host} belongs to a member of {owner}; a sandbox must not be part of a cluster",
             )
-        for what, values in find_shared_addresses(get_section(cluster).get("members")):
-            yield ("clusters", name), f"two members have the {what} {', '.join(values)}"
+        for message in describe_shared_addresses(get_section(cluster)):
+            yield ("clusters", name), message
 
 
 def find_unknown_time_zones(inventory: Inventory) -> Iterator[Mistake]:
@@ -119,12 +120,20 @@ def explain_attended_maintenance(name: str, cluster: Cluster) -> str:
     return ""
 
 
-def find_shared_addresses(members: object) -> Iterator[tuple[str, list[str]]]:
-    """Find values that two members of a cluster share but must not."""
+def describe_shared_addresses(cluster: dict[str, Any]) -> Iterator[str]:
+    """Describe values that two members share but must not. With `ssh.forward`, loopback is each member's own node."""
+    members = cluster.get("members")
     all_of = [member for member in members if isinstance(member, dict)] if isinstance(members, list) else []
     for key, what in (("name", "name"), ("host", "host"), ("peer_urls", "peer URL"), ("client_urls", "client URL")):
-        if twice := list_repeated(str(value) for member in all_of for value in as_list(member.get(key))):
-            yield what, twice
+        twice = list_repeated(str(value) for member in all_of for value in as_list(member.get(key)))
+        local = [url for url in twice if key == "client_urls" and is_loopback_url(url)]
+        if others := [value for value in twice if value not in local]:
+            yield f"two members have the {what} {', '.join(others)}"
+        if local and not get_section(cluster, "ssh").get("forward"):
+            yield (
+                f"two members have the {what} {', '.join(local)}. If etcd hears clients only on loopback, set "
+                "`ssh.forward: true`: Quorate then reaches each member through its own node"
+            )
 
 
 def list_member_hosts(cluster: object) -> Iterator[str]:

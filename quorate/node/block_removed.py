@@ -224,7 +224,7 @@ def list_removed_node_followups(
             f"{', '.join(staying)}. When its node answers again, `quorate replace-member {cluster} "
             f"{member.name}` makes it a member and removes the block"
         )
-        for url in member.client_urls if settings.control_plane else ():
+        for url in member.remote_client_urls if settings.control_plane else ():
             out = {name: sorted(each.where for each in found if each.text == url) for name, found in staying.items()}
             if done := [f"{name} ({', '.join(files)})" for name, files in out.items() if files]:
                 yield (

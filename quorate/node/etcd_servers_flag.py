@@ -29,7 +29,7 @@ def list_url_searches(settings: Cluster, gone: tuple[Member, ...]) -> tuple[Text
 
 
 def list_removed_urls(gone: tuple[Member, ...]) -> tuple[str, ...]:
-    return tuple(url for member in gone for url in member.client_urls)
+    return tuple(url for member in gone for url in member.remote_client_urls)
 
 
 def find_listed_urls(settings: Cluster, node: NodeState, gone: tuple[Member, ...]) -> tuple[TextSearch, ...]:

@@ -59,7 +59,12 @@ def choose_servers(api: ApiProcess, members: tuple[Member, ...], voters: Collect
     if set(owners.values()) <= {api.node} or not any(owners.values()):
         return api.servers
     kept = (url for url, owner in owners.items() if not owner or owner in voters)
-    added = (each.client_urls[0] for each in members if each.name in voters and each.name not in owners.values())
+    missing = (each for each in members if each.name in voters and each.name not in owners.values())
+    added = (
+        url
+        for each in missing
+        for url in (each.client_urls if each.name == api.node else each.remote_client_urls)[:1]
+    )
     return (*kept, *added)
 
 
