@@ -10,16 +10,17 @@ from typing import TYPE_CHECKING, Any
 from deploy.lab import kubespray, s3
 from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
-from deploy.lab.etcd_grpc import GrpcCaller
 from deploy.lab.https import TIMEOUT_S, Caller, Identity, NoAnswerError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from deploy.lab.etcd_grpc import GrpcCaller
     from deploy.lab.spec import Lab, Node
 
+    EtcdCaller = Caller | GrpcCaller
+
 Check = tuple[str, "Callable[[], bool]"]
-EtcdCaller = Caller | GrpcCaller
 
 PATIENCE_S = 3
 STATIC_PODS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
@@ -108,8 +109,13 @@ def api_identity(lab: Lab) -> Identity:
 
 def connect_etcd(lab: Lab, url: str, timeout_s: float = TIMEOUT_S) -> EtcdCaller:
     """Connect to a member. A distribution may have no JSON gateway at its client port."""
-    caller = GrpcCaller if lab.spec.control_plane == "distribution" else Caller
-    return caller(url, etcd_identity(lab), timeout_s)
+    if lab.spec.control_plane != "distribution":
+        return Caller(url, etcd_identity(lab), timeout_s)
+    from deploy.lab.etcd_grpc import (
+        GrpcCaller,
+    )  # late: grpc reads its settings from the environment when it is loaded
+
+    return GrpcCaller(url, etcd_identity(lab), timeout_s)
 
 
 def etcd_healthy(lab: Lab, url: str) -> bool:

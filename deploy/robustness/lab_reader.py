@@ -13,7 +13,7 @@ from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import node_exec
 from deploy.lab.load import encode_base64
-from deploy.lab.ready import EtcdCaller, connect_etcd
+from deploy.lab.ready import connect_etcd
 from deploy.robustness.acknowledged import hash_value
 from deploy.robustness.configmaps import read_config_maps
 from deploy.robustness.readings import LIVE, Listed, MemberReading, NodeReading, Reading
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from deploy.lab.lab import Lab, Node
+    from deploy.lab.ready import EtcdCaller
 
 PAGE = 500
 ANSWER_S = 5

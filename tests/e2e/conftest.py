@@ -8,6 +8,7 @@ import pytest
 
 from deploy.lab.lab import Lab
 from deploy.lab.process import poll_until
+from tests.support.e2e.k3s_lab import run_k3s_lab
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
@@ -51,6 +52,17 @@ def kubeadm_lab() -> Iterator[Lab]:
 @pytest.fixture(scope="session")
 def kubeadm(kubeadm_lab: Lab) -> Iterator[QuorateCli]:
     yield from run_daemon_with_backup(kubeadm_lab)
+
+
+@pytest.fixture(scope="module")
+def k3s_lab() -> Iterator[Lab]:
+    """Three servers and an agent of real K3s, with a running pod on each. Only for tests with K3S_MARKS."""
+    yield from run_k3s_lab()
+
+
+@pytest.fixture(scope="module")
+def k3s(k3s_lab: Lab) -> Iterator[QuorateCli]:
+    yield from run_daemon_with_backup(k3s_lab)
 
 
 @pytest.fixture(scope="module", params=[pytest.param("3.5", marks=pytest.mark.long), "3.4"])
