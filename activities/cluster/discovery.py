@@ -9,20 +9,24 @@ from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect
 from activities.engine.audited import AuditedHosts
 from quorate.database.last_revision import build_file_part_command
+from quorate.discovery import installation
 from quorate.discovery.node_survey import (
     FIRST_PROBE,
+    LOCAL_ETCD_URL,
     LOOPBACK_HOSTS,
     ClientCredential,
     VisitedNode,
     build_second_probe,
     find_distribution,
+    find_installation,
     is_etcd_running,
     list_client_credentials,
     list_client_urls,
     list_unvisited_members,
 )
+from quorate.distributions.server_state import read_server_state
 from quorate.errors import NoAnswer
-from quorate.etcd.members import EtcdStatus, EtcdTarget
+from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.etcd.members_in_database import StoredMembers, read_stored_members
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.ports import EtcdClients, RemoteNodes, SecretResolver
@@ -32,7 +36,6 @@ from quorate.remote.command import Node, Ticket, format_root_ssh
 TrustHosts = Callable[[Mapping[str, str]], None]
 CertificateFiles = tuple[str, str, str]  # references to a CA, a certificate and its key
 NODE_PREFIX = "node:"
-LOCAL_ETCD_URL = "https://127.0.0.1:2379"  # where a distribution's etcd listens for its own node
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +62,12 @@ class NodeFileSecrets:
 
 def format_node_reference(host: str, path: str) -> str:
     return f"{NODE_PREFIX}{host}:{path}"
+
+
+def name_members(met: VisitedNode, rows: tuple[ListedMember, ...]) -> tuple[ListedMember, ...]:
+    """Give the members the names that the inventory will have."""
+    found = find_installation(met)
+    return found.remove_random_endings(rows) if found else rows
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,9 +107,21 @@ class ClusterDiscovery:
         node = self.node(host)
         seen = self.hosts.survey(node, FIRST_PROBE)
         met = VisitedNode(host, seen, expected=expected, chosen=chosen, shell=format_root_ssh(node))
+        if installation.may_have_distribution(seen):
+            met = replace(met, installed=self._read_installation(node, chosen))
         met = replace(met, seen=self.hosts.survey(node, build_second_probe(met)))
         met = self._asked(node, met, opened)
         return met if isinstance(met.etcd, EtcdStatus) else replace(met, recorded=self._recorded(node, met))
+
+    def _read_installation(self, node: Node, chosen: str) -> installation.Installation | None:
+        """Read the unit of a distribution's server, and its settings; None if the node has no such unit."""
+        units = self.hosts.survey(node, installation.UNITS_PROBE)
+        for usual, unit in installation.list_server_units(units, chosen):
+            if not installation.build_installation(usual).files.token:
+                return installation.read_unit_installation(usual, unit)
+            server = read_server_state(lambda command: b"".join(self.hosts.read(node, command)), unit.unit, usual.id)
+            return installation.read_server_installation(usual, unit.unit, server)
+        return None
 
     def _recorded(self, node: Node, met: VisitedNode) -> StoredMembers | None:
         """Read the member list from the node's database; None if that is impossible."""
@@ -113,7 +134,7 @@ class ClusterDiscovery:
             read_stored_members,
             lambda at, size: b"".join(self.hosts.read(node, build_file_part_command(db, at, size))),
         )
-        return None if isinstance(found, NoAnswer) else found
+        return None if isinstance(found, NoAnswer) else replace(found, members=name_members(met, found.members))
 
     def _asked(self, node: Node, met: VisitedNode, opened: ClientCredential | None) -> VisitedNode:
         """Add the member's own list, the certificate that it accepted, and whether it answers from here too."""
@@ -125,10 +146,11 @@ class ClusterDiscovery:
         for credential, files in self._files(met, url, opened):
             said = try_asking(self._through, node, url, files)
             if isinstance(said, EtcdStatus):
+                met = replace(met, etcd=replace(said, members=name_members(met, said.members)))
                 outside = list_client_urls(met)[0]  # a loopback address would be this machine's own
                 at_home = urlsplit(outside).hostname in LOOPBACK_HOSTS
                 direct = not at_home and isinstance(try_asking(self._look, node, outside, files), EtcdStatus)
-                return replace(met, etcd=said, credential=credential, direct=direct)
+                return replace(met, credential=credential, direct=direct)
         return replace(met, etcd=said)
 
     def _files(

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from quorate.discovery.credential_files import get_kubeconfig_path, has_tls
+from quorate.discovery.node_survey import VisitedNode, find_installation
 from quorate.inventory.stores import Store
 from quorate.inventory.writer import InventoryEntry, build_entry
 
@@ -87,6 +89,27 @@ def build_undecided_entries() -> tuple[InventoryEntry, ...]:
         build_retention_entry(is_written=False),
         RESTORE_WITHIN_ENTRY,
     )
+
+
+def has_server_token(met: tuple[VisitedNode, ...]) -> bool:
+    """Tell whether the snapshot has the authorities' keys, encrypted with a token that the bundle takes."""
+    installation = find_installation(met[0])
+    return bool(installation and installation.files.token)
+
+
+def has_ca_key_choice(met: tuple[VisitedNode, ...]) -> bool:
+    """Tell whether `ca_keys` decides if this cluster can be restored onto new machines."""
+    return not has_server_token(met) and (has_tls(met) or any(map(get_kubeconfig_path, met)))
+
+
+def build_bundle_entries(met: tuple[VisitedNode, ...], *, ca_keys: bool) -> tuple[InventoryEntry, ...]:
+    if has_server_token(met):
+        return (InventoryEntry("bundle", "on", "It has the server token, which opens the CA keys in the snapshot."),)
+    comment = "Only with the keys of the authorities can a backup be restored onto new machines."
+    choice = InventoryEntry(
+        "bundle", fields=(InventoryEntry("ca_keys", value=True, source=comment),), commented_out=not ca_keys
+    )
+    return (choice,) if ca_keys or has_ca_key_choice(met) else ()
 
 
 def build_retention_entry(*, is_written: bool) -> InventoryEntry:

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 from quorate.discovery.node_survey import (
     ADMIN_KUBECONFIG,
     VisitedNode,
-    find_distribution,
+    find_installation,
     find_supervisor,
     list_client_credentials,
     list_client_urls,
@@ -61,19 +61,22 @@ def has_tls(met: tuple[VisitedNode, ...]) -> bool:
 
 
 def list_kubeconfig_copies(met: tuple[VisitedNode, ...]) -> tuple[FileCopy, ...]:
-    """Return a copy of kubeadm's administrator kubeconfig, if a node has it."""
-    there = (
-        each.host
-        for each in met
-        if each.there and ADMIN_KUBECONFIG in each.there.paths and find_supervisor(each, API_SERVER_PROGRAM)
-    )
-    return tuple(FileCopy(host, ADMIN_KUBECONFIG, KUBECONFIG_FILE) for host in there)[:1]
+    """Return a copy of the administrator's kubeconfig of kubeadm or a distribution, if a node has it."""
+    paths = ((each, get_kubeconfig_path(each)) for each in met)
+    there = ((each.host, path) for each, path in paths if each.there and path in each.there.paths)
+    return tuple(FileCopy(host, path, KUBECONFIG_FILE) for host, path in there)[:1]
+
+
+def get_kubeconfig_path(met: VisitedNode) -> str:
+    """Return where the node should have the kubeconfig of its API server; "" if it runs none that Quorate knows."""
+    if installation := find_installation(met):
+        return installation.kubeconfig
+    return ADMIN_KUBECONFIG if find_supervisor(met, API_SERVER_PROGRAM) else ""
 
 
 def lacks_kubeconfig(met: tuple[VisitedNode, ...]) -> bool:
     """Whether the inventory of these nodes needs a kubeconfig, and none of them has one."""
-    has_api_server = any(find_supervisor(each, API_SERVER_PROGRAM) for each in met)
-    return has_api_server and not find_distribution(met[0]) and not list_kubeconfig_copies(met)
+    return any(map(get_kubeconfig_path, met)) and not list_kubeconfig_copies(met)
 
 
 def build_file_reference(copy: FileCopy, folder: str, *, fetched: bool, doubt: str = "") -> DraftValue:

@@ -6,7 +6,7 @@ from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
 from quorate.discovery.credential_files import DraftValue
-from quorate.discovery.node_survey import VisitedNode, find_supervisor, list_client_urls
+from quorate.discovery.node_survey import VisitedNode, find_distribution, find_supervisor, list_client_urls
 from quorate.errors import Refusal
 from quorate.etcd.members import EtcdStatus, get_minor_version, parse_version
 from quorate.inventory.distributions import Distribution
@@ -19,11 +19,21 @@ TlsValues = tuple[DraftValue, DraftValue, DraftValue]  # ca, cert, key
 DEFAULT_TOOL = "/usr/local/bin/etcdutl"
 
 
-def build_managed_etcd_entries(files: TlsValues, own: Distribution) -> tuple[InventoryEntry, ...]:
-    """Build the etcd section for a distribution. It names no unit, since Quorate does not start or stop this etcd."""
+def build_managed_etcd_entries(
+    files: TlsValues, own: Distribution, known: tuple[VisitedNode, ...]
+) -> tuple[InventoryEntry, ...]:
+    """Build the etcd section for a distribution, whose unit runs etcd together with the control plane."""
+    servers = tuple(each for each in known if find_distribution(each))
+    unit = require_one_value(f"the unit of {own.title}", servers, lambda each: (find_distribution(each) or own).unit)
+    data_dir = require_one_value("data_dir", servers, lambda each: (find_distribution(each) or own).data_dir)
     names = ("ca", "cert", "key")
     tls = tuple(InventoryEntry(n, v.value, v.source, v.decide) for n, v in zip(names, files, strict=True))
-    return InventoryEntry("data_dir", own.data_dir), InventoryEntry("tls", fields=tls)
+    return (
+        *((InventoryEntry("unit", unit, "This runs etcd and the control plane."),) if unit else ()),
+        InventoryEntry("data_dir", data_dir),
+        *((choose_restore_tool(servers),) if "restore" in own.runbooks else ()),
+        InventoryEntry("tls", fields=tls),
+    )
 
 
 def build_etcd_entries(files: TlsValues, known: tuple[VisitedNode, ...]) -> tuple[InventoryEntry, ...]:

@@ -10,10 +10,11 @@ from quorate.discovery.backup_settings import (
     SANDBOX_ENTRY,
     Protection,
     build_backup_entries,
+    build_bundle_entries,
     build_store_entry,
     build_trust_entries,
 )
-from quorate.discovery.credential_files import DraftValue
+from quorate.discovery.credential_files import DraftValue, get_kubeconfig_path
 from quorate.discovery.etcd_settings import (
     TlsValues,
     build_etcd_entries,
@@ -22,6 +23,7 @@ from quorate.discovery.etcd_settings import (
     require_one_value,
 )
 from quorate.discovery.node_survey import (
+    LOCAL_ETCD_URL,
     LOOPBACK_HOSTS,
     WILDCARD_HOSTS,
     MemberRoster,
@@ -29,18 +31,17 @@ from quorate.discovery.node_survey import (
     bracket_ipv6,
     build_roster,
     find_distribution,
+    find_installation,
     find_supervisor,
     get_program_flags,
     list_client_urls,
 )
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
-from quorate.inventory.distributions import Distribution, describe_distribution_support
+from quorate.inventory.distributions import API_PORT, Distribution, describe_distribution_support
 from quorate.inventory.machines import OwnSsh, Ssh
 from quorate.inventory.writer import InventoryEntry, build_entry
 from quorate.node.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM
-
-API_PORT = 6443
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,7 @@ class DraftInput:
     id: str = ""  # id of the inventory, different from all others
     own_ssh: Mapping[str, OwnSsh] = field(default_factory=dict)  # by host, if a node differs from `ssh`
     protection: Protection | None = None  # without it, a person decides on the store and the keys
+    ca_keys: bool = False  # the bundle has the keys of the authorities
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +83,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
     known = {each.name: each for each in met if each.there}
     rows = tuple(MemberDraft(each, known.get(each.name), met) for each in sorted(who.members, key=lambda m: m.name))
     control = () if own else build_control_plane_entries(tuple(known.values()))
+    has_api_servers = bool(control or (own and get_kubeconfig_path(met[0]) and any(map(build_api_url, rows))))
     backup = build_backup_entries(given.protection)
     # A protected cluster needs no edit, so its defaults are explained and not marked.
     explain = explain_default if given.protection else mark_default
@@ -91,10 +94,10 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
             if own
             else ()
         ),
-        InventoryEntry("ssh", fields=(*build_ssh_entries(given.ssh), *build_forward_entries(given.ssh, met))),
+        InventoryEntry("ssh", fields=(*build_ssh_entries(given.ssh), *build_forward_entries(given.ssh, met, rows))),
         InventoryEntry(
             "etcd",
-            fields=build_managed_etcd_entries(given.tls, own)
+            fields=build_managed_etcd_entries(given.tls, own, tuple(known.values()))
             if own
             else build_etcd_entries(given.tls, tuple(known.values())),
         ),
@@ -105,10 +108,8 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
             decide="" if who.proven else f"Check this list. etcd does not answer, so it was read from {who.source}.",
         ),
         *control,
-        *(build_kubernetes_entries(given, rows) if control else build_external_api_entries(given)),
-        InventoryEntry(
-            "backup", fields=(*backup, InventoryEntry("bundle", "off", source=own.title)) if own else backup
-        ),
+        *(build_kubernetes_entries(given, rows) if has_api_servers else build_external_api_entries(given)),
+        InventoryEntry("backup", fields=(*backup, *build_bundle_entries(met, ca_keys=given.ca_keys))),
         *build_trust_entries(given.protection),
         SANDBOX_ENTRY,
         explain(
@@ -152,7 +153,7 @@ def check_has_etcd(met: VisitedNode, own: Distribution) -> None:
     if met.there and own.data_dir not in met.there.paths:
         raise Refusal(
             f"{met.host} runs {own.title} without etcd: its objects are in SQLite or another database, which Quorate "
-            "does not back up",
+            "does not back up. If only this server has no etcd, name one that has",
             next=advise("page", "distributions"),
         )
     if not met.members and not met.recorded:
@@ -205,6 +206,8 @@ def list_draft_findings(met: tuple[VisitedNode, ...], who: MemberRoster) -> Iter
             yield f"{each.expected} ({each.host}) could not be inspected: {each.seen.reason}"
         elif isinstance(each.etcd, NoAnswer):
             yield f"{each.name} ({each.host}): etcd does not answer: {each.etcd.reason}"
+        if (installation := find_installation(each)) and not installation.api_port:
+            yield f"{each.name} runs etcd without an API server, and Quorate restores no cluster with such a server"
     if not who.proven:
         alone = "; if there are others, name them with --host MEMBER=ADDRESS" if len(who.members) == 1 else ""
         yield f"no member answers, so the member list is only known from {who.source}{alone}"
@@ -248,7 +251,16 @@ class MemberDraft:
         outside = tuple(url for url in self.member.client_urls if urlsplit(url).hostname not in LOOPBACK_HOSTS)
         if outside:
             return tuple(url.rstrip("/") for url in outside)
-        return list_client_urls(self.met) if self.met else (self._guess,)
+        return list_client_urls(self.met) if self.met and not self.is_local_by_design else (self._guess,)
+
+    @property
+    def peer_host(self) -> str:
+        return urlsplit(self.member.peer_urls[0]).hostname or self.name
+
+    @property
+    def is_local_by_design(self) -> bool:
+        """Tell whether the distribution lets every member hear clients on loopback only."""
+        return bool(find_distribution(self.all[0])) and list_client_urls(self.all[0]) == (LOCAL_ETCD_URL,)
 
     @property
     def _guess(self) -> str:
@@ -256,10 +268,13 @@ class MemberDraft:
         like = next(
             (urlsplit(list_client_urls(each)[0]) for each in self.all if each.there), urlsplit("https://x:2379")
         )
-        host = urlsplit(self.member.peer_urls[0]).hostname or self.name
-        return f"{like.scheme}://{bracket_ipv6(host)}:{like.port}"
+        if self.is_local_by_design:
+            return like.geturl()
+        return f"{like.scheme}://{bracket_ipv6(self.peer_host)}:{like.port}"
 
     def _doubt(self, urls: tuple[str, ...]) -> str:
+        if self.is_local_by_design:
+            return ""
         if urlsplit(urls[0]).hostname in LOOPBACK_HOSTS:
             return "etcd listens only on loopback, so Quorate needs `ssh.forward: true` to reach it."
         is_known = self.met or self.member.client_urls
@@ -275,14 +290,17 @@ def build_own_ssh_entries(own: OwnSsh | None) -> tuple[InventoryEntry, ...]:
     return (build_entry("ssh", own.model_dump(exclude_defaults=True)),) if own else ()
 
 
-def build_forward_entries(settings: Ssh, met: tuple[VisitedNode, ...]) -> tuple[InventoryEntry, ...]:
+def build_forward_entries(
+    settings: Ssh, met: tuple[VisitedNode, ...], rows: tuple[MemberDraft, ...]
+) -> tuple[InventoryEntry, ...]:
     """Set `forward` if a member answered only from its own node.
 
     Behind a jump host or a proxy command it is also set, as an open decision, if no member answered at all.
     """
     if settings.forward:
         return ()
-    if shut := [each.name for each in met if not each.direct]:
+    local = [each.name for each in rows if each.is_local_by_design]
+    if shut := local or [each.name for each in met if not each.direct]:
         why = f"etcd on {', '.join(shut)} does not answer this machine directly, so Quorate reaches it through SSH."
         return (InventoryEntry("forward", value=True, source=why),)
     if not settings.is_direct and not any(isinstance(each.etcd, EtcdStatus) for each in met):
@@ -313,8 +331,10 @@ def build_kubernetes_entries(given: DraftInput, rows: tuple[MemberDraft, ...]) -
         InventoryEntry("kubeconfig", config.value, config.source, config.decide),
         InventoryEntry(
             "api_urls",
-            tuple(build_api_url(row) for row in rows),
-            source="Read from --advertise-address and --secure-port.",
+            tuple(filter(None, map(build_api_url, rows))),
+            source="One on each server."
+            if find_distribution(rows[0].all[0])
+            else "Read from --advertise-address and --secure-port.",
             decide="" if all(row.met for row in rows) else "Check these URLs. Some nodes could not be inspected.",
         ),
     )
@@ -335,6 +355,9 @@ def build_external_api_entries(given: DraftInput) -> tuple[InventoryEntry, ...]:
 
 
 def build_api_url(row: MemberDraft) -> str:
+    """Build the URL of the API server on a member's node; "" if a distribution runs none there."""
+    if installation := (row.met and find_installation(row.met)) or find_installation(row.all[0]):
+        return f"https://{bracket_ipv6(row.peer_host)}:{installation.api_port}" if installation.api_port else ""
     flags = get_program_flags(row.met, API_SERVER_PROGRAM) if row.met else {}
     address = flags.get("advertise-address") or flags.get("bind-address", "")
     host = row.host if address in WILDCARD_HOSTS else address

@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.cluster.outage_causes import WILDCARD_ADDRESSES
+from quorate.discovery.installation import HINT_PATHS, Installation, build_installation
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.etcd.members_in_database import StoredMembers
@@ -31,6 +32,7 @@ KUBEADM_CREDENTIALS = (
 LOOPBACK_HOSTS = {"127.0.0.1", "::1", "localhost"}
 WILDCARD_HOSTS = {*WILDCARD_ADDRESSES, ""}
 CLIENT_PORT = 2379
+LOCAL_ETCD_URL = f"https://127.0.0.1:{CLIENT_PORT}"  # where a distribution's etcd listens for its own node
 KEY_PAIR_FLAGS = (("client-cert-file", "client-key-file"), ("cert-file", "key-file"))
 NOT_ASKED = NoAnswer("it was not asked")
 
@@ -63,6 +65,7 @@ class VisitedNode:
     recorded: StoredMembers | None = None  # members in the database, if etcd does not answer
     chosen: str = ""  # the unit or manifest that a person chose, if several run an etcd
     shell: str = ""  # the beginning of a command that runs as root there
+    installed: Installation | None = None  # read from the unit of a distribution, if the node has one
 
     @property
     def there(self) -> NodeState | None:
@@ -89,6 +92,8 @@ class VisitedNode:
             return self.expected
         mine = self.etcd.member_id if isinstance(self.etcd, EtcdStatus) else ""
         listed = next((each.name for each in self.members if each.id == mine), "")
+        if not listed and (installation := find_installation(self)):
+            listed = self.expected or installation.node_name
         return listed or self.flags.get("name", "default")
 
     def manifest(self, program: str) -> PodManifest | None:
@@ -108,7 +113,8 @@ FIRST_PROBE = Probe(
             (
                 ADMIN_KUBECONFIG,
                 *(path for each in KUBEADM_CREDENTIALS for path in each),
-                *(path for each in DISTRIBUTIONS for path in (each.mark, each.data_dir)),
+                *(path for each in DISTRIBUTIONS for path in build_installation(each).paths),
+                *HINT_PATHS,
             )
         )
     ),
@@ -117,8 +123,8 @@ FIRST_PROBE = Probe(
 
 def build_second_probe(met: VisitedNode) -> Probe:
     """Build the second probe, for the units and manifests that the first one has found."""
-    if find_distribution(met):
-        return FIRST_PROBE
+    if installation := find_installation(met):
+        return FIRST_PROBE | Probe(paths=installation.paths)
     keepers = [name for program in CLUSTER_PROGRAMS if (name := find_supervisor(met, program))]
     return FIRST_PROBE | build_process_probe(*keepers) | Probe(spaces=("/",))
 
@@ -161,13 +167,19 @@ def describe_cgroup(cgroup: str) -> str:
 
 
 def find_distribution(met: VisitedNode) -> Distribution | None:
-    """Find a distribution that starts etcd itself.
+    """Find a distribution that starts etcd itself, with the unit and the paths that it has on this node."""
+    installation = find_installation(met)
+    return installation.distribution if installation else None
+
+
+def find_installation(met: VisitedNode) -> Installation | None:
+    """Find a distribution by its unit, else by its usual paths.
 
     Files that it left behind on a node that now runs another etcd do not count.
     """
     there = met.there.paths if met.there else {}
-    found = next((each for each in DISTRIBUTIONS if each.mark in there), None)
-    return found if found and find_supervisor(met, ETCD_PROGRAM) in {"", found.unit} else None
+    found = met.installed or next((build_installation(each) for each in DISTRIBUTIONS if each.mark in there), None)
+    return found if found and find_supervisor(met, ETCD_PROGRAM) in {"", found.distribution.unit} else None
 
 
 def is_etcd_running(met: VisitedNode) -> bool:
@@ -194,7 +206,10 @@ def get_program_flags(met: VisitedNode, program: str) -> Mapping[str, str]:
 def list_client_urls(met: VisitedNode) -> tuple[str, ...]:
     """List client URLs that other machines can use; loopback only if there is no other."""
     if find_distribution(met):
-        return (f"https://{bracket_ipv6(met.host)}:{CLIENT_PORT}",)
+        rows = met.members or (met.recorded.members if met.recorded else ())
+        hosts = {urlsplit(url).hostname for row in rows for url in row.client_urls}
+        is_local = hosts and hosts <= LOOPBACK_HOSTS
+        return (LOCAL_ETCD_URL if is_local else f"https://{bracket_ipv6(met.host)}:{CLIENT_PORT}",)
     advertised = split_url_list(met.flags.get("advertise-client-urls", "")) or (f"http://localhost:{CLIENT_PORT}",)
     listening = [
         replace_wildcard_host(url, met.host) for url in split_url_list(met.flags.get("listen-client-urls", ""))
