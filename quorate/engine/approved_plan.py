@@ -17,6 +17,7 @@ from quorate.node.controller_leases import LeaderElection
 from quorate.node.data_directory import DataDir, NodeClaim
 from quorate.node.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.node.member_join import JoiningEtcd
+from quorate.node.member_rejoin import JoinFile
 from quorate.node.peer_firewall import PeerFirewall
 from quorate.node.stored_tool import StoredTool
 from quorate.node.supervised_processes import SupervisedProcess
@@ -47,6 +48,7 @@ ADDED_TO_CHOSEN = (
 ADDED_TO_CLIENTS = ("outgoing",)
 ADDED_TO_SNAPSHOT = ("recipients", "identities")
 ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member", "release")
+ADDED_TO_REPLACEMENT = ("join_file",)
 ADDED_TO_SHARE = (
     "mounted",
     "wal_dir",
@@ -180,6 +182,7 @@ class MemberReplacement:
     member: str
     former: str  # its previous id; "" if the cluster no longer lists it
     joiner: JoiningEtcd
+    join_file: JoinFile | None = None  # only for a server of a distribution, which joins by itself
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +227,8 @@ class ApprovedPlan:
             data["source"]["scratch"] = drop_empty_fields(data["source"]["scratch"] or {}, ADDED_TO_SCRATCH) or None
         if self.rehearsal and self.rehearsal.scratch:
             data["rehearsal"]["scratch"] = drop_empty_fields(data["rehearsal"]["scratch"], ("release",))
+        if self.replaced:
+            data["replaced"] = drop_empty_fields(data["replaced"], ADDED_TO_REPLACEMENT)
         if self.moment:  # times are measured: two daemons that store one revision note different ones
             del data["moment"]["moment"]["not_before"], data["moment"]["moment"]["not_after"]
         data["shares"] = [self._select_approved_fields(share) for share in data["shares"]]
