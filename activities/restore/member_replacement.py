@@ -54,6 +54,11 @@ class MemberReplacementActivities:
         """Promote the learner. Retry, because it has to catch up first."""
         return self._insisting(task, lambda: self._promoted(task))
 
+    @activity.defn(name="members.await_vote", no_thread_cancel_exception=True)
+    def await_vote(self, task: ClusterStepInput) -> Receipt:
+        """Wait until a server has added its member, and the distribution has promoted it."""
+        return self._insisting(task, lambda: self._find_voter(task))
+
     @activity.defn(name="members.agree", no_thread_cancel_exception=True)
     def agree(self, task: ClusterStepInput) -> Receipt:
         """Verify that the cluster has exactly these members, all with a vote, one hash, and a write through each."""
@@ -90,6 +95,15 @@ class MemberReplacementActivities:
                 self.services.tick("the learner catches up")
                 etcd.promote(there.id)
         return {"member_id": there.id}
+
+    def _find_voter(self, task: ClusterStepInput) -> dict[str, str]:
+        name, process = get_replaced(task).member, find_replaced_node(task).etcd
+        with self._other(task) as etcd:
+            row = self._newcomer(task, etcd)
+        if row is None or row.learner:
+            state = "is still a learner" if row else "has not joined"
+            raise Failed(f"{name} {state}; its log says why: `{process.format_log_command()}`")
+        return {"member_id": row.id}
 
     def _agreed(self, task: ClusterStepInput) -> dict[str, str]:
         seen, silent = self._look(task, task.shares)

@@ -1,7 +1,7 @@
 """The gates of a member replacement: reasons to refuse it, checked before anything is stopped."""
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from quorate.cluster import history
 from quorate.cluster.control_plane import describe_duplicate_manifests, find_duplicate_manifests
@@ -9,6 +9,8 @@ from quorate.cluster.deleted_data import find_ending_members, is_data_deleted
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
+from quorate.distributions.rejoin import RejoinSituation, describe_differing_keys, list_join_problems
+from quorate.distributions.server_state import ServerState
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate
 from quorate.errors import BadInput, NoAnswer
@@ -27,6 +29,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
 from quorate.node.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.probe import NodeState
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.restore.environment_gates import QUOTA_PART_MAX, find_certificate_problems, get_quota_bytes
 from quorate.restore.gates import find_mount_problem, list_configuration_differences
 
@@ -42,6 +45,23 @@ class ReplaceContext:
     seen: ClusterState
     hashes: HashesByMember
     member: Member
+    servers: Mapping[str, ServerState | NoAnswer] = field(default_factory=dict)  # only those of a distribution
+
+    @property
+    def joins_itself(self) -> bool:
+        """A server of a distribution adds its member and gets its vote without Quorate."""
+        return get_etcd_process(self.settings).runs_control_plane
+
+    @property
+    def rejoin(self) -> RejoinSituation | None:
+        """The server and the first other one that serves; None if one of them was not read."""
+        states = {name: each for name, each in self.servers.items() if isinstance(each, ServerState)}
+        serving = (each for each in self.members if each.name in self.others and self.others[each.name].leader)
+        peer = next((each for each in serving if each.name in states), None)
+        distribution = self.settings.own_distribution
+        if not (distribution and peer and self.name in states):
+            return None
+        return RejoinSituation(distribution, self.member, states[self.name], peer, states[peer.name])
 
     @property
     def settings(self) -> Cluster:
@@ -101,6 +121,8 @@ class ReplaceContext:
 
 def build_replacement_etcd(aim: ReplaceContext) -> JoiningEtcd:
     """Build the etcd that joins. Its binary is "" if no program is known, which a gate reports."""
+    if aim.joins_itself:
+        return JoiningEtcd(aim.settings.etcd.process, "", "", ())
     names = {m.peer_urls: m.name for m in aim.settings.members}
     others = {row.name or names.get(row.peer_urls, row.id): row.peer_urls for row in aim.rows if row.id != aim.former}
     try:
@@ -269,9 +291,30 @@ def check_member_layout(aim: ReplaceContext) -> str:
 
 
 def check_etcd_program(aim: ReplaceContext) -> str:
-    if aim.node is None or build_replacement_etcd(aim).binary:
+    if aim.node is None or aim.joins_itself or build_replacement_etcd(aim).binary:
         return ""
     return f"the node of {aim.name} has no etcd program, neither installed nor in an image, so it could not join"
+
+
+def check_server_can_join(aim: ReplaceContext) -> str:
+    """Refuse if a server of a distribution would not join, or would found a cluster of its own."""
+    if not aim.joins_itself or aim.node is None or not aim.others:
+        return ""
+    if (rejoin := aim.rejoin) is None:
+        reasons = (each.reason for each in aim.servers.values() if isinstance(each, NoAnswer))
+        return "; ".join((f"the settings of {aim.name}, or of every other server that serves, are unknown", *reasons))
+    problems = "; ".join(list_join_problems(rejoin, aim.node.lies(aim.settings.etcd.data_dir).real))
+    return problems and f"{aim.name} could not join: {problems}"
+
+
+def check_server_keys(aim: ReplaceContext) -> str:
+    return describe_differing_keys(rejoin) if (rejoin := aim.rejoin) else ""
+
+
+def check_rancher_agent(aim: ReplaceContext) -> str:
+    if (rejoin := aim.rejoin) and rejoin.state.has_rancher_agent:
+        return f"Rancher manages {aim.name}: its agent rewrites the settings and restarts the server"
+    return ""
 
 
 def check_member_disk_space(aim: ReplaceContext) -> str:
@@ -304,6 +347,9 @@ REPLACE_GATES: tuple[tuple[str, Callable[[ReplaceContext], str], bool], ...] = (
     ("certificate", check_member_certificates, True),
     ("layout", check_member_layout, False),
     ("no-program", check_etcd_program, False),
+    ("cannot-join", check_server_can_join, False),
+    ("keys-differ", check_server_keys, True),
+    ("rancher-agent", check_rancher_agent, False),
     ("no-space", check_member_disk_space, False),
 )
 REPLACE_GATE_IDS = tuple(each[0] for each in REPLACE_GATES)

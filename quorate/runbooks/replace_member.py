@@ -2,19 +2,24 @@
 
 The member is removed only after the others are seen to hold the quorum without it. The removal is the point of no
 return: a removed id never comes back, so only a new member can take its place.
+
+A server of a distribution adds its member and gets its vote by itself. There Quorate only watches the join.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from urllib.parse import urlsplit
 
 from quorate.advice import advise
 from quorate.cluster.state import ClusterState
+from quorate.distributions.rejoin import build_join_file, list_rejoin_changes, list_rejoin_followups
+from quorate.distributions.server_state import ServerState
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import ReplacementOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
-from quorate.errors import BadInput
+from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members
 from quorate.etcd.membership import VoteCount, count_votes
 from quorate.inventory.machines import Member
@@ -48,6 +53,7 @@ from quorate.runbooks.restore import (
     insert_before,
     list_etcd_ports,
 )
+from quorate.runbooks.rolling_plan import READY_STEP
 
 REPLACE_STEPS = (
     CLAIM_STEP,
@@ -65,6 +71,34 @@ REPLACE_STEPS = (
     Step("unbar", "Lift the bar", "nodes.unbar", "member", patience_s=30),
     RELEASE_STEP,
 )
+REJOIN_STEPS = (
+    CLAIM_STEP,
+    Step(
+        "prepare",
+        "Give the server an address to join",
+        "nodes.prepare_rejoin",
+        "member",
+        undo="nodes.undo_rejoin",
+        expected_s=2,
+    ),
+    replace(BAR_STEP, title="Keep the server from starting", place="member"),
+    replace(FENCE_STEP, title="Stop the server; its pods keep running", place="member"),
+    *(step for step in REPLACE_STEPS if step.key in {"weigh", "remove"}),
+    Step("swap", "Keep the data, and put an empty directory in its place", "nodes.swap", "member", patience_s=30),
+    Step("start", "Start the server", "nodes.start", "member", patience_s=300, expected_s=15),
+    Step(
+        "vote",
+        "Wait until the server has joined and votes",
+        "members.await_vote",
+        "cluster",
+        patience_s=1800,
+        expected_s=15,
+    ),
+    *(step for step in REPLACE_STEPS if step.key == "verify"),
+    replace(READY_STEP, patience_s=300, expected_s=20),
+    Step("finish", "Remove the address to join", "nodes.finish_rejoin", "member", patience_s=30),
+    *(step for step in REPLACE_STEPS if step.key in {"unbar", "release"}),
+)
 START_MEMBER_API_STEP = Step(
     "start-api",
     "Start its control plane",
@@ -78,11 +112,14 @@ START_MEMBER_API_STEP = Step(
 
 
 def plan_replace_member(
-    request: OperationRequest[ReplacementOptions], seen: ClusterState, hashes: HashesByMember
+    request: OperationRequest[ReplacementOptions],
+    seen: ClusterState,
+    hashes: HashesByMember,
+    servers: Mapping[str, ServerState | NoAnswer] | None = None,
 ) -> Plan:
     """Plan the steps, the nodes and the quorum during the replacement; Busy if an operation has claimed a node."""
     require_unclaimed(request.cluster, seen)
-    aim = ReplaceContext(request, seen, hashes, choose_replaced_member(request, hashes))
+    aim = ReplaceContext(request, seen, hashes, choose_replaced_member(request, hashes), servers or {})
     refusals, overridden = split_gates(list_replace_gates(aim), request.overrides)
     return Plan(
         operation=request.operation,
@@ -90,6 +127,7 @@ def plan_replace_member(
         refusals=refusals,
         overridden=overridden,
         losses=tuple(describe_replace_costs(aim)),
+        changes=tuple(list_rejoin_changes(aim.rejoin)) if aim.rejoin else (),
         seen=tuple(describe_members(seen)),
         had_quorum=seen.has_quorum,
         afterwards=tuple(list_replace_followups(aim)),
@@ -121,18 +159,25 @@ def approve_replace_plan(aim: ReplaceContext) -> ApprovedPlan:
     joiner = build_replacement_etcd(aim)
     shares = tuple(build_replace_node_plan(aim, member, joiner) for member in aim.members)
     shut = get_remaining_block(aim)
+    kubernetes = settings.kubernetes if aim.joins_itself else None
+    if aim.joins_itself:
+        steps = select_rejoin_steps(lets_in=shut is not None, asks_api=kubernetes is not None)
+    else:
+        steps = select_replace_steps(shares, lets_in=shut is not None, fences=aim.name in aim.seen.left_out_by)
     return ApprovedPlan(
         runbook="replace-member",
         cluster=aim.request.cluster,
         cluster_id=next(iter(sorted({each.cluster_id for each in aim.others.values()})), ""),
         store=aim.request.store,
         shares=shares,
-        steps=select_replace_steps(shares, lets_in=shut is not None, fences=aim.name in aim.seen.left_out_by),
+        steps=steps,
         overrides=tuple(sorted(set(aim.request.overrides))),
         people=settings.approval.people,
         approvers=settings.approval.names,
         signers=settings.approval.signers,
-        replaced=MemberReplacement(aim.name, aim.former, joiner),
+        replaced=MemberReplacement(aim.name, aim.former, joiner, build_join_file(aim.rejoin) if aim.rejoin else None),
+        kubeconfig=kubernetes.kubeconfig if kubernetes else "",
+        api_urls=select_serving_apis(aim, kubernetes.api_urls) if kubernetes else (),
         absent=shut,
     )
 
@@ -167,6 +212,7 @@ def build_replace_node_plan(aim: ReplaceContext, member: Member, joiner: Joining
         image=get_etcd_image(aim.settings.etcd, aim.node) if copied and aim.node else "",
         programs=(IMAGE_ETCD,) if copied else (),
         pushed=None,
+        peers=None if aim.joins_itself else made.peers,
         inherits="",
     )
 
@@ -202,6 +248,17 @@ def select_replace_steps(
     return steps
 
 
+def select_rejoin_steps(*, lets_in: bool, asks_api: bool) -> tuple[Step, ...]:
+    steps = tuple(step for step in REJOIN_STEPS if asks_api or step.key != READY_STEP.key)
+    return insert_before("remove", UNBLOCK_STEP, steps) if lets_in else steps
+
+
+def select_serving_apis(aim: ReplaceContext, api_urls: tuple[str, ...]) -> tuple[str, ...]:
+    """Leave out the API servers of other servers that a restore has left out."""
+    gone = {host for each in aim.settings.members if each.name in aim.left_out for host in each.hosts}
+    return tuple(url for url in api_urls if urlsplit(url).hostname not in gone)
+
+
 def describe_quorum_changes(aim: ReplaceContext) -> Iterator[str]:
     """Describe the quorum before and after each step that changes it."""
     after = VoteCount(aim.left.voters + 1, aim.left.up + 1)
@@ -225,6 +282,8 @@ def list_replace_followups(aim: ReplaceContext) -> Iterator[str]:
     if unit and unit.file_state == "disabled":
         enable = f"{format_root_shell(aim.settings, aim.name)} systemctl enable {process}"
         yield f"{process} is not enabled on {aim.name}, so it does not start after a reboot: `{enable}`"
+    if aim.rejoin:
+        yield from list_rejoin_followups(aim.rejoin)
     if not aim.moved:
         return
     row = aim.row

@@ -1,0 +1,25 @@
+"""Read what a server of a distribution needs to join its cluster again."""
+
+from activities.cluster.queries import ask_all
+from quorate.cluster.state import ClusterState
+from quorate.distributions.server_state import ServerState, read_server_state
+from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
+from quorate.engine.operation import OperationRequest
+from quorate.errors import NoAnswer
+from quorate.ports import RemoteNodes
+from quorate.remote.command import build_node
+
+
+def read_servers(
+    hosts: RemoteNodes, request: OperationRequest, seen: ClusterState
+) -> dict[str, ServerState | NoAnswer]:
+    """Read the settings of every server that answers; none on a cluster whose servers have no token."""
+    settings = request.settings
+    if (program := settings.distribution or "") not in BOOTSTRAP_PROGRAMS:
+        return {}
+
+    def read_server(name: str) -> ServerState:
+        node = build_node(request.cluster, settings, settings.member(name, request.cluster))
+        return read_server_state(lambda each: b"".join(hosts.read(node, each)), settings.etcd.process, program)
+
+    return ask_all(seen.reachable, read_server)

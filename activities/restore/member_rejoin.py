@@ -1,0 +1,58 @@
+"""The steps on the node of a server that joins its cluster by itself."""
+
+from dataclasses import dataclass
+from functools import partial
+from urllib.parse import urlsplit
+
+from activities.engine.services import Services
+from activities.restore.node_activities import build_node_ticket, define_activity
+from quorate.converge import Decide, Receipt, converge
+from quorate.distributions.rejoin import find_join_url_problem, format_dial_address
+from quorate.distributions.server_state import read_server_state
+from quorate.engine.step_input import NodeStepInput
+from quorate.errors import Refusal
+from quorate.node.directory_swap import DirectoryOwnership
+from quorate.node.member_rejoin import MemberRejoin
+from quorate.node.probe import NodeState, Probe
+from quorate.remote.command import Command
+
+
+@dataclass(frozen=True)
+class MemberRejoinActivities:
+    services: Services
+
+    @define_activity("nodes.prepare_rejoin")
+    def prepare(self, task: NodeStepInput) -> Receipt:
+        """Write the address to join. Then read the settings again, because other settings may overrule it."""
+        receipt = self._converge(task, build_rejoin(task).prepare)
+        hosts, share = self.services.hosts, task.share
+        distribution = share.etcd.distribution
+        assert distribution, "only the plan for a distribution has this step"
+        read = partial(hosts.read_output, share.node, ticket=build_node_ticket(task))
+        url = read_server_state(read, share.etcd.name, distribution.id).settings.get_value("server")
+        own_hosts = (share.node.host, *(urlsplit(each).hostname or "" for each in share.peer_urls))
+        problem = find_join_url_problem(url, own_hosts)
+        if not problem and not task.absent:  # the others let a blocked node in only right before the removal
+            address = format_dial_address(url)
+            state = hosts.survey(share.node, Probe(dials=(address,))).dials.get(address, "untried")
+            problem = "" if state in {"open", "untried"} else f"it cannot connect to {url} ({state})"
+        if problem:
+            raise Refusal(f"{share.member} could not join the cluster: {problem}; nothing was stopped or removed")
+        return receipt
+
+    @define_activity("nodes.undo_rejoin")
+    def undo(self, task: NodeStepInput) -> Receipt:
+        return self._converge(task, build_rejoin(task).undo)
+
+    @define_activity("nodes.finish_rejoin")
+    def finish(self, task: NodeStepInput) -> Receipt:
+        return self._converge(task, build_rejoin(task).remove_file)
+
+    def _converge(self, task: NodeStepInput, decide: Decide[NodeState, Command]) -> Receipt:
+        host = self.services.hosts.at(task.share.node, build_rejoin(task).look(), build_node_ticket(task))
+        return converge(host, decide, task.patience_s, self.services.clock, self.services.tick).receipt
+
+
+def build_rejoin(task: NodeStepInput) -> MemberRejoin:
+    assert task.replaced and task.replaced.join_file, "this step exists only in a plan in which a server rejoins"
+    return MemberRejoin(task.replaced.join_file, task.data_dir, DirectoryOwnership(task.share.owner, task.share.mode))
