@@ -10,6 +10,7 @@ from temporalio import activity
 
 from activities.cluster.certificate_survey import CertificateSurveyor
 from activities.cluster.queries import PARALLEL, try_asking
+from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.rolling_survey import add_api_machines, read_hashes
 from activities.streams.pipeline import run_with_heartbeat
@@ -127,7 +128,8 @@ class PlanActivities:
     def replace_member(self, request: OperationRequest[ReplacementOptions]) -> Plan:
         """Plan the replacement. For a refusal add other ways to repair the member."""
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
-        plan = replace_member.plan_replace_member(request, seen, read_hashes(self.surveyor.etcds, request, seen))
+        hashes, servers = read_hashes(self.surveyor.etcds, request, seen), read_servers(self.hosts, request, seen)
+        plan = replace_member.plan_replace_member(request, seen, hashes, servers)
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         member = plan.chosen.replaced.member if plan.chosen.replaced else ""
         ways = find_recovery_options(exclude_left_out_nodes(case))

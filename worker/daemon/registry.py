@@ -24,6 +24,7 @@ from activities.restore.control_plane_check import ControlPlaneActivities
 from activities.restore.key_lists import KeyListActivities
 from activities.restore.kubernetes_corrections import CorrectionActivities
 from activities.restore.lost_node_files import LostFilesActivities
+from activities.restore.member_rejoin import MemberRejoinActivities
 from activities.restore.member_replacement import MemberReplacementActivities
 from activities.restore.member_snapshot import MemberSnapshotActivities
 from activities.restore.moment_fold import MomentActivities
@@ -83,6 +84,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         LostFilesActivities(services),
         ClusterActivities(services, wiring.hosts),
         MemberReplacementActivities(services),
+        MemberRejoinActivities(services),
         MemberSnapshotActivities(
             services, wiring.hosts, SnapshotActivities(services, wiring.signing_key, wiring.uploads)
         ),
