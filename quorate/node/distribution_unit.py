@@ -10,6 +10,7 @@ from typing import ClassVar, Self
 
 from quorate.advice import Advice, advise
 from quorate.converge import RemainingActs, Wait
+from quorate.errors import DidNotConverge
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID, Distribution
 from quorate.node.probe import NodeState
 from quorate.node.process_kind import ProcessGroup
@@ -17,6 +18,7 @@ from quorate.node.systemd import SystemdUnit
 from quorate.remote.command import Command
 
 START_POLL_S = 0.5  # the program needs seconds to start, and a probe takes the processor from it
+CRASH_LOOP_S = 20.0  # systemd has started the unit several times by then
 _LOG_TAIL = "journalctl --no-pager -o cat -n 2000 \"$@\" | grep -E 'level=(fatal|error)|^panic|Failed ' | tail -n 4"
 # K3s names a member after its host, with a random ending.
 _NAME_FILE = r"""if [ -s "$1/name" ]; then cat "$1/name"
@@ -54,8 +56,13 @@ class DistributionUnit(SystemdUnit):
     def fence(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         return SystemdUnit.group((self,))[0].fence(seen, waited_s)
 
-    def start(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
-        """Remove the flag files, start the unit, and wait until etcd listens. The API server serves later."""
+    def start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        """Start the unit, and wait until etcd listens. DidNotConverge if the program keeps ending before that."""
+        if self.seen(seen).sub == "auto-restart" and waited_s >= CRASH_LOOP_S:
+            raise DidNotConverge(f"{self.unit} ends again and again before its etcd answers")
+        return self._launch(seen)
+
+    def _launch(self, seen: NodeState) -> RemainingActs[Command]:
         state, flags = self.seen(seen), self.laid(seen)
         acts = [Command(("rm", "-f", *flags))] if flags else []
         if state.gone and not state.queued:
@@ -66,11 +73,11 @@ class DistributionUnit(SystemdUnit):
             return tuple(acts)
         return Wait(f"{self.unit} is {state.state} ({state.sub}): its etcd does not answer yet", START_POLL_S)
 
-    def resume(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+    def resume(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Restore the state of before the fence. A unit that was ready has to become ready again."""
         if self.before != "active":
             return self.free(seen)
-        return self.start(seen, waited_s) or (
+        return self._launch(seen) or (
             () if self.up(seen) else Wait(f"{self.unit} is {self.seen(seen).state}: not ready yet", START_POLL_S)
         )
 
