@@ -165,7 +165,8 @@ def list_join_ports(settings: Cluster, member: Member, whole: ClusterState) -> t
 
     That may be a server with the previous data, also behind a load balancer. Without an answer it reads its own data.
     """
-    return list_api_ports(settings, member)
+    configured = whole.bootstrap.join_ports if whole.bootstrap else ()
+    return tuple(dict.fromkeys((*list_api_ports(settings, member), *configured)))
 
 
 def build_peer_firewall(settings: Cluster, member: Member, unit: UnitState) -> PeerFirewall | None:
