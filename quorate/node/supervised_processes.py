@@ -7,14 +7,16 @@ from typing import TypeAlias, get_args
 from quorate.converge import RemainingActs
 from quorate.inventory.models import Cluster
 from quorate.node.distribution_unit import K3sUnit
+from quorate.node.k0s_unit import K0sUnit
 from quorate.node.probe import NodeState, Probe, merge_probes
 from quorate.node.process_kind import ProcessGroup, ProcessKind
+from quorate.node.rke2_unit import Rke2Unit
 from quorate.node.static_pod import StaticPod
 from quorate.node.systemd import SystemdUnit, merge_acts
 from quorate.remote.command import Command
 
 # Every kind of process. A name is of the first kind that recognizes it, so a special kind stands first.
-SupervisedProcess: TypeAlias = K3sUnit | SystemdUnit | StaticPod
+SupervisedProcess: TypeAlias = Rke2Unit | K0sUnit | K3sUnit | SystemdUnit | StaticPod
 PROCESS_KINDS: tuple[type[SupervisedProcess], ...] = get_args(SupervisedProcess)
 
 RUNNING_STATES = ("active", "activating", "reloading")

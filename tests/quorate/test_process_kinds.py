@@ -11,11 +11,13 @@ from quorate.inventory.machines import Component, EtcdSettings
 from quorate.node import supervised_processes
 from quorate.node.diagnostics import DiagnosticsRequest
 from quorate.node.distribution_unit import K3sUnit
+from quorate.node.k0s_unit import K0sUnit
 from quorate.node.log_errors import build_error_query
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.probe_script import build_probe_script
 from quorate.node.process_kind import ProcessKind
 from quorate.node.process_restart import ProcessRestart
+from quorate.node.rke2_unit import Rke2Unit
 from quorate.node.static_pod import StaticPod
 from quorate.node.supervised_processes import (
     PROCESS_KINDS,
@@ -29,7 +31,13 @@ from quorate.node.systemd import SystemdUnit
 from quorate.remote.command import Command
 
 UNIT, MANIFEST = "etcd.service", "/etc/kubernetes/manifests/etcd.yaml"
-EXAMPLE_NAMES: dict[type[ProcessKind], str] = {K3sUnit: "k3s.service", SystemdUnit: UNIT, StaticPod: MANIFEST}
+EXAMPLE_NAMES: dict[type[ProcessKind], str] = {
+    Rke2Unit: "rke2-server.service",
+    K0sUnit: "k0scontroller.service",
+    K3sUnit: "k3s.service",
+    SystemdUnit: UNIT,
+    StaticPod: MANIFEST,
+}
 each_kind = pytest.mark.parametrize("kind", PROCESS_KINDS)
 
 
