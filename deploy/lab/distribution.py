@@ -30,3 +30,4 @@ class LabDistribution:
     list_blank_files: Callable[[LabSpec], list[NodeFile]]  # of a spare machine
     set_up: Callable[[Lab], None]  # runs once, when all machines are on
     list_checks: Callable[[Lab], Iterable[Check]]  # beyond SSH, etcd and the control plane
+    loopback_url: str = ""  # if etcd hears clients only there

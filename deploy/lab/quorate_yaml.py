@@ -8,7 +8,7 @@ import yaml
 
 from deploy.lab.age import OURS
 from deploy.lab.cache import get_cache
-from deploy.lab.distributions import find_distribution
+from deploy.lab.distributions import find_distribution, get_loopback_url
 from deploy.lab.etcd_release import get_release, restore_tool
 from deploy.lab.s3 import REGION
 from deploy.lab.supervised import MANIFESTS, get_supervisor
@@ -53,6 +53,7 @@ def build_cluster_entry(
             "user": spec.account,
             "identity": format_file_reference(spec.folder, "ssh/id_ed25519"),
             "known_hosts": str(spec.folder / "ssh" / "known_hosts"),
+            **({"forward": True} if get_loopback_url(spec) else {}),
         },
         "etcd": {
             **build_process_entry(spec, "etcd"),
@@ -65,7 +66,7 @@ def build_cluster_entry(
             },
             **({"authority": build_authority_entry(spec)} if spec.shape == "cfssl" else {}),
         },
-        "members": [build_member_entry(node) for node in nodes],
+        "members": [build_member_entry(node, get_loopback_url(spec)) for node in nodes],
     }
     if spec.control_plane in ("systemd", "static-pods"):
         text["control_plane"] = [{"role": role, **build_process_entry(spec, role)} for role in CONTROL_PLANE]
@@ -122,12 +123,12 @@ def build_process_entry(spec: LabSpec, name: str) -> dict[str, object]:
     return {"unit": f"{name}.service"}
 
 
-def build_member_entry(node: Node) -> dict[str, object]:
+def build_member_entry(node: Node, client_url: str = "") -> dict[str, object]:
     return {
         "name": node.name,
         "host": node.address,
         "peer_urls": [node.peer_url],
-        "client_urls": [node.client_url],
+        "client_urls": [client_url or node.client_url],
     }
 
 

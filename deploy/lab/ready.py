@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab import kubespray, s3
-from deploy.lab.distributions import find_distribution
+from deploy.lab.distributions import find_distribution, get_loopback_url
 from deploy.lab.errors import LabError
 from deploy.lab.https import TIMEOUT_S, Caller, Identity, NoAnswerError
 
@@ -34,7 +34,7 @@ def list_checks(lab: Lab) -> Iterator[Check]:
     """Everything a lab is waited for, in words."""
     for node in lab.machines:
         yield f"{node.name}: sshd", partial(has_ssh_banner, node.address)
-    for node in lab.nodes:
+    for node in () if get_loopback_url(lab.spec) else lab.nodes:  # else its API server is the sign
         yield f"{node.name}: etcd", partial(etcd_healthy, lab, node.client_url)
     for node in lab.nodes if lab.spec.shape == "kubespray" else ():
         yield f"{node.name}: etcd for events", partial(etcd_healthy, lab, kubespray.get_events_url(node))

@@ -26,6 +26,8 @@ SHAPES = {
     "kubeadm": PODS,
     "moved": PODS,
     "k3s": ("distribution",),
+    "k0s": ("distribution",),
+    "rke2": ("distribution",),
 }
 NAME = re.compile(r"[a-z][a-z0-9-]{0,19}")
 LABEL = "quorate-lab"
@@ -65,6 +67,8 @@ class LabSpec:
             raise LabError("static pods need etcd 3.5 or later: kubeadm asks /livez of it, which 3.4 does not answer")
         if (self.shape == "moved" or self.control_plane == "distribution") and self.data_tmpfs_mib is not None:
             raise LabError(f"a lab of shape {self.shape} has its data outside the filesystem that can be bounded")
+        if self.shape in {"k0s", "rke2"} and (self.etcd != "3.6" or self.spares):
+            raise LabError(f"a lab of shape {self.shape} has etcd 3.6 and no spare machines")
         if self.shape == "k3s" and (self.etcd, self.next_etcd) != ("3.6", None):
             raise LabError("K3s has etcd 3.6 in its program: a lab of shape k3s takes no other etcd")
 
