@@ -1,6 +1,6 @@
 """Activities that make plans. Those of freeze and tidy need more facts of a node than a survey has."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -41,6 +41,7 @@ from quorate.node.leftovers import (
 )
 from quorate.ports import RemoteNodes, SecretResolver
 from quorate.remote.command import Command, Node, build_node
+from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate
 from quorate.runbooks import freeze, lay, maintain, replace_member, rotate_certificates, thaw, tidy
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.runbooks.tidy import LeftoverDecision
@@ -71,6 +72,7 @@ class PlanActivities:
     secrets: SecretResolver
     rolling: Mapping[str, AnyPlanner] = field(default_factory=dict)  # planners, by runbook
     with_timeout: "Callable[[float], PlanActivities] | None" = None  # the same, waiting so long for each answer
+    list_tried: Callable[[], Collection[str]] = tuple  # the distributions on which a drill has passed
 
     def make_activity(self, runbook: Runbook) -> Callable[[OperationRequest], Plan]:
         """Make the activity `plan.NAME`. Its heartbeats cover reads that wait: without a quorum they take long."""
@@ -84,7 +86,12 @@ class PlanActivities:
         return plan
 
     def plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:
-        """Make the plan of a runbook that changes nodes. The methods below collect more than a survey has."""
+        """Make the plan of a runbook that changes nodes."""
+        plan = self._make_plan(runbook, request)
+        return add_untried_gate(plan, request, self.list_tried) if UNTRIED_GATE in runbook.gates else plan
+
+    def _make_plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:
+        """Ask the planner of the runbook. The methods below collect more than a survey has."""
         planners: dict[str, AnyPlanner] = {
             "restore": self.restore,
             "freeze": self.freeze,

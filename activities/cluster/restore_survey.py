@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.queries import ask_all
 from activities.cluster.start_survey import survey_start
 from activities.cluster.survey import ClusterSurveyor
@@ -114,7 +115,8 @@ class RestoreSurveyor(ClusterSurveyor):
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.moment_survey, ways)
-        return replace(plan_restore(request, seen), ways=ways)
+        plan = replace(plan_restore(request, seen), ways=ways)
+        return add_leave_gate(plan, self, build_restore_context(request, seen), self.fold_directory)
 
     def _add_moment_survey(
         self, request: OperationRequest[RestoreOptions], choice: MomentChoice, seen: ClusterState

@@ -11,6 +11,7 @@ from quorate.errors import BadInput, Refusal
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
 from quorate.inventory.stores import Store
+from quorate.restore.untried_distributions import list_drill_overrides
 from quorate.runbooks.drill import DrillRequest
 from quorate.runbooks.prove import ProveRequest, advise_sandbox, build_prove_request
 from quorate.scenario.fields import Scenario
@@ -76,9 +77,13 @@ def build_drill_restore_request(
     asked = replace(
         build_operation_request(inventory, cluster, RestoreOptions(), operation="", actor=actor), settings=settings
     )
+    if overrides := list_drill_overrides(settings):
+        asked = replace(asked, overrides=overrides, reason=f"{operation}: the drill tries this distribution")
     if not any(stage.mistake for stage in scenario.stages):
         return asked
-    return replace(asked, overrides=("quorum-healthy",), reason=f"{operation}: keys were deleted on purpose")
+    return replace(
+        asked, overrides=(*overrides, "quorum-healthy"), reason=f"{operation}: keys were deleted on purpose"
+    )
 
 
 def build_drill_prove_request(

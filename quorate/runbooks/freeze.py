@@ -25,6 +25,7 @@ from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.supervised_processes import get_etcd_process
 from quorate.restore.environment_gates import check_crictl
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
+from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.longer_look import list_ways_after_timeouts
 from quorate.runbooks.restore import (
     BAR_STEP,
@@ -218,5 +219,5 @@ RUNBOOK = Runbook(
     ),
     fields=("duration_s", "steps"),
     result=OperationResult,
-    gates=FREEZE_GATES,
+    gates=(*FREEZE_GATES, UNTRIED_GATE),
 )

@@ -14,6 +14,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import estimate_defragmentation_s, needs_drain
 from quorate.etcd.members import HashKV
 from quorate.node.probe import NodeState
+from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.rolling.api_servers import list_api_processes, plan_drains
 from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS, list_maintain_gates
 from quorate.rolling.rolling_gates import RollingContext
@@ -133,5 +134,5 @@ RUNBOOK = Runbook(
     fields=("duration_s", "findings", "steps"),
     result=OperationResult,
     serves=True,
-    gates=MAINTAIN_GATE_IDS,
+    gates=(*MAINTAIN_GATE_IDS, UNTRIED_GATE),
 )

@@ -37,6 +37,7 @@ from quorate.restore.replace_gates import (
     build_replacement_etcd,
     list_replace_gates,
 )
+from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.freeze import require_unclaimed
 from quorate.runbooks.lay import has_no_data
 from quorate.runbooks.restore import (
@@ -312,7 +313,7 @@ RUNBOOK = Runbook(
     ),
     fields=("member", "duration_s", "steps"),
     result=OperationResult,
-    gates=REPLACE_GATE_IDS,
+    gates=(*REPLACE_GATE_IDS, UNTRIED_GATE),
     serves=True,
     question="Replace a member of",
 )

@@ -8,7 +8,9 @@ from quorate.diagnosis.cluster_size import LATENCY_LIMITS
 from quorate.diagnosis.config_advice import DANGEROUS_FLAGS, FLAG_LIMITS
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.restore.gates import RESTORE_GATES
+from quorate.restore.leaving_members import LEAVE_GATE
 from quorate.restore.replace_gates import REPLACE_GATES
+from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.rolling.address_gates import ADDRESS_GATES
 from quorate.rolling.authority_gates import AUTHORITY_GATES
 from quorate.rolling.certificate_gates import ROTATION_GATES
@@ -48,6 +50,8 @@ def list_gates() -> dict[str, dict[str, bool]]:
             gates[gate][command] = overridable
     for gate in FREEZE_GATES:
         gates[gate]["freeze"] = True
+    gates[UNTRIED_GATE] = dict.fromkeys(("restore", "freeze", "replace-member", "maintain"), True)
+    gates[LEAVE_GATE] = {"restore": True}
     gates[DISK_GATE] = {"scale": True, "migrate": True}
     gates[SETTINGS_GATE]["update-member"] = False
     gates["signer"]["update-member"] = False

@@ -40,11 +40,13 @@ from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, SecretResolver, StoreCache
 from quorate.remote.command import Node, Ticket, has_proxy_command
+from quorate.restore.untried_distributions import list_tried_distributions
 from worker.inventory_file import Settings
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.runtime.own_outcome import seal_outcome
 from worker.state.left_out_records import LeftOutRecords
+from worker.state.passed_drills import list_drilled_clusters
 from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_cache import open_store_cache
 
@@ -381,7 +383,12 @@ class Wiring:
         certificates = CertificateSurveyor(hosts, self.certificate_reader, self.secrets)
         rolling = RollingSurveyor(surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases)
         planners = {**rolling.planners, "undelete": self._plan_undelete}
-        return PlanActivities(surveyor, hosts, time, self.secrets, planners, self._build_patient_planning)
+        return PlanActivities(
+            surveyor, hosts, time, self.secrets, planners, self._build_patient_planning, self._list_tried
+        )
+
+    def _list_tried(self) -> frozenset[str]:
+        return list_tried_distributions(self.settings.inventory, list_drilled_clusters(self.settings.operations))
 
     def _plan_undelete(self, request: "OperationRequest") -> "Plan":
         return self.undelete_activities.plan(request)

@@ -1,0 +1,41 @@
+"""The gate for distributions on whose real program Quorate was never run. A drill of the user's own opens it."""
+
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
+
+from quorate.engine.operation import OperationRequest
+from quorate.engine.plan import Gate, Plan, split_gates
+from quorate.inventory.models import Cluster, Inventory
+
+UNTRIED_GATE = "untried-distribution"
+UNTRIED_DISTRIBUTIONS = frozenset({"rke2", "k0s"})  # the lab has only stand-ins for them
+
+
+def list_tried_distributions(inventory: Inventory, drilled_clusters: Iterable[str]) -> frozenset[str]:
+    """List the distributions of the clusters on which a drill has passed, if the inventory still has them."""
+    entries = filter(None, map(inventory.clusters.get, drilled_clusters))
+    return frozenset(each.distribution for each in entries if each.distribution)
+
+
+def list_drill_overrides(settings: Cluster) -> tuple[str, ...]:
+    """List the gates that the operations of a drill override: the drill is the trial that the gate asks for."""
+    return (UNTRIED_GATE,) if settings.distribution in UNTRIED_DISTRIBUTIONS else ()
+
+
+def add_untried_gate(plan: Plan, request: OperationRequest, list_tried: Callable[[], Collection[str]]) -> Plan:
+    """Add the warning to the plan of such a cluster, and the gate unless its distribution has been tried."""
+    distribution = request.settings.own_distribution
+    if distribution is None or distribution.id not in UNTRIED_DISTRIBUTIONS:
+        return plan
+    warning = f"{distribution.title} is not tried on the real thing: Quorate's own tests run on a stand-in for it"
+    evidence = (
+        f"{warning}. No drill with a restore has passed on a cluster of {distribution.title} in this inventory. "
+        "Hold one on a cluster for tests: `quorate drill start data-loss CLUSTER`"
+    )
+    gates = () if distribution.id in list_tried() else (Gate(UNTRIED_GATE, evidence),)
+    return add_gates(replace(plan, losses=(*plan.losses, warning)), gates, request.overrides)
+
+
+def add_gates(plan: Plan, gates: Iterable[Gate], overrides: Collection[str]) -> Plan:
+    refusals, overridden = split_gates(gates, overrides)
+    return replace(plan, refusals=(*plan.refusals, *refusals), overridden=(*plan.overridden, *overridden))

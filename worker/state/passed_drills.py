@@ -1,0 +1,19 @@
+"""Read from the records on which clusters a drill has passed that has restored the cluster itself."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from quorate.drill.coverage import PASSING_VERDICTS
+from worker.state.operation_record import OperationRecord, read_operation_cluster
+
+
+def list_drilled_clusters(operations: Path) -> Iterator[str]:
+    """Yield the cluster of each such drill. An unreadable record proves nothing, and is skipped."""
+    for path in operations.glob("drill-*/outcome.json"):
+        with suppress(OSError):
+            files = {path.name: path.read_text(errors="replace")}
+            outcome = OperationRecord(path.parent.name, str(path.parent), files).parse_json_file(path.name) or {}
+            has_restored = any(str(each).startswith("restore-") for each in outcome.get("operations") or ())
+            if has_restored and outcome.get("outcome") in PASSING_VERDICTS:
+                yield read_operation_cluster(path.parent)
