@@ -82,7 +82,8 @@ def advise_manifest_removal(cluster: Cluster, name: str, paths: tuple[str, ...])
 
 def list_external_apis(settings: Cluster) -> tuple[str, ...]:
     """Return the URLs of API servers if none runs beside etcd."""
-    return settings.kubernetes.api_urls if settings.kubernetes and not settings.control_plane else ()
+    is_beside = settings.control_plane or get_process(settings.etcd.process).runs_control_plane
+    return settings.kubernetes.api_urls if settings.kubernetes and not is_beside else ()
 
 
 def list_external_api_followups(settings: Cluster) -> Iterator[str]:
