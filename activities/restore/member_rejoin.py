@@ -54,5 +54,6 @@ class MemberRejoinActivities:
 
 
 def build_rejoin(task: NodeStepInput) -> MemberRejoin:
-    assert task.replaced and task.replaced.join_file, "this step exists only in a plan in which a server rejoins"
-    return MemberRejoin(task.replaced.join_file, task.data_dir, DirectoryOwnership(task.share.owner, task.share.mode))
+    join_file = task.replaced.join_file if task.replaced else None
+    assert join_file, "this step exists only in a plan in which a server rejoins"
+    return MemberRejoin(join_file, task.data_dir, DirectoryOwnership(task.share.owner, task.share.mode))

@@ -86,9 +86,10 @@ def format_dial_address(url: str) -> str:
     """Return `host:port` of a URL; "" if it has no host or is invalid."""
     try:
         parts = urlsplit(url)
-        return f"{parts.hostname}:{parts.port or HTTPS_PORT}" if parts.hostname else ""
+        port = parts.port or HTTPS_PORT
     except ValueError:
         return ""
+    return f"{parts.hostname}:{port}" if parts.hostname else ""
 
 
 def describe_differing_keys(situation: RejoinSituation) -> str:

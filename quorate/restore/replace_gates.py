@@ -11,6 +11,7 @@ from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.distributions.rejoin import RejoinSituation, describe_differing_keys, list_join_problems
 from quorate.distributions.server_state import ServerState
+from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate
 from quorate.errors import BadInput, NoAnswer
@@ -29,7 +30,6 @@ from quorate.inventory.models import Cluster
 from quorate.node.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
 from quorate.node.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.probe import NodeState
-from quorate.node.supervised_processes import get_etcd_process
 from quorate.restore.environment_gates import QUOTA_PART_MAX, find_certificate_problems, get_quota_bytes
 from quorate.restore.gates import find_mount_problem, list_configuration_differences
 
@@ -49,8 +49,8 @@ class ReplaceContext:
 
     @property
     def joins_itself(self) -> bool:
-        """A server of a distribution adds its member and gets its vote without Quorate."""
-        return get_etcd_process(self.settings).runs_control_plane
+        """A server with a token adds its member and gets its vote without Quorate."""
+        return self.settings.distribution in BOOTSTRAP_PROGRAMS
 
     @property
     def rejoin(self) -> RejoinSituation | None:
