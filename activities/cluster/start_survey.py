@@ -125,17 +125,23 @@ def examine_start(
 
 
 def decrypt_file_hashes(data: StoredData, password: str) -> dict[str, str] | None:
-    """Decrypt the bootstrap data, and hash its files; None if the password does not open it.
+    """Decrypt the bootstrap data, and hash its files; None if the password does not open it."""
+    decrypted = decrypt_bootstrap(data.encrypted_values, password)
+    return hash_bootstrap_files(decrypted) if decrypted else None
+
+
+def decrypt_bootstrap(values: Mapping[bytes, bytes], password: str) -> bytes | None:
+    """Decrypt the value that belongs to a password; None if there is none, or the password does not open it.
 
     The value is a salt, a colon, and nonce and cipher text in base64. Source in K3s: pkg/cluster/encrypt.go.
     """
-    value = data.encrypted_values.get(compute_bootstrap_key(password))
+    value = values.get(compute_bootstrap_key(password))
     if not password or not value:
         return None
     salt, _, encoded = value.partition(b":")
     cipher = AESGCM(hashlib.pbkdf2_hmac("sha1", password.encode(), salt, KEY_ROUNDS, KEY_BYTES))
     try:
         sealed = base64.b64decode(encoded)
-        return hash_bootstrap_files(cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], None))
+        return cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], None)
     except (ValueError, InvalidTag):
         return None

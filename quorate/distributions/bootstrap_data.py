@@ -55,7 +55,13 @@ def parse_stored_data(values: Mapping[bytes, bytes]) -> StoredData:
 
 
 def hash_bootstrap_files(decrypted: bytes) -> dict[str, str] | None:
-    """Return the sha256 of each file by its path below `server`; None if the text is no bootstrap data.
+    """Return the sha256 of each file by its path below `server`; None if the text is no bootstrap data."""
+    files = parse_bootstrap_files(decrypted)
+    return None if files is None else {path: hashlib.sha256(data).hexdigest() for path, data in files.items()}
+
+
+def parse_bootstrap_files(decrypted: bytes) -> dict[str, bytes] | None:
+    """Return the content of each file by its path below `server`; None if the text is no bootstrap data.
 
     Old versions store only the content of a file, newer ones also its time.
     """
@@ -63,9 +69,7 @@ def hash_bootstrap_files(decrypted: bytes) -> dict[str, str] | None:
         entries = json.loads(decrypted)
         contents = {name: each["Content"] if isinstance(each, dict) else each for name, each in entries.items()}
         return {
-            path: hashlib.sha256(base64.b64decode(contents[name] or "")).hexdigest()
-            for name, path in BOOTSTRAP_FILES.items()
-            if name in contents
+            path: base64.b64decode(contents[name] or "") for name, path in BOOTSTRAP_FILES.items() if name in contents
         }
     except (ValueError, KeyError, TypeError, AttributeError):
         return None
