@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from temporalio import activity
 
 from activities.backup.bundle_reader import read_bundle
+from activities.drill.sandbox_bootstrap import read_bootstrap_keys
 from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs
 from activities.drill.sandbox_restore import read_chosen_manifest, run_guarded_step
 from activities.engine.services import Services
@@ -90,6 +91,8 @@ class ApiServerActivities:
         except CommandFailed as error:
             return ApiServerResult(f"{node.name}: {error}")
         stored_keys = ApiServerKeys(note=why_no_bundle) if why_no_bundle else find_api_server_keys(bundle)
+        if task.request.token_file:
+            stored_keys = read_bootstrap_keys(self.services, task.request, bundle, ticket)
         node_keys = self._read_node_keys(task)
         keys = node_keys or stored_keys
         facts = {"api_server": version, "keys": keys.node or OWN_KEYS, "way_out": f"{node.host}: {way_out}"}
@@ -124,7 +127,7 @@ class ApiServerActivities:
         own = get_process_program(running) if running else request.api_server
         if programs.can_send(API_SERVER) and not self._is_usable(request.node, own, minors):
             with refuse_damaged_programs():
-                return programs.send(API_SERVER, minors), "" if minors else UNKNOWN_VERSION_NOTE
+                return programs.send(API_SERVER, minors), "" if minors or not request.images else UNKNOWN_VERSION_NOTE
         if not request.placement:
             return own, ""
         try:

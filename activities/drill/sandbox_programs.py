@@ -1,6 +1,6 @@
 """Give the sandbox a program that it lacks: from the store, which gets it from the images of the cluster.
 
-The node of a member gives its own programs.
+The node of a member gives its own programs. Without images, `etcd.programs` on this machine gives them.
 """
 
 from collections.abc import Iterator
@@ -9,18 +9,22 @@ from dataclasses import dataclass
 
 from activities.backup.image_program_upload import ImageProgramUpload
 from activities.engine.services import Services
-from activities.streams.node_upload import send_restore_tool
+from activities.streams.node_upload import send_release_program, send_restore_tool
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.backup.image_programs import RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
 from quorate.converge import Heartbeat, require_success
-from quorate.errors import Corrupt, Refusal
+from quorate.errors import BadInput, Corrupt, Refusal
+from quorate.node.etcd_release import ReleaseProgram
 from quorate.node.probe import Probe
 from quorate.node.processes import NodeProcess
 from quorate.node.restore_tool import UploadedTool
+from quorate.ports import ReleaseFiles, RemoteNode
 from quorate.remote.command import Command, Ticket
 from quorate.runbooks.prove import ProveRequest
 from quorate.sandbox.member_files import build_program_copy, find_node_process
+
+ADD_PROGRAMS = advise("page", "prove", comment="put the program into the directory that `etcd.programs` names")
 
 
 @contextmanager
@@ -37,6 +41,30 @@ def refuse_damaged_programs() -> Iterator[None]:
         ) from error
 
 
+def find_release_program(releases: ReleaseFiles, source: str, name: str) -> ReleaseProgram:
+    """Find a program in `etcd.programs`; Refusal says how to add it."""
+    try:
+        return releases.find_program(source, name)
+    except BadInput as error:
+        raise Refusal(f"the sandbox needs {name}, but {error}", next=ADD_PROGRAMS) from error
+
+
+def require_member_program(services: Services, request: ProveRequest, *, name: str, path: str) -> None:
+    """Raise Refusal if the sandbox on a member has no source for a program, as on a server of K3s."""
+    if any(each.supplies(name) for each in request.images):
+        return
+    seen = services.hosts.survey(request.node, Probe(paths=(path,), running=True))
+    if path in seen.paths or find_node_process(seen, name):
+        return
+    if not request.programs:
+        raise Refusal(
+            f"the sandbox needs {name}, but {request.node.name} neither runs it as a program of its own nor has "
+            f"{path}, and `etcd.programs` is not set",
+            next=ADD_PROGRAMS,
+        )
+    find_release_program(services.releases, request.programs, name)
+
+
 @dataclass(frozen=True)
 class SandboxPrograms:
     """Sends programs into the directory of one proof. They are removed with it."""
@@ -48,20 +76,24 @@ class SandboxPrograms:
     tick: Heartbeat
 
     def can_send(self, kind: str) -> bool:
-        """Tell whether the cluster runs this kind of program from an image."""
-        return any(each.supplies(kind) for each in self.request.images)
+        """Tell whether an image or `etcd.programs` is a source. The restore tool of a release is in the store."""
+        return self._is_in_image(kind) or bool(self.request.programs and kind != RESTORE_TOOL)
 
     def send(self, kind: str, minors: tuple[str, ...]) -> str:
         """Send a program of one of these minor versions unless it is there, and return its path."""
         request, folder = self.request, self.request.trial.programs
-        seen = self.services.hosts.survey(request.node, Probe(spaces=(request.data_dir,)))
-        upload = UploadedTool(self._find(WantedProgram(kind, seen.architecture, minors)).stored, folder)
-        host = self.services.hosts.at(request.node, Probe(paths=(upload.path,)), self.ticket)
-        host.look()
-        make_folder = Command(("install", "-d", "-m", "0700", folder))
-        require_success(host.do((*request.trial.prepare(), make_folder), self.tick))
-        store = self.services.stores.at(request.store, self.ticket)
-        send_restore_tool(host, upload, store, self.ticket, self.tick)
+        if self._is_in_image(kind):
+            seen = self.services.hosts.survey(request.node, Probe(spaces=(request.data_dir,)))
+            upload = UploadedTool(self._find(WantedProgram(kind, seen.architecture, minors)).stored, folder)
+            store = self.services.stores.at(request.store, self.ticket)
+            send_restore_tool(self._prepare_folder(upload), upload, store, self.ticket, self.tick)
+        else:
+            program = find_release_program(self.services.releases, request.programs, kind)
+            upload, chunks = (
+                program.get_upload(folder),
+                self.services.releases.read_program(request.programs, program),
+            )
+            send_release_program(self._prepare_folder(upload), upload, chunks, self.ticket, self.tick)
         return self.copy_on_node(upload.path, kind) if request.placement and kind != RESTORE_TOOL else upload.path
 
     def find_running(self, program: str) -> NodeProcess | None:
@@ -70,6 +102,9 @@ class SandboxPrograms:
             return None
         return find_node_process(self.services.hosts.survey(self.request.node, Probe(running=True)), program)
 
+    def is_installed(self, path: str) -> bool:
+        return path in self.services.hosts.survey(self.request.node, Probe(paths=(path,))).paths
+
     def copy_on_node(self, source: str, program: str) -> str:
         """Copy a program of the member's node into the directory of the proof, and return the path of the copy."""
         target = self.request.trial.get_program_path(program)
@@ -77,6 +112,16 @@ class SandboxPrograms:
         host.look()
         require_success(host.do(build_program_copy(source, target), self.tick))
         return target
+
+    def _is_in_image(self, kind: str) -> bool:
+        return any(each.supplies(kind) for each in self.request.images)
+
+    def _prepare_folder(self, upload: UploadedTool) -> RemoteNode:
+        host = self.services.hosts.at(self.request.node, Probe(paths=(upload.path,)), self.ticket)
+        host.look()
+        make_folder = Command(("install", "-d", "-m", "0700", upload.home))
+        require_success(host.do((*self.request.trial.prepare(), make_folder), self.tick))
+        return host
 
     def _find(self, wanted: WantedProgram) -> ProgramRecord:
         request = self.request

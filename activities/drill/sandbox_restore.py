@@ -11,7 +11,7 @@ from temporalio import activity
 from activities.continuous.moment_snapshot import open_snapshot
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
 from activities.drill.sandbox_moment import draw_moment
-from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs
+from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs, require_member_program
 from activities.engine.audited import AuditedStores
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
@@ -149,6 +149,9 @@ class SandboxActivities:
             placement=members.choose_placement(found.size_bytes) if request.on_member else None,
             moment=request.moment,
         )
+        if chosen.placement and request.token_file and not self.etcd_version:
+            placed = request.with_placement(chosen.placement)
+            require_member_program(self.services, placed, name=ETCD, path=request.etcd)
         if request.moment or not request.within_s:
             return chosen
         try:
@@ -224,6 +227,8 @@ class SandboxActivities:
         path = request.etcd
         if request.placement and not self.etcd_version:
             running = programs.find_running(ETCD)
+            if not running and request.programs and not programs.is_installed(path):
+                return check_program(programs.send(ETCD, (get_minor_version(version),)))
             path = programs.copy_on_node(get_process_program(running) if running else path, ETCD)
         try:
             return check_program(path)

@@ -9,11 +9,13 @@ from typing import TypeVar
 
 from activities.drill.sandbox_api_server import ApiServerActivities, build_api_server
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
+from activities.drill.sandbox_programs import require_member_program
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.engine.step_tracker import StepTracker, track_nothing
 from quorate.advice import advise
+from quorate.backup.image_programs import API_SERVER
 from quorate.converge import Clock, require_success
 from quorate.errors import Busy, Corrupt, Failed, QuorateError
 from quorate.remote.command import Ticket
@@ -137,6 +139,8 @@ class SandboxSession:
         """Restore and serve a backup, and remove all of it from the sandbox in every ending."""
         task = ProveStepInput(request, "", 0)
         task = task.with_backup(self._run_step("choose", self.sandbox.choose, task))
+        if task.request.placement and request.token_file:
+            require_member_program(self.services, task.request, name=API_SERVER, path=request.api_server)
         if placement := task.request.placement:
             self.say(f"the sandbox is the node of the follower {describe_placement(placement)}")
         try:

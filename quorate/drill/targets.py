@@ -123,7 +123,8 @@ def describe_failed_checks(before: Iterable[Check]) -> str:
 
 def select_steady_checks(request: DrillRequest) -> tuple[SteadyCheck, ...]:
     """Select the scenario's checks that this cluster supports."""
-    bare = not request.settings.control_plane
+    settings = request.settings
+    bare = not (settings.control_plane or (settings.distribution and settings.kubernetes))
     return tuple(each for each in request.scenario.steady if not (bare and each == "every-apiserver"))
 
 

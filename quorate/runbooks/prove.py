@@ -13,6 +13,7 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
 from quorate.errors import BadInput, Refusal
 from quorate.etcd.members import build_etcd_target
+from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.machines import DEFAULT_API_SERVER, Sandbox
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
@@ -62,6 +63,8 @@ class ProveRequest:
     on_member: MemberSandbox | None = None  # if the sandbox is a follower's node; `node` has no host until then
     placement: MemberPlacement | None = None  # once that follower is chosen
     moment: Moment | None = None  # a session serves it in place of the backup; a proof restores it afterwards
+    programs: str = ""  # a release on this machine with the programs that neither sandbox nor images have
+    token_file: str = ""  # on a member's node, if the cluster keeps the key of its Secrets in etcd
 
     @property
     def trial(self) -> SandboxTrial:
@@ -197,7 +200,7 @@ def build_reading_request(
     request = build_prove_request(inventory, cluster, operation, actor, store=store, on_member=on_member)
     if request.api_server:
         return request
-    if request.on_member or any(each.supplies(API_SERVER) for each in request.images):
+    if request.on_member or request.programs or any(each.supplies(API_SERVER) for each in request.images):
         return replace(request, api_server=DEFAULT_API_SERVER)
     raise BadInput(
         f"{cluster} has no API server in {name_sandbox(request.node.name)}, which is needed to read objects from a "
@@ -253,6 +256,7 @@ def build_sandbox_request(
         or sandbox.api_server != DEFAULT_API_SERVER
         or any(each.role == API_SERVER for each in settings.control_plane)
         or any(each.supplies(API_SERVER) for each in images)
+        or bool(settings.distribution and settings.kubernetes)
     )
     return ProveRequest(
         operation=operation,
@@ -267,6 +271,8 @@ def build_sandbox_request(
         identities=settings.backup.identities,
         trust=settings.trust,
         images=images,
+        programs=settings.etcd.programs or "",
+        token_file=locate_files(settings.distribution, settings.etcd.data_dir).token,
         on_member=build_member_sandbox(settings, cluster, sandbox) if sandbox.on_member else None,
     )
 

@@ -1,5 +1,6 @@
 """The etcd that is started from a backup in the sandbox and removed afterwards. Its names hold all state."""
 
+import base64
 import json
 import re
 from dataclasses import dataclass
@@ -63,10 +64,14 @@ post '{}' | grep -o '{[^{}]*"alarm":[^{}]*}' | while read -r alarm; do
   post "{\"action\":\"DEACTIVATE\",${alarm#?}" | tail -n 1
 done
 """
+_RANGE = r"""
+exec 3<>"/dev/tcp/127.0.0.1/$0" || exit
+printf 'POST /v3/kv/range HTTP/1.0\r\nContent-Length: %s\r\n\r\n%s' "${#1}" "$1" >&3; tail -n 1 <&3
+"""
 _IN_NETWORK = rf"""
 p=$(systemctl show --property=MainPID --value "$1") && [ "$p" -gt 0 ] || {{ echo "$1 does not run"; exit 1; }}
-set -- "$p" "$2"; {PRIVATE_NETWORK_CHECK}
-nsenter --net="/proc/$1/ns/net" bash -c "$2" 2379
+set -- "$p" "$2" "$3"; {PRIVATE_NETWORK_CHECK}
+nsenter --net="/proc/$1/ns/net" bash -c "$2" 2379 "$3"
 """
 _SAME = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
 # The default is the command line. A line break in it would damage the unit when systemd reloads.
@@ -236,6 +241,12 @@ class SandboxTrial:
         """Build the command that disarms all alarms. With an alarm, etcd refuses the writes of an API server."""
         return Command(("sh", "-c", _IN_NETWORK, "disarm", self.unit, DISARM_SCRIPT))
 
+    def build_range_query(self, prefix: bytes) -> Command:
+        """Build the request for all keys with a prefix, for `parse_range_answer`."""
+        bounds = {"key": prefix, "range_end": prefix + b"\xff"}
+        body = json.dumps({name: base64.b64encode(each).decode() for name, each in bounds.items()})
+        return Command(("sh", "-c", _IN_NETWORK, "range", self.unit, _RANGE, body))
+
     def remove(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Stop the units and remove the directory. Only names of this operation are touched."""
         units = tuple(seen.units.get(each, UnitState(each)) for each in (self.api_unit, self.unit))
@@ -338,6 +349,15 @@ def parse_hash_answer(said: str, revision: int) -> HashKV:
         return HashKV(int(told["hash"]), int(told.get("hash_revision", revision)), int(told["compact_revision"]))
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise CommandFailed(f"the etcd in the sandbox does not report its hash: {said[-300:]}") from error
+
+
+def parse_range_answer(answer: bytes) -> dict[bytes, bytes]:
+    """Parse the keys and values; CommandFailed if the answer is none of etcd."""
+    try:
+        rows = json.loads(answer).get("kvs", ())
+        return {base64.b64decode(row["key"]): base64.b64decode(row.get("value", "")) for row in rows}
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise CommandFailed("the etcd in the sandbox does not list its keys") from error
 
 
 def compare_hash(found: HashKV, wanted: int) -> str:

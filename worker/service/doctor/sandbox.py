@@ -5,6 +5,7 @@ from functools import cached_property
 
 from activities.backup.image_program_upload import SURVEY_S, survey_images
 from activities.drill.sandbox_member import SandboxMembers
+from activities.drill.sandbox_programs import find_release_program, require_member_program
 from quorate.backup.image_programs import (
     API_SERVER,
     ETCD,
@@ -55,9 +56,13 @@ def check_member_sandbox(wiring: Wiring, name: str) -> str:
     members = SandboxMembers(wiring.services, request, Ticket(request.operation, 0, 0, "sandbox"))
     sizes = (each.db_bytes for each in members.read_statuses().values() if isinstance(each, EtcdStatus))
     try:
-        return f"the node of the follower {describe_placement(members.choose_placement(max(sizes, default=0)))}"
+        placement = members.choose_placement(max(sizes, default=0))
+        for program, path in ((ETCD, request.etcd), (API_SERVER, request.api_server)):
+            if request.token_file and path:
+                require_member_program(wiring.services, request.with_placement(placement), name=program, path=path)
     except Refusal as error:
         return WarningText(str(error))
+    return f"the node of the follower {describe_placement(placement)}"
 
 
 @dataclass
@@ -118,9 +123,12 @@ class SandboxProgramCheck:
         return path in self.node_state.paths
 
     def _find_in_images(self, kind: str, *minors: str) -> str:
-        """Describe a program from the cluster's images; "" if neither the store nor a node has one."""
+        """Describe a program from the cluster's images, or else from `etcd.programs`; "" if there is none."""
         if not any(each.supplies(kind) for each in self._sources):
-            return ""
+            source = self.wiring.settings.get_cluster(self.cluster).etcd.programs
+            if not source or kind == RESTORE_TOOL:
+                return ""
+            return f"{find_release_program(self.wiring.releases, source, kind).name} comes from {source}"
         wanted = WantedProgram(kind, self.node_state.architecture, minors)
         if records := sorted(filter(wanted.fits, self._records), key=lambda each: each.created_at):
             return f"{records[-1].program} {records[-1].version} comes from the store"
