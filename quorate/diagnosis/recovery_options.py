@@ -23,6 +23,7 @@ from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.member_data import find_damage_message, find_rejoin_problem
+from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.plan import NO_LOSS, RecoveryOption
@@ -39,6 +40,12 @@ def build_option(option_id: str, what: str, loses: str, advice: Advice, member: 
 
 def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     """Rank the options by loss. Empty while an operation claims the nodes, or if the choice would be a guess."""
+    return tuple(
+        replace(way, command=str(replace_refused_advice(case.settings, way.advice))) for way in rank_options(case)
+    )
+
+
+def rank_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     seen = case.seen
     if case.claim or (len(seen.cluster_ids) > 1 and not find_majority_cluster_id(seen)):
         return ()

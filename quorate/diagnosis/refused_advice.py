@@ -1,0 +1,31 @@
+"""Replace advice that a distribution would refuse: Quorate runs only some of its runbooks there."""
+
+from dataclasses import replace
+
+from quorate.advice import Advice, advise
+from quorate.diagnosis.finding import Finding
+from quorate.inventory.models import Cluster
+from quorate.runbooks import find_runbook
+
+
+def find_refused_runbook(settings: Cluster, advice: Advice) -> str:
+    """Return the runbook that the advice or its second command would start or plan in vain; "" if there is none."""
+    words = (*advice.command.split(), *advice.arguments)[1:] if advice.runs_quorate else ()
+    runbook = find_runbook(next((word for word in words if word != "plan"), ""))
+    if runbook and runbook.changes_nodes and not settings.is_managed(runbook.name):
+        return runbook.name
+    return find_refused_runbook(settings, advice.then) if advice.then else ""
+
+
+def replace_refused_advice(settings: Cluster, advice: Advice) -> Advice:
+    """Advise the guide and the distribution's own command instead of a runbook that is refused."""
+    own = settings.own_distribution
+    if own is None or not (runbook := find_refused_runbook(settings, advice)):
+        return advice
+    command = own.get_own_command(runbook)
+    comment = f"{own.title} does this itself: {command}" if command else f"on {own.title}, this is done by hand"
+    return advise("page", "distributions", comment=comment)
+
+
+def adapt_to_distribution(settings: Cluster, finding: Finding) -> Finding:
+    return replace(finding, advice=replace_refused_advice(settings, finding.advice))
