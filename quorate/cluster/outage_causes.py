@@ -317,5 +317,5 @@ def find_nospace_alarm(settings: Cluster, cluster: str, seen: ClusterState) -> I
 
 
 def advise_freeing_space(settings: Cluster, cluster: str) -> Advice:
-    """Advise the command that frees space in etcd. Of a distribution's own etcd Quorate claims no nodes."""
-    return advise("defrag" if settings.distribution else "maintain", cluster)
+    """Advise the command that frees space in etcd. `defrag` claims no nodes, so it runs on every distribution."""
+    return advise("maintain" if settings.is_managed("maintain") else "defrag", cluster)

@@ -73,12 +73,16 @@ def get_etcd_units(case: DiagnosisContext) -> dict[str, UnitState]:
 
 def advise_flag_removal(case: DiagnosisContext, name: str, flag: str) -> Advice:
     """Advise the command that removes a flag from etcd's settings on a member's node."""
+    if own := case.settings.own_distribution:
+        return advise("page", "distributions", comment=f"remove {flag} from the configuration of {own.title}")
     removal = case.process.advise_flag_removal(flag)
     return case.advise_on_node(name, removal.command, comment=removal.comment, terminal=True)
 
 
 def diagnose_ignored_flags(case: DiagnosisContext) -> Iterator[Finding]:
     """Report unknown settings. etcd ignores them in its environment or file, so they have no effect."""
+    if case.settings.distribution:
+        return  # it writes the settings for the etcd that it ships, and changes them with that etcd
     members_by_flag: dict[tuple[str, str], list[str]] = {}
     for name, unit in get_etcd_units(case).items():
         version = get_etcd_versions(case).get(name, "")

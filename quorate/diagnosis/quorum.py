@@ -64,6 +64,8 @@ def diagnose_mixed_cluster_ids(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def format_freeze_advice(case: DiagnosisContext) -> str:
+    if not case.settings.is_managed("freeze"):
+        return f"Stop {case.process.name} on every server first to limit the damage, then restore a backup"
     return (
         f"Freeze the cluster first to limit the damage (`quorate thaw {case.name}` undoes it), then run "
         f"`quorate plan restore {case.name}`"

@@ -22,6 +22,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_deleted_data
 from quorate.diagnosis.merge import merge_findings
+from quorate.diagnosis.refused_advice import adapt_to_distribution
 from quorate.diagnosis.remedies import attach_remedies
 from quorate.diagnosis.restore_tools import diagnose_restore_tools
 from quorate.inventory.fields import format_setting_duration
@@ -241,11 +242,11 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     if frozen := next((finding for finding in findings if finding.id == FROZEN_STATE), None):
         findings = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in findings]
     ranked = sorted(findings, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
-    return merge_findings(ranked)
+    return merge_findings([adapt_to_distribution(case.settings, each) for each in ranked])
 
 
 def collect_advice(case: DiagnosisContext) -> tuple[Finding, ...]:
     """Collect advice; none while an operation claims the nodes."""
     members = membership.select_members(case)
     found = [] if case.claim else [finding for rule in ADVICE_RULES for finding in rule(members)]
-    return merge_findings(attach_remedies(members, found))
+    return merge_findings([adapt_to_distribution(case.settings, each) for each in attach_remedies(members, found)])

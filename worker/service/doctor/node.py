@@ -20,7 +20,7 @@ from quorate.restore.environment_gates import is_crictl_missing, list_static_pod
 from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, build_warning, run_check
-from worker.service.doctor.supervision import check_supervision
+from worker.service.doctor.supervision import check_distribution_unit, check_supervision
 
 KEY_KINDS = {"host-key-changed", "host-key-unknown"}
 SSH_KINDS = {"unreachable", "denied", *KEY_KINDS}
@@ -60,7 +60,8 @@ def check_node(
     sudo = "sudo works without a password" if node.ssh.sudo else "sudo is not needed"
     yield DoctorCheck("sudo", name, ok=True, evidence=sudo)
     yield check_forwarding(node, survey)
-    if not cluster.distribution:  # a distribution restores with its own program
+    yield from check_distribution_unit(cluster, name, node_state)
+    if cluster.is_managed("restore"):  # else the distribution restores with its own program
         yield from check_supervision(cluster, name, node_state)
         yield check_restore_tool(wiring, node, cluster, survey)
         yield from check_crictl_installed(node, cluster, survey)

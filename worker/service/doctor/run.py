@@ -9,6 +9,7 @@ from functools import partial
 from activities.cluster.survey import get_running_version
 from quorate.advice import NO_ADVICE, advise
 from quorate.backup.untrusted_backups import format_trust_line
+from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import describe_shared_ids
@@ -85,12 +86,13 @@ def check_inventory(settings: Settings, cluster_ids: Mapping[str, str]) -> Itera
 async def check_cluster(wiring: Wiring, name: str, cluster_ids: dict[str, str]) -> list[DoctorCheck]:
     """Run all checks of one cluster at the same time, and return them in a fixed order. Add its id to the others."""
     cluster = wiring.settings.get_cluster(name)
-    return await collect_checks(
+    checks = await collect_checks(
         start_thread(lambda: list(check_backups(wiring, name, cluster))),
         check_protection(wiring.settings, name),
         start_thread(lambda: list(check_certificates(wiring, name, cluster))),
         start_thread(lambda: list(check_machines(wiring, name, cluster, cluster_ids))),
     )
+    return [replace(each, advice=replace_refused_advice(cluster, each.advice)) for each in checks]
 
 
 def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
