@@ -384,10 +384,11 @@ class Wiring:
         rolling = RollingSurveyor(surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases)
         planners = {**rolling.planners, "undelete": self._plan_undelete}
         return PlanActivities(
-            surveyor, hosts, time, self.secrets, planners, self._build_patient_planning, self._list_tried
+            surveyor, hosts, time, self.secrets, planners, self._build_patient_planning, self.list_tried_distributions
         )
 
-    def _list_tried(self) -> frozenset[str]:
+    def list_tried_distributions(self) -> frozenset[str]:
+        """List the distributions on which a drill has passed."""
         return list_tried_distributions(self.settings.inventory, list_drilled_clusters(self.settings.operations))
 
     def _plan_undelete(self, request: "OperationRequest") -> "Plan":

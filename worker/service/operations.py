@@ -10,6 +10,7 @@ from quorate.engine.options import TidyOptions
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import RunbookResult
 from quorate.errors import Busy, QuorateError
+from quorate.restore.untried_distributions import add_untried_gate
 from quorate.runbooks import get_runbook
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
@@ -37,7 +38,7 @@ class PlannedRequest:
 def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
     if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
-        return wiring.surveyor.plan(request)
+        return add_untried_gate(wiring.surveyor.plan(request), request, wiring.list_tried_distributions)
     return wiring.plan_activities.plan(get_runbook(runbook), request)
 
 
