@@ -22,7 +22,7 @@ ROOT = "/var/lib/k0s"
 DATA_DIR = f"{ROOT}/etcd"
 PKI = f"{ROOT}/pki"
 CLIENT_URL = "https://127.0.0.1:2379"
-TOKEN_FILE = "/etc/k0s/k0stoken"  # noqa: S105 - a path
+TOKEN_FILE = "/etc/k0s/k0stoken"
 PROGRAM_PARTS = {"etcd": "etcd"} | dict.fromkeys(
     ("kube-apiserver", "kube-controller-manager", "kube-scheduler"), "kubernetes"
 )

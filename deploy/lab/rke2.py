@@ -83,7 +83,7 @@ def list_bootstrap_files(trust: Trust) -> dict[str, NodeFile]:
 
 
 def format_bootstrap_entry(password: str, files: dict[str, NodeFile]) -> str:
-    """Format the key and the value of the bootstrap data. Follows k3s, pkg/cluster/encrypt.go: storageKey, encrypt."""
+    """Format key and value of the bootstrap data. Follows k3s, pkg/cluster/encrypt.go: storageKey, encrypt."""
     now, salt, nonce = datetime.now(UTC).isoformat(), os.urandom(4).hex(), os.urandom(12)
     content = {name: {"Timestamp": now, "Content": b64encode(file.content).decode()} for name, file in files.items()}
     key = hashlib.pbkdf2_hmac("sha1", password.encode(), salt.encode(), 4096, 32)
@@ -92,7 +92,7 @@ def format_bootstrap_entry(password: str, files: dict[str, NodeFile]) -> str:
 
 
 def list_certificate_files(node: Node, trust: Trust) -> list[NodeFile]:
-    """List the node's own pairs and kubeconfigs. Follows k3s, pkg/daemons/control/deps/deps.go: CreateRuntimeCertFiles."""
+    """List the node's pairs and kubeconfigs. Follows k3s, pkg/daemons/control/deps/deps.go: CreateRuntimeCertFiles."""
     hosts, sign = (node.name, node.address, *LOCAL), trust.kubernetes.sign
     users = {
         "/etc/rancher/rke2/rke2.yaml": ("system:admin", "system:masters"),

@@ -53,6 +53,20 @@ def parse_trusted_key(text: str) -> str:
     return parse_public_key(text)
 
 
+def explain_unknown_layout(own: Distribution, etcd: EtcdSettings) -> str:
+    """Say why Quorate cannot stop the servers of a distribution with these settings; "" if it can."""
+    if not own.has_unit(etcd.process):
+        return (
+            f"the inventory says that etcd runs in {etcd.process}, which is no unit of a server of {own.title}; "
+            f"set etcd.unit to that unit, such as {own.unit}"
+        )
+    if etcd.data_dir != own.data_dir and not own.may_be_moved:
+        return (
+            f"Quorate stops {own.title} only if its data is in {own.data_dir}, but etcd.data_dir is {etcd.data_dir}"
+        )
+    return ""
+
+
 class Cluster(StrictModel):
     environment: Literal["production", "staging"] = "production"
     distribution: DistributionId | None = None  # one that starts and stops etcd itself
@@ -113,7 +127,7 @@ class Cluster(StrictModel):
     def is_managed(self, runbook: str) -> bool:
         """Tell whether Quorate runs a runbook that changes nodes on this cluster."""
         own = self.own_distribution
-        return own is None or (runbook in own.runbooks and own.has_unit(self.etcd.process))
+        return own is None or (runbook in own.runbooks and not explain_unknown_layout(own, self.etcd))
 
     def check_managed(self, cluster: str, runbook: str) -> None:
         """Raise Refusal if the cluster is a distribution that would undo the changes of this runbook."""
@@ -121,8 +135,7 @@ class Cluster(StrictModel):
         if own is None or self.is_managed(runbook):
             return
         reason = (
-            f"the inventory says that etcd runs in {self.etcd.process}, which is no unit of a server of {own.title}; "
-            f"set etcd.unit to that unit, such as {own.unit}"
+            explain_unknown_layout(own, self.etcd)
             if runbook in own.runbooks
             else describe_distribution_support(own, runbook)
         )

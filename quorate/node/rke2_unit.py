@@ -27,7 +27,7 @@ COMPONENTS = ("cloud-controller-manager", "kube-controller-manager", "kube-sched
 MANIFESTS = tuple(f"{MANIFEST_DIRECTORY}/{name}.yaml" for name in COMPONENTS)
 STOP_POLL_S = 0.2
 
-# A failure is no error: containerd does not answer if the unit is down, and a probe finds the processes that are left.
+# A failure is no error: containerd does not answer if the unit is down, and a probe finds what is left.
 _STOP_PODS = f"""grace=$1; shift
 for c; do for p in $({CRICTL} pods -q --state ready --label tier=control-plane --label "component=$c"); do
   {CRICTL} ps -q --pod "$p" | xargs -r {CRICTL} stop --timeout "$grace"
