@@ -17,6 +17,7 @@ from quorate.node.supervised_processes import get_process
 
 TlsValues = tuple[DraftValue, DraftValue, DraftValue]  # ca, cert, key
 DEFAULT_TOOL = "/usr/local/bin/etcdutl"
+DEFAULT_PROGRAMS = "/opt/quorate/etcd"
 
 
 def build_managed_etcd_entries(
@@ -109,6 +110,14 @@ def choose_restore_tool(known: tuple[VisitedNode, ...]) -> InventoryEntry:
     ):
         return InventoryEntry(
             "restore_tool", DEFAULT_TOOL, source="It is not installed. A restore copies it from etcd's image."
+        )
+    if distribution := next(filter(None, map(find_distribution, known)), None):
+        return InventoryEntry(
+            "programs",
+            DEFAULT_PROGRAMS,
+            decide=f"{distribution.title} has no etcdutl, which a restore needs. Unpack the release archive of etcd "
+            f"{get_minor_version(version) or '(its version)'} for the nodes' architecture into this directory, on the "
+            "machine of the daemon. The next backup copies etcdutl into the store.",
         )
     where = {path: None for each in known if each.there for path in each.there.tools}
     found = f"{', '.join(where)} is missing on a node or has another version" if where else "None was found"
