@@ -11,7 +11,7 @@ from quorate.node.restore_tool import describe_missing_tool, find_restore_tool
 
 def diagnose_restore_tools(case: DiagnosisContext) -> Iterator[Finding]:
     """Report the problem while the members run. If the store cannot be read, it is unknown whether it has a tool."""
-    if case.settings.distribution or case.seen.store or case.claim:
+    if not case.settings.is_managed("restore") or case.seen.store or case.claim:
         return
     nodes_by_problem: dict[str, list[str]] = {}
     for name in sorted(case.seen.reachable.keys() & case.seen.answering.keys()):

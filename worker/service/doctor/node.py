@@ -12,7 +12,7 @@ from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.members import get_minor_version
 from quorate.inventory.models import Cluster
 from quorate.node.probe import NodeState
-from quorate.node.restore_tool import RestoreTool, describe_missing_tool, find_restore_tool
+from quorate.node.restore_tool import RestoreTool, check_release_tool, describe_missing_tool, find_restore_tool
 from quorate.node.stored_tool import StoredTool
 from quorate.remote.command import Node, format_root_shell, format_ssh_address, format_ssh_command
 from quorate.restore.disk_space import compute_space_needs, list_tool_space, sum_space
@@ -135,6 +135,11 @@ def check_restore_tool(wiring: Wiring, node: Node, cluster: Cluster, survey: Clu
         etcd_version = survey.manifests[-1].source.version
     install = f"install the etcdutl of etcd {get_minor_version(etcd_version) or '(its version)'} there as {path}"
     remedy = advise_login(node, "uname -m", install)
+    if not version and (source := cluster.etcd.programs) and etcd_version:
+        return check_release(wiring, node, source, etcd_version)
+    if not version and cluster.distribution:
+        release = f"the release archive of etcd {get_minor_version(etcd_version) or '(its version)'}"
+        remedy = advise("backup", node.cluster, comment=f"after you set etcd.programs to {release} on this machine")
     if not version:
         return DoctorCheck(
             "restore-tool", name, ok=False, evidence=describe_missing_tool(cluster.etcd, node_state), advice=remedy
@@ -148,6 +153,20 @@ def check_restore_tool(wiring: Wiring, node: Node, cluster: Cluster, survey: Clu
     ok = get_minor_version(version) == get_minor_version(etcd_version)
     message = f"the tool has version {version}, and etcd has version {etcd_version}"
     return DoctorCheck("restore-tool", name, ok=ok, evidence=message, advice=NO_ADVICE if ok else remedy)
+
+
+def check_release(wiring: Wiring, node: Node, source: str, etcd_version: str) -> DoctorCheck:
+    """Run the tool of `etcd.programs` on the node, as a backup does before it stores the tool."""
+    try:
+        program = wiring.releases.find_program(source, RestoreTool("", etcd_version).program)
+        output = wiring.hosts.tried(node, ("version",), wiring.releases.read_program(source, program))
+        version = check_release_tool(source, output, etcd_version)
+    except QuorateError as error:
+        release = f"the release of etcd {get_minor_version(etcd_version)} for the architecture of {node.name}"
+        remedy = advise("backup", node.cluster, comment=f"after you put {release} at {source}")
+        return DoctorCheck("restore-tool", node.name, ok=False, evidence=str(error), advice=remedy)
+    evidence = f"{program.name} {version} from {source} runs here, but a restore has it only after the next backup"
+    return build_warning("restore-tool", node.name, evidence)
 
 
 def check_image_tool(wiring: Wiring, node: Node, tool: RestoreTool, remedy: Advice) -> DoctorCheck:
