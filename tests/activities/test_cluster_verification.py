@@ -13,6 +13,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Failed, NotForwarded, Refusal, Unreachable
 from quorate.etcd.members import HashKV, compute_cluster_id, compute_member_id
 from quorate.node.data_directory import DataDir, NodeClaim
+from quorate.node.distribution_unit import K3sUnit
 from quorate.remote.command import Node
 from quorate.restore.canary_writes import CANARY_S
 from tests.fakes.etcd import FakeCluster, FakeEtcd
@@ -97,6 +98,17 @@ def test_members_are_verified_directly_without_ssh_forwarding() -> None:
     restored_cluster = RestoredCluster()
     members = replace(restored_cluster.members, tunnels=NoTunnels())
     assert ActivityEnvironment().run(members.verify, restored_cluster.task("verify")).facts["served_revision"]
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+def test_distribution_is_verified_although_its_control_plane_has_written(is_compacted: bool) -> None:
+    restored_cluster = RestoredCluster(mark=0)
+    written = restored_cluster.cluster.add("/registry/leases/new", b"v")
+    restored_cluster.cluster.compacted = written if is_compacted else 0
+    task = restored_cluster.task("verify")
+    shares = tuple(replace(each, etcd=K3sUnit("etcd", "k3s.service"), control=()) for each in task.shares)
+    facts = ActivityEnvironment().run(restored_cluster.members.verify, replace(task, shares=shares)).facts
+    assert (int(facts["served_revision"]), "uncounted" in facts) == (written + 1, is_compacted)
 
 
 class TestCanaryWrites:
