@@ -82,6 +82,27 @@ class CertificateComposer(Protocol):
         """Make a key like that of a certificate, in this process; return its private and its public half in PEM."""
 
 
+class CertificateIssuer(Protocol):
+    def make_key(self, old: str) -> tuple[bytes, bytes]:
+        """Make a key like that of a certificate; return its private and its public half in PEM."""
+
+    def issue_like(
+        self,
+        old: str,
+        authority: str,
+        key: bytes,
+        *,
+        names: tuple[str, ...],
+        common_name: str,
+        public_key: bytes,
+        now: float,
+    ) -> str:
+        """Issue a certificate like `old` for the hosts in `names`, signed with the `key` of its `authority`.
+
+        An empty `common_name` or `public_key` keeps that of `old`. Refusal if the authority has expired.
+        """
+
+
 class CredentialFiles(Protocol):
     """Quorate's own credentials in files of this machine."""
 
@@ -95,6 +116,9 @@ class CredentialFiles(Protocol):
 
     def write(self, path: str, data: bytes, *, like: str) -> None:
         """Write a further file, with owner and mode of another one."""
+
+    def create(self, files: Mapping[str, bytes]) -> None:
+        """Create files that belong together, for this user alone. Denied if one exists, and then none is made."""
 
     def remove(self, path: str) -> None:
         """Remove a file that `write` has made, if it exists."""
@@ -479,6 +503,9 @@ class ApiServerClient(Protocol):
 
     def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...]) -> None:
         """Set these labels on a Node, and add those of the taints that it lacks."""
+
+    def delete_node(self, name: str) -> None:
+        """Delete a Node, if it exists."""
 
     def lease(self, name: str) -> ControllerLease | None:
         """Return a Lease in kube-system, or None."""

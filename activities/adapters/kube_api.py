@@ -117,6 +117,9 @@ class KubeApi:
         node["spec"]["taints"] = [*present, *added]
         self._call("PUT", path, node)
 
+    def delete_node(self, name: str) -> None:
+        self._call("DELETE", f"{NODES}/{quote(name)}", fine=404)
+
     def lease(self, name: str) -> ControllerLease | None:
         there = self._get(name)
         if there is None:

@@ -7,6 +7,7 @@ from typing import Any, Literal
 from quorate.audit import canonical_json
 from quorate.cluster.data_source import MemberSource
 from quorate.continuous.changes import Moment
+from quorate.engine.site_move import SiteMove
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.undeletion import Undeletion
 from quorate.etcd.members import EtcdTarget
@@ -65,6 +66,7 @@ ADDED_TO_SHARE = (
     "elections",
     "renews",
     "authorities",
+    "site",
 )
 
 
@@ -167,6 +169,7 @@ class NodePlan:
     authorities: tuple[AuthorityKey, ...] = ()  # whose keys are on the node and may sign certificates
     note: str = ""  # what runs, recorded for the time of a freeze; measured, so the digest leaves it out
     peers: PeerFirewall | None = None  # closed while etcd starts; from measured flags, so the digest leaves it out
+    site: SiteMove | None = None  # only in a restore onto new machines
 
     def get_data_dir(self, operation: str) -> DataDir:
         """Return the paths of the data that an operation stages and keeps on this node."""

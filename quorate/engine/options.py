@@ -33,6 +33,11 @@ class RestoreOptions(Options):
     without: tuple[str, ...] = ()  # members that are gone for good; the restored cluster blocks their addresses
     moment: MomentChoice | None = None  # of the change log; if `snapshot` is an id, it is folded from that backup
 
+    def get_other_cluster(self, cluster: str) -> str:
+        """Return the cluster whose backup `snapshot` names; "" if that is `cluster` itself."""
+        name, slash, _ = self.snapshot.partition("/")
+        return name if slash and name != cluster else ""
+
     def pin_moment(self, moment: Moment) -> Self:
         """Name exactly this moment and its backup, because `latest` is another moment in each later plan."""
         return replace(self, snapshot=moment.backup, moment=MomentChoice(revision=moment.revision))

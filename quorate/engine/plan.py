@@ -263,4 +263,5 @@ class Plan:
             added_members=self.added_members,
             former_hosts=self.former_hosts,
             moment=self.chosen.moment,
+            bundle=self.chosen.bundle,
         )

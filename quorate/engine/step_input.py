@@ -173,6 +173,7 @@ class ClusterStepInput:
     added_members: tuple[str, ...] = ()  # that the snapshot does not know
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
     moment: MomentSource | None = None
+    bundle: BundleRef | None = None
 
     def get_share(self, name: str = "") -> NodePlan:
         """Return the plan of a node; by default of the one that the step is about."""

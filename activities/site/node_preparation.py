@@ -1,0 +1,137 @@
+"""Make a blank machine a member: its files, its kubelet and its units. Quorate's own credentials are made here too."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from temporalio import activity
+
+from activities.engine.audited import AuditWriter
+from activities.engine.services import Services
+from activities.restore.lost_node_files import join_text
+from activities.restore.node_activities import build_node_ticket, define_activity
+from activities.site.bundle_opening import BundleOpener
+from activities.streams.node_upload import send_to_node
+from activities.streams.pipeline import run_with_heartbeat
+from quorate.converge import Heartbeat, Receipt, converge, require_success
+from quorate.engine.approved_plan import NodePlan
+from quorate.engine.site_move import SiteMove
+from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.errors import Denied, Refusal
+from quorate.node.missing_files import build_checksum_command, parse_checksums
+from quorate.node.probe import Probe
+from quorate.node.supervised_processes import NodeServices
+from quorate.ports import CredentialFiles
+from quorate.remote.command import Command, Ticket, get_reference_path
+from quorate.site import node_files
+from quorate.site.bundle_contents import BundledNode
+from quorate.site.certificates import Authorities
+from quorate.site.credentials import list_credentials, make_credentials
+from quorate.site.node_files import SiteFiles
+
+
+@dataclass(frozen=True)
+class NodePreparationActivities:
+    services: Services
+    opener: BundleOpener
+    credential_files: CredentialFiles
+
+    @activity.defn(name="site.credentials", no_thread_cancel_exception=True)
+    def write_credentials(self, task: ClusterStepInput) -> Receipt:
+        """Write those files of the inventory's `etcd.tls` and `kubeconfig` that do not exist."""
+        ticket = build_node_ticket(task)
+        return run_with_heartbeat(lambda _tick: self._write_credentials(task, ticket), self.services.tick)
+
+    @define_activity("site.lay")
+    def lay_files(self, task: NodeStepInput) -> Receipt:
+        """Write the files as `nodes.lay` does, so that `nodes.unlay` and `nodes.settle` know them."""
+        ticket = build_node_ticket(task)
+        return run_with_heartbeat(lambda tick: self._lay_files(task, ticket, tick), self.services.tick)
+
+    @define_activity("site.start_kubelet")
+    def start_kubelet(self, task: NodeStepInput) -> Receipt:
+        return self._run_commands(task, node_files.build_kubelet_start() if get_move(task.share).has_kubelet else ())
+
+    @define_activity("site.stop_kubelet")
+    def stop_kubelet(self, task: NodeStepInput) -> Receipt:
+        return self._run_commands(task, node_files.build_kubelet_stop() if get_move(task.share).has_kubelet else ())
+
+    @define_activity("site.enable")
+    def enable_units(self, task: NodeStepInput) -> Receipt:
+        """Freeze the controllers first, so that a reboot cannot start them."""
+        move, share = get_move(task.share), task.share
+        controllers = NodeServices(move.controllers)
+        host = self.services.hosts.at(share.node, controllers.look(), build_node_ticket(task))
+        fenced = converge(host, controllers.fence, task.patience_s, self.services.clock, self.services.tick).receipt
+        commands = [Command(("systemctl", "enable", "--quiet", "--", *move.enables))] if move.enables else []
+        if share.mounted:  # only the directory in a mount point is swapped, and etcd writes into both
+            commands.append(Command(("chown", share.owner, share.data_dir)))
+        enabled = self._run_commands(task, commands)
+        return Receipt(fenced.ran + enabled.ran, fenced.started, fenced.duration_s + enabled.duration_s)
+
+    @define_activity("site.disable")
+    def disable_units(self, task: NodeStepInput) -> Receipt:
+        move = get_move(task.share)
+        disabled = self._run_commands(
+            task, (Command(("systemctl", "disable", "--quiet", "--", *move.enables)),) if move.enables else ()
+        )
+        controllers = NodeServices(move.controllers)
+        host = self.services.hosts.at(task.share.node, controllers.look(), build_node_ticket(task))
+        freed = converge(host, controllers.unbar, task.patience_s, self.services.clock, self.services.tick).receipt
+        return Receipt(disabled.ran + freed.ran, disabled.started, disabled.duration_s + freed.duration_s)
+
+    def _write_credentials(self, task: ClusterStepInput, ticket: Ticket) -> Receipt:
+        clock, share = self.services.clock, task.shares[0]
+        started, kubeconfig = clock.time(), task.kubeconfig if share.control else ""
+        if missing := self.opener.find_unreadable(list_credentials(share.target, kubeconfig)):
+            made = make_credentials(missing, share.target, kubeconfig, *self._build_files(task, share, ticket))
+            if lost := [reason for reference, reason in missing.items() if reference not in made]:
+                raise Denied("; ".join(lost))
+            files = {get_reference_path(reference): data for reference, data in made.items()}
+            audit = AuditWriter(self.services.journals(task.operation), ticket, "daemon", clock)
+            audit.record_call(("write", *files), lambda: self.credential_files.create(files))
+        return Receipt(started=started, duration_s=clock.time() - started)
+
+    def _lay_files(self, task: NodeStepInput, ticket: Ticket, tick: Heartbeat) -> Receipt:
+        """Only the files of this attempt are compared: each attempt issues other certificates for the same keys."""
+        clock, node, wanted = self.services.clock, task.share.node, task.missing_files
+        started, began = clock.time(), clock.monotonic()
+        template, files, _ = self._build_files(task, task.share, ticket)
+        if files.unsigned:
+            raise Refusal(f"the daemon has no key of an authority that signs {', '.join(files.unsigned)}")
+        host = self.services.hosts.at(node, wanted.look(), ticket)
+        accounts = tuple(node_files.build_account_commands(template))
+        ran = require_success(host.do(accounts, tick)).ran if accounts else ()
+        seen = host.look()
+        if absent := wanted.absent(seen):
+            send_to_node(host, wanted.receive(), wanted.tar(absent, files.files, seen), "the files of the node", tick)
+        done = converge(host, wanted.place, task.patience_s, clock, tick)
+        if foreign := [path for path in wanted.paths if not wanted.laid(path, done.seen)]:
+            raise Refusal(f"something else has written these files since the plan was made: {', '.join(foreign)}")
+        if absent:
+            printed = self.services.hosts.process_output(node, build_checksum_command(absent), ticket, join_text)
+            sent = replace(wanted, files=tuple(pair for pair in wanted.files if pair[0] in absent))
+            sent.check(files.files, done.seen, parse_checksums(printed))
+        return Receipt(ran + done.receipt.ran, started, clock.monotonic() - began, {"laid": str(len(wanted.files))})
+
+    def _build_files(
+        self, task: NodeStepInput | ClusterStepInput, share: NodePlan, ticket: Ticket
+    ) -> tuple[BundledNode, SiteFiles, Authorities]:
+        assert task.bundle
+        assert task.store
+        move = get_move(share)
+        bundle = self.opener.read_contents(self.services.stores.at(task.store, ticket), task.bundle, task.snapshot)
+        authorities = self.opener.collect_authorities(bundle, move)
+        template = bundle.nodes[move.get_new_machine(share.member).template]
+        return template, node_files.build_site_files(bundle, move, share.member, authorities), authorities
+
+    def _run_commands(self, task: NodeStepInput, commands: Iterable[Command]) -> Receipt:
+        """Run commands that may be repeated."""
+        clock, acts = self.services.clock, tuple(commands)
+        started, host = clock.time(), self.services.hosts.at(task.share.node, Probe(), build_node_ticket(task))
+        ran = require_success(host.do(acts, self.services.tick)).ran if acts else ()
+        return Receipt(ran, started, clock.time() - started)
+
+
+def get_move(share: NodePlan) -> SiteMove:
+    assert share.site, "this step exists only in a restore onto new machines"
+    return share.site

@@ -1,0 +1,138 @@
+"""Survey for a restore onto new machines: these machines, the lost cluster's backup, and whether that still answers."""
+
+import socket
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from activities.cluster.queries import ask_all
+from activities.cluster.restore_survey import REACH_S, RestoreSurveyor
+from activities.cluster.survey import is_relayed
+from activities.site.bundle_opening import BundleOpener
+from quorate.advice import advise
+from quorate.backup.catalogue import LATEST, Manifest, find_backup
+from quorate.cluster.state import ClusterState
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
+from quorate.engine.plan import Plan
+from quorate.engine.site_move import SiteMove
+from quorate.errors import BadInput, NoAnswer, Unreachable
+from quorate.etcd.members import build_etcd_target
+from quorate.inventory.models import Cluster
+from quorate.node.missing_files import build_checksum_command, parse_checksums
+from quorate.node.probe import NodeState, Probe
+from quorate.remote.command import Node, build_node
+from quorate.runbooks.restore import build_snapshot_ref
+from quorate.site import plan
+from quorate.site.addresses import AddressRewrite
+from quorate.site.bundle_contents import BundleContents
+from quorate.site.credentials import list_credentials, make_credentials
+from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
+from quorate.site.node_files import SiteFiles, build_site_files
+
+THIS_MACHINE = "this machine"
+
+
+@dataclass(frozen=True, slots=True)
+class SiteSurveyor:
+    surveyor: RestoreSurveyor
+    opener: BundleOpener
+    clusters: Mapping[str, Cluster]  # of the inventory, which need not have the lost one any more
+
+    def plan_restore(self, request: OperationRequest[RestoreOptions]) -> Plan:
+        seen, manifest = self._survey_backup(request)
+        plan.require_new_machines(request, seen, manifest)
+        nodes = {each.name: build_node(request.cluster, request.settings, each) for each in request.settings.members}
+        # The survey has read the claims under the lost cluster's name.
+        looks = self._look_at_all({name: nodes[name] for name in seen.reachable}, Probe(texts=(plan.HOSTNAME_FILE,)))
+        claimed = {name: replace(node, claim=looks[name].claim) for name, node in seen.reachable.items()}
+        seen = replace(seen, nodes={**seen.nodes, **claimed})
+        if refused := plan.plan_source_refusal(request, seen, manifest):
+            return refused
+        hostnames = {name: look.texts.get(plan.HOSTNAME_FILE, name) for name, look in looks.items()}
+        return plan.plan_site_restore(request, self._survey_site(request, seen, manifest, nodes, hostnames))
+
+    def _survey_backup(self, request: OperationRequest[RestoreOptions]) -> tuple[ClusterState, Manifest]:
+        """Survey the new machines under the lost cluster's name, so that its backups and revisions are known."""
+        old, wanted = request.options.get_other_cluster(request.cluster), request.options.snapshot
+        wanted = LATEST if wanted == f"{old}/{LATEST}" else wanted
+        seen = self.surveyor.survey_backup(replace(request, cluster=old, options=RestoreOptions(wanted)))
+        if not seen.manifests and not seen.store:
+            raise BadInput(
+                f"{request.cluster} has no snapshot {request.options.snapshot}, and {request.store.url} has no "
+                f"backup of a cluster {old}",
+                next=advise("snapshots ls", request.cluster),
+            )
+        lineage = replace(seen, etcd={}).related()
+        return seen, find_backup(seen.manifests, wanted, old, lineage, seen.discounted, seen.store)
+
+    def _survey_site(
+        self,
+        request: OperationRequest[RestoreOptions],
+        seen: ClusterState,
+        manifest: Manifest,
+        nodes: Mapping[str, Node],
+        hostnames: Mapping[str, str],
+    ) -> SiteSurvey:
+        """Make every file and certificate as the steps will, and compare them with what the machines have."""
+        settings, store = request.settings, self.surveyor.stores.at(request.store)
+        assert manifest.bundle
+        bundle = self.opener.read_contents(
+            store, manifest.bundle, build_snapshot_ref(manifest, settings.backup.identities)
+        )
+        plan.require_supported(bundle.settings)
+        move = plan.build_site_move(settings, bundle, hostnames)
+        authorities = self.opener.collect_authorities(bundle, move)
+        new_nodes = tuple(
+            self._survey_node(
+                settings, node, seen.reachable[name], bundle, move, build_site_files(bundle, move, name, authorities)
+            )
+            for name, node in nodes.items()
+        )
+        target, first = build_etcd_target(settings, settings.members[0]), new_nodes[0]
+        kubeconfig = settings.kubernetes.kubeconfig if settings.kubernetes and settings.control_plane else ""
+        missing = self.opener.find_unreadable(list_credentials(target, kubeconfig))
+        made = make_credentials(missing, target, kubeconfig, first.template, first.files, authorities)
+        if kubeconfig and kubeconfig not in missing:
+            seen = replace(seen, kubeconfig=self.surveyor.why_no_kubeconfig(kubeconfig))
+        entries = (bundle.settings, *filter(None, (self.clusters.get(manifest.cluster),)))
+        ports = tuple(list_old_ports(entries, manifest, bundle, settings))
+        answers = self._find_answers(ports, nodes, from_here=not is_relayed(entries[-1]))
+        lost = tuple(reason for reference, reason in missing.items() if reference not in made)
+        return SiteSurvey(settings, seen, manifest, bundle, move, new_nodes, ports, answers, tuple(made), lost)
+
+    def _survey_node(
+        self, settings: Cluster, node: Node, seen: NodeState, bundle: BundleContents, move: SiteMove, files: SiteFiles
+    ) -> NewNode:
+        own, hosts = move.get_new_machine(node.name), self.surveyor.hosts
+        template = bundle.nodes[own.template]
+        look = hosts.survey(node, plan.build_site_probe(settings, template, files))
+        present = [path for path in files.paths if path in look.paths and "regular" in look.paths[path].kind]
+        printed = b"".join(hosts.read(node, build_checksum_command(present))) if present else b""
+        state = replace(seen, paths=seen.paths | look.paths, units=seen.units | look.units)
+        checksums = parse_checksums(printed.decode(errors="replace"))
+        return NewNode(node.name, state, template, AddressRewrite(move, own), files, checksums)
+
+    def _find_answers(self, ports: tuple[str, ...], nodes: Mapping[str, Node], *, from_here: bool) -> dict[str, str]:
+        """Map each port that accepts a connection to a machine from which it does. Nothing is sent.
+
+        Addresses behind a jump host may mean other machines here, so then only the new machines try them.
+        """
+        looks = self._look_at_all(nodes, Probe(dials=ports)) if ports else {}
+        answers = {port: name for name, look in looks.items() for port, how in look.dials.items() if how == "open"}
+        own = ask_all(ports if from_here else (), accepts_connection)
+        return answers | {port: THIS_MACHINE for port, is_open in own.items() if is_open is True}
+
+    def _look_at_all(self, nodes: Mapping[str, Node], probe: Probe) -> dict[str, NodeState]:
+        looks = ask_all(nodes, lambda name: self.surveyor.hosts.survey(nodes[name], probe))
+        if silent := [look.reason for look in looks.values() if isinstance(look, NoAnswer)]:
+            raise Unreachable(f"{'; '.join(silent)}; nothing was changed")
+        return {name: look for name, look in looks.items() if isinstance(look, NodeState)}
+
+
+def accepts_connection(target: str) -> bool:
+    host, _, port = target.rpartition(":")
+    try:
+        socket.create_connection((host, int(port)), REACH_S).close()
+    except OSError:
+        return False
+    return True

@@ -1,0 +1,54 @@
+"""The part of a node's plan that only a restore onto new machines has."""
+
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from quorate.inventory.same_cluster import is_loopback
+from quorate.node.supervised_processes import SupervisedProcess
+
+
+@dataclass(frozen=True, slots=True)
+class SiteMachine:
+    """A member of the lost cluster or of the new one, with its names and addresses."""
+
+    name: str
+    host: str
+    peer_urls: tuple[str, ...]
+    client_urls: tuple[str, ...]
+    node_name: str = ""  # of a new machine: the name under which its kubelet registers
+    template: str = ""  # of a new machine: the old member whose files it gets
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The names and addresses at which others reach it; those of its clients come first."""
+        hosts = (*(urlsplit(url).hostname or "" for url in self.client_urls + self.peer_urls), self.host)
+        return tuple(dict.fromkeys(each for each in hosts if not is_loopback(each)))
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Everything that a certificate or a Node may call it."""
+        return tuple(dict.fromkeys(filter(None, (self.name, self.node_name, *self.hosts))))
+
+
+@dataclass(frozen=True, slots=True)
+class SiteMove:
+    """The machines before and after, and what one node gets beside its files."""
+
+    old: tuple[SiteMachine, ...]
+    new: tuple[SiteMachine, ...]
+    authority: tuple[str, ...] = ()  # references to the certificate and the key in `etcd.authority`
+    controllers: tuple[SupervisedProcess, ...] = ()  # they stay stopped until a thaw
+    enables: tuple[str, ...] = ()  # units that start at boot on the old machine, and not yet on this one
+    has_kubelet: bool = False
+
+    def get_new_machine(self, name: str) -> SiteMachine:
+        return next(each for each in self.new if each.name == name)
+
+    def find_successor(self, old: SiteMachine, own: SiteMachine) -> SiteMachine:
+        """Return the machine that takes the place of an old one in the files of `own`; `own` if none does."""
+        return next((each for each in (own, *self.new) if each.template == old.name), own)
+
+    def list_former_names(self) -> tuple[str, ...]:
+        """List the names and addresses that only the old machines have."""
+        present = {name for each in self.new for name in each.names}
+        return tuple(sorted({name for each in self.old for name in each.names} - present))

@@ -1,0 +1,61 @@
+"""The contents of a bundle, as a restore onto new machines reads them. They hold private keys and stay in memory."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import yaml
+
+from quorate.backup.bundle import is_bundle_path
+from quorate.errors import Corrupt
+from quorate.inventory.models import Cluster
+from quorate.node.tar_archive import PackedFile, unpack_tar
+
+
+@dataclass(frozen=True, slots=True)
+class BundledNode:
+    """One old machine: its files and directories by path, and the fields of its `node.json`."""
+
+    files: Mapping[str, PackedFile] = field(repr=False)
+    flags: Mapping[str, Mapping[str, str]]  # by program
+    programs: Mapping[str, str]  # the path of each, or its image
+    units: Mapping[str, Mapping[str, str]]  # their properties in systemd
+    users: tuple[str, ...] = ()  # lines of passwd(5)
+    groups: tuple[str, ...] = ()  # lines of group(5)
+
+
+@dataclass(frozen=True, slots=True)
+class BundleContents:
+    settings: Cluster  # the lost cluster's entry in the inventory, at the time of the backup
+    nodes: Mapping[str, BundledNode]
+
+
+def parse_bundle(tar: bytes, key: str) -> BundleContents:
+    """Parse a bundle; Corrupt if it is not what a backup writes. The error quotes none of its content."""
+    packed = {each.path: each for each in unpack_tar(tar)}
+    try:
+        (entry,) = yaml.safe_load(packed["/quorate.yaml"].data or b"")["clusters"].values()
+        settings = Cluster.model_validate(entry)
+        abouts = {each.name: packed.get(f"/{each.name}/node.json") for each in settings.members}
+        nodes = {
+            name: build_node(name, json.loads(each.data or b""), packed) for name, each in abouts.items() if each
+        }
+    except (KeyError, TypeError, ValueError, AttributeError, yaml.YAMLError) as error:
+        raise Corrupt(f"{key} has no inventory or no description of a node that this version can read") from error
+    if not nodes:
+        raise Corrupt(f"{key} has the files of no member")
+    return BundleContents(settings, nodes)
+
+
+def build_node(name: str, about: Mapping[str, Any], packed: Mapping[str, PackedFile]) -> BundledNode:
+    top = f"/{name}/rootfs"
+    own = {path.removeprefix(top): each for path, each in packed.items() if path.startswith(f"{top}/")}
+    return BundledNode(
+        files={path: replace(each, path=path) for path, each in own.items() if is_bundle_path(path)},
+        flags=about["flags"],
+        programs=about["programs"],
+        units=about["units"],
+        users=tuple(about["users"]),
+        groups=tuple(about["groups"]),
+    )

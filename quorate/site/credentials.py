@@ -1,0 +1,43 @@
+"""Make Quorate's own credentials for the new cluster from a bundle, if they were lost with the site."""
+
+from collections.abc import Collection
+
+from quorate.etcd.members import EtcdTarget
+from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.site.bundle_contents import BundledNode
+from quorate.site.certificates import Authorities, find_certificates
+from quorate.site.node_files import SiteFiles
+
+CLIENT_NAME = "quorate"
+ADMIN_KUBECONFIGS = ("/etc/kubernetes/admin.conf", "/etc/kubernetes/super-admin.conf")
+
+
+def list_credentials(target: EtcdTarget, kubeconfig: str) -> tuple[str, ...]:
+    return tuple(filter(None, (target.ca, target.cert, target.key, kubeconfig)))
+
+
+def make_credentials(
+    missing: Collection[str],
+    target: EtcdTarget,
+    kubeconfig: str,
+    template: BundledNode,
+    laid: SiteFiles,
+    authorities: Authorities,
+) -> dict[str, bytes]:
+    """Make the missing ones that the bundle allows, by reference. Only files can be made.
+
+    A certificate and its key are made only together, so that no file is overwritten.
+    """
+    texts = {path: each.data for path, each in laid.files.items() if each.data}
+    etcd_flags, made = template.flags.get(ETCD_PROGRAM, {}), dict[str, bytes]()
+    made[kubeconfig] = next((texts[path] for path in ADMIN_KUBECONFIGS if path in texts), b"")
+    if target.ca:
+        made[target.ca] = texts.get(etcd_flags.get("trusted-ca-file", ""), b"")
+        client = template.flags.get(API_SERVER_PROGRAM, {}).get("etcd-certfile") or etcd_flags.get("cert-file", "")
+        models = find_certificates(texts.get(client, b""))
+        if models and target.cert in missing and target.key in missing:
+            key, public_key = authorities.issuer.make_key(models[0])
+            if certificate := authorities.issue_like(models[0], (), CLIENT_NAME, public_key):
+                made[target.cert] = (certificate + "".join(f"{each}\n" for each in models[1:])).encode()
+                made[target.key] = made.get(target.key, b"") + key  # one file may have both
+    return {each: data for each, data in made.items() if data and each in missing and each.startswith("file:")}

@@ -1,0 +1,213 @@
+"""The gates of a restore onto new machines. Each check describes what it found, or returns ""."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from quorate.backup.catalogue import Manifest
+from quorate.cluster.state import ClusterState
+from quorate.engine.plan import Gate
+from quorate.engine.site_move import SiteMove
+from quorate.inventory.models import Cluster
+from quorate.inventory.same_cluster import is_loopback
+from quorate.node.certificates import normalize_address
+from quorate.node.probe import NodeState
+from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.runbooks.restore import list_processes
+from quorate.site.addresses import AddressRewrite
+from quorate.site.bundle_contents import BundleContents, BundledNode
+from quorate.site.node_files import SiteFiles
+
+DEFAULT_API_PORT = "6443"
+OWN_ADDRESS_FLAGS = (
+    "listen-peer-urls",
+    "listen-client-urls",
+    "listen-client-http-urls",
+    "listen-metrics-urls",
+    "bind-address",
+    "node-ip",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class NewNode:
+    """A new machine, and what it is to get."""
+
+    name: str
+    state: NodeState  # with the paths of the files and of the programs
+    template: BundledNode
+    addresses: AddressRewrite
+    files: SiteFiles
+    checksums: Mapping[str, str]  # of those files that it has already
+
+    def get_flags(self, program: str) -> dict[str, str]:
+        """Return the flags that a program will have."""
+        return self.addresses.rewrite_flags(self.template.flags.get(program, {}))
+
+
+@dataclass(frozen=True, slots=True)
+class SiteSurvey:
+    """Everything that was observed for a restore onto new machines."""
+
+    settings: Cluster  # of the new cluster
+    seen: ClusterState  # its nodes and members, with the backups of the lost cluster
+    manifest: Manifest
+    bundle: BundleContents
+    move: SiteMove
+    nodes: tuple[NewNode, ...]
+    old_ports: tuple[str, ...]  # `host:port` of the old members and API servers, which were asked
+    answers: Mapping[str, str]  # for those that accept a connection, from where
+    made_credentials: tuple[str, ...] = ()  # references of the inventory whose files the restore writes
+    lost_credentials: tuple[str, ...] = ()  # why each of the others cannot be read
+
+
+def list_old_ports(
+    entries: tuple[Cluster, ...], manifest: Manifest, bundle: BundleContents, new: Cluster
+) -> list[str]:
+    """List `host:port` of the old members and API servers. Addresses that the new cluster has taken over are not old."""
+    urls = [url for each in manifest.members for url in each.peer_urls]
+    api_flags = next(iter(bundle.nodes.values())).flags.get(API_SERVER_PROGRAM, {})
+    ports: list[tuple[str, object]] = []
+    for old in entries:
+        urls += [url for member in old.members for url in member.peer_urls + member.client_urls]
+        urls += old.kubernetes.api_urls if old.kubernetes else ()
+        if old.control_plane:
+            ports += [(member.host, api_flags.get("secure-port", DEFAULT_API_PORT)) for member in old.members]
+    ports += [(url.hostname or "", url.port) for url in map(urlsplit, urls)]
+    taken = {host for member in new.members for host in member.hosts}
+    taken |= {urlsplit(url).hostname or "" for url in (new.kubernetes.api_urls if new.kubernetes else ())}
+    return sorted({f"{host}:{port}" for host, port in ports if port and host not in taken and not is_loopback(host)})
+
+
+def check_old_site(survey: SiteSurvey) -> str:
+    answers = "; ".join(f"{port} from {where}" for port, where in sorted(survey.answers.items()))
+    return answers and (
+        f"{survey.manifest.cluster} still accepts connections, and two copies of one cluster would act on the same "
+        f"cloud accounts and volumes: {answers}"
+    )
+
+
+def check_authority_keys(survey: SiteSurvey) -> str:
+    paths: dict[str, set[str]] = {}
+    for node in survey.nodes:
+        for path, authority in node.files.unsigned.items():
+            paths.setdefault(authority, set()).add(path)
+    listed = "; ".join(f"{authority} for {', '.join(sorted(each))}" for authority, each in sorted(paths.items()))
+    return listed and (
+        f"the new addresses need new certificates, but neither {survey.manifest.id} (`backup.bundle.ca_keys`) nor "
+        f"`etcd.authority` has the key of these authorities: {listed}"
+    )
+
+
+def check_blank_nodes(survey: SiteSurvey) -> str:
+    found = ((node.name, ", ".join(list_obstacles(survey.settings, node))) for node in survey.nodes)
+    return "; ".join(f"{name} has {obstacles}" for name, obstacles in found if obstacles)
+
+
+def list_obstacles(settings: Cluster, node: NewNode) -> Iterator[str]:
+    """List files that differ from those to be laid, and processes whose settings are in other files or that run."""
+    files = node.files
+    for path in files.paths:
+        is_same = node.checksums.get(path) == files.files[path].sha256
+        if path in node.state.paths and not is_same and path not in files.replaceable:
+            yield f"another {path}"
+    for process in list_processes(settings):
+        unit = node.state.units.get(process)
+        own_file = node.template.units.get(process, {}).get("FragmentPath", process)
+        if unit and unit.load != "not-found" and not unit.gone:
+            yield f"{process}, which is {unit.state}"
+        elif unit and unit.load != "not-found" and (own_file == process or own_file not in node.state.paths):
+            yield f"a {process} of its own"
+
+
+def check_site_settings(survey: SiteSurvey) -> str:
+    """Refuse if the old files would not make the cluster that the inventory describes."""
+    old, new = survey.bundle.settings, survey.settings
+    pairs = {
+        "the process of etcd": (old.etcd.process, new.etcd.process),
+        "etcd.data_dir": (old.etcd.data_dir, new.etcd.data_dir),
+        "etcd.wal_dir": (old.etcd.wal_dir or "not set", new.etcd.wal_dir or "not set"),
+        "control_plane": tuple(", ".join(sorted(list_processes(each)[1:])) or "empty" for each in (old, new)),
+    }
+    found = [f"{key} is {now}, but it was {then} at the backup" for key, (then, now) in pairs.items() if then != now]
+    found = found or [f"{node.name}: {each}" for node in survey.nodes for each in list_misfits(new, node)]
+    return "; ".join(found)
+
+
+def list_misfits(settings: Cluster, node: NewNode) -> Iterator[str]:
+    for process in list_processes(settings):
+        if process not in node.template.units and process not in node.files.files:
+            yield f"the backup has no {process} of {node.addresses.own.template}"
+    wanted = node.addresses.own.peer_urls
+    told = node.get_flags(ETCD_PROGRAM).get("initial-advertise-peer-urls", ",".join(wanted))
+    if set(told.split(",")) != set(wanted):
+        yield f"--initial-advertise-peer-urls would be {told}, the inventory says {','.join(wanted)}"
+
+
+def check_own_addresses(survey: SiteSurvey) -> str:
+    """Refuse if a program would listen at an address that its machine does not have."""
+    return "; ".join(
+        f"{node.name} does not have the address {host}, which {program} would get in --{flag}"
+        for node in survey.nodes
+        if node.state.signs.addresses
+        for program in sorted(node.template.flags)
+        for flag, value in node.get_flags(program).items()
+        if flag in OWN_ADDRESS_FLAGS
+        for host in filter(None, (urlsplit(each).hostname if "://" in each else each for each in value.split(",")))
+        if not is_loopback(host) and normalize_address(host) not in node.state.signs.addresses
+    )
+
+
+def check_programs(survey: SiteSurvey) -> str:
+    found = ((node.name, ", ".join(list_missing_programs(node))) for node in survey.nodes)
+    return "; ".join(f"{name} has no {missing}" for name, missing in found if missing)
+
+
+def list_missing_programs(node: NewNode) -> Iterator[str]:
+    """List programs by their path, and images. A program that was started by its bare name is not looked for."""
+    for program, place in sorted(node.template.programs.items()):
+        is_image = not place.startswith("/") and place != program
+        if place.startswith("/") and place not in node.state.paths:
+            yield place
+        elif is_image and place not in node.state.images:
+            yield f"image {place}"
+
+
+def check_credentials(survey: SiteSurvey) -> str:
+    reasons = "; ".join(survey.lost_credentials)
+    return reasons and f"Quorate could not verify the new cluster, and cannot make these from the backup: {reasons}"
+
+
+def check_site_login(survey: SiteSurvey) -> str:
+    if not survey.manifest.auth:
+        return ""
+    return (
+        "authentication is enabled in the backup, and the login cannot be tested before etcd runs on the new machines"
+    )
+
+
+SITE_GATES: tuple[tuple[str, Callable[[SiteSurvey], str], bool], ...] = (
+    ("no-ca-keys", check_authority_keys, False),
+    ("old-site-answers", check_old_site, True),
+    ("not-blank", check_blank_nodes, False),
+    ("site-differs", check_site_settings, False),
+    ("foreign-address", check_own_addresses, True),
+    ("program-missing", check_programs, True),
+    ("no-credentials", check_credentials, False),
+    ("auth-unproved", check_site_login, True),
+)
+SITE_GATE_IDS = tuple(each[0] for each in SITE_GATES)
+# Those gates of every restore that need neither the files nor the data of a node. The first decide whether the
+# bundle is opened at all.
+SOURCE_GATE_IDS = frozenset(
+    {"manifest-unsigned", "quarantined", "sealed", "majority-unreachable", "node-unreachable"}
+)
+SHARED_GATE_IDS = SOURCE_GATE_IDS | {
+    *("claimed", "clock-skew", "layout", "no-tool", "tool-unsigned", "suspect", "version", "no-bump", "no-space"),
+    *("quota", "not-forwarded", "no-crictl", "no-kubeconfig"),
+}
+
+
+def list_site_gates(survey: SiteSurvey) -> tuple[Gate, ...]:
+    found = ((key, check(survey), overridable) for key, check, overridable in SITE_GATES)
+    return tuple(Gate(key, evidence, overridable) for key, evidence, overridable in found if evidence)

@@ -1,0 +1,274 @@
+"""Plan a restore onto new machines: the steps of every restore, and those that make blank machines members."""
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+
+from quorate.advice import advise
+from quorate.backup.catalogue import Manifest
+from quorate.cluster.state import ClusterState
+from quorate.engine.approved_plan import BundleRef, NodePlan, Step
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
+from quorate.engine.plan import Gate, Plan, split_gates
+from quorate.engine.site_move import SiteMove
+from quorate.errors import BadInput, Refusal
+from quorate.inventory.models import Cluster
+from quorate.node.missing_files import get_lay_path, list_parent_directories
+from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT, PodManifest
+from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process, may_any_be_from_kubeadm
+from quorate.restore.canary_writes import compute_revision_mark
+from quorate.restore.gates import list_restore_gates
+from quorate.runbooks import restore
+from quorate.runbooks.lay import list_pod_manifests
+from quorate.site.addresses import choose_templates, describe_machine
+from quorate.site.bundle_contents import BundleContents, BundledNode
+from quorate.site.gates import SHARED_GATE_IDS, SOURCE_GATE_IDS, NewNode, SiteSurvey, list_site_gates
+from quorate.site.node_files import SiteFiles
+
+SITE_PAGE = "restore-lost-site"
+HOSTNAME_FILE = "/proc/sys/kernel/hostname"
+
+_RESTORE_STEPS = {step.key: step for step in restore.RESTORE_STEPS}
+SITE_STEPS = (
+    _RESTORE_STEPS["claim"],
+    Step("credentials", "Write Quorate's own credentials if they are missing", "site.credentials", "cluster"),
+    Step(
+        "lay", "Write the files with the new addresses", "site.lay", undo="nodes.unlay", patience_s=180, expected_s=3
+    ),
+    Step("kubelet", "Start the kubelets", "site.start_kubelet", undo="site.stop_kubelet", expected_s=2),
+    *(_RESTORE_STEPS[key] for key in ("stage", "compare", "bar", "fence")),
+    Step("enable", "Enable the units, and keep the controllers stopped", "site.enable", undo="site.disable"),
+    *(_RESTORE_STEPS[key] for key in ("swap", "start", "verify", "admit")),
+    replace(_RESTORE_STEPS["start-api"], title="Start the API servers"),
+    Step(
+        "ready", "Wait until the API servers are ready", "kubernetes.ready", "cluster", patience_s=180, expected_s=5
+    ),
+    Step("record", "Write the new addresses into kubeadm's configuration", "site.record", "cluster", may_skip=True),
+    restore.ROLES_STEP,
+    Step("retire", "Delete the Nodes of the old members", "site.retire", "cluster", may_skip=True),
+    replace(_RESTORE_STEPS["verify-api"], expected_s=2),
+    Step("settle", "Take the second names away", "nodes.settle", patience_s=30),
+    _RESTORE_STEPS["unbar"],
+    _RESTORE_STEPS["release"],
+)
+KUBERNETES_STEP_KEYS = frozenset({"start-api", "ready", "record", "roles", "retire", "verify-api"})
+
+
+def require_new_machines(request: OperationRequest[RestoreOptions], seen: ClusterState, manifest: Manifest) -> None:
+    """Raise BadInput if the cluster has data of its own, and Refusal if the backup cannot make a cluster."""
+    data_dir = request.settings.etcd.data_dir
+    if used := sorted(
+        {*seen.answering, *(name for name, node in seen.reachable.items() if node.has_database(data_dir))}
+    ):
+        raise BadInput(
+            f"{manifest.id} is a backup of {manifest.cluster}, and {request.cluster} has data of its own on "
+            f"{', '.join(used)}: a backup of another cluster is restored only onto blank machines",
+            next=advise("snapshots ls", request.cluster),
+        )
+    require_supported(request.settings)
+    if manifest.bundle is None:
+        raise Refusal(
+            f"{manifest.id} has no files of the nodes (`backup.bundle`), which new machines need; nothing was changed",
+            next=advise("page", SITE_PAGE),
+        )
+
+
+def require_supported(settings: Cluster) -> None:
+    if settings.distribution:
+        raise Refusal(
+            f"Quorate does not restore a cluster of the distribution {settings.distribution} onto new machines; "
+            "nothing was changed",
+            next=advise("page", SITE_PAGE),
+        )
+
+
+def build_site_move(settings: Cluster, bundle: BundleContents, hostnames: Mapping[str, str]) -> SiteMove:
+    """Pair the machines. A kubelet registers under its host name, unless the old one was given a name."""
+    templates = choose_templates(bundle.nodes, [each.name for each in settings.members])
+    new = []
+    for member in settings.members:
+        is_named = "hostname-override" in bundle.nodes[templates[member.name]].flags.get("kubelet", {})
+        node_name = member.name if is_named else hostnames[member.name]
+        new.append(describe_machine(member, node_name=node_name.lower(), template=templates[member.name]))
+    authority = settings.etcd.authority
+    return SiteMove(
+        old=tuple(map(describe_machine, bundle.settings.members)),
+        new=tuple(new),
+        authority=(authority.cert, authority.key) if authority else (),
+    )
+
+
+def build_site_probe(settings: Cluster, template: BundledNode, files: SiteFiles) -> Probe:
+    """Probe the places of the files, the directories above them and above the data, and the programs."""
+    paths = (*files.paths, *(get_lay_path(path, list_pod_manifests(settings)) for path in files.paths))
+    programs = (place for place in template.programs.values() if place.startswith("/"))
+    folders = list_parent_directories((*paths, *settings.etcd.directories))
+    return Probe(paths=(*paths, *folders, *programs), units=(KUBELET_UNIT,))
+
+
+def plan_source_refusal(
+    request: OperationRequest[RestoreOptions], seen: ClusterState, manifest: Manifest
+) -> Plan | None:
+    """Return a refused plan if a node does not answer, or if the backup is not trusted or cannot be opened."""
+    plan = build_base_plan(request, seen, manifest, (), SOURCE_GATE_IDS)
+    return plan if plan.refusals else None
+
+
+def plan_site_restore(request: OperationRequest[RestoreOptions], survey: SiteSurvey) -> Plan:
+    settings, manifest = request.settings, survey.manifest
+    assert manifest.bundle
+    foreseen = {node.name: foresee_node(settings, survey.seen.reachable[node.name], node) for node in survey.nodes}
+    seen = replace(survey.seen, nodes={**foreseen})
+    plan = build_base_plan(request, seen, manifest, list_site_gates(survey), SHARED_GATE_IDS)
+    shares = tuple(
+        build_site_share(share, survey, node) for share, node in zip(plan.chosen.shares, survey.nodes, strict=True)
+    )
+    bundle = BundleRef(manifest.bundle.key, manifest.bundle.sha256, manifest.bundle.stored_sha256)
+    steps = tuple(step for step in plan.chosen.steps if is_step_needed(step, settings, shares))
+    return replace(
+        plan,
+        chosen=replace(plan.chosen, shares=shares, steps=steps, bundle=bundle),
+        seen=(*plan.seen, *describe_old_site(survey)),
+        added_members=tuple(each.name for each in settings.members),
+        former_hosts=survey.move.list_former_names(),
+        afterwards=tuple(list_followups(request.cluster, survey)),
+    )
+
+
+def build_base_plan(
+    request: OperationRequest[RestoreOptions],
+    seen: ClusterState,
+    manifest: Manifest,
+    site_gates: tuple[Gate, ...],
+    shared_gate_ids: Collection[str],
+) -> Plan:
+    """Plan the data as every restore does: tools, revision, and the gates that hold for blank machines too."""
+    settings = request.settings
+    snapshot = restore.build_snapshot_ref(manifest, settings.backup.identities)
+    context = restore.RestoreContext(request, seen, settings.members, (), None, manifest, snapshot)
+    chosen = restore.approve_restore_plan(context)
+    steps = tuple(restore.extend_step_times(restore.add_node_steps(SITE_STEPS, chosen.shares), context))
+    shared_gates = (gate for gate in list_restore_gates(settings, seen, manifest) if gate.id in shared_gate_ids)
+    refusals, overridden = split_gates((*site_gates, *shared_gates), request.overrides)
+    return Plan(
+        operation=request.operation,
+        chosen=replace(chosen, cluster_id="", steps=steps, rehearsal=None, absent=None),
+        refusals=refusals,
+        overridden=overridden,
+        losses=(
+            *restore.describe_backup_losses(manifest, seen),
+            *restore.describe_open_ports(settings.members, seen),
+        ),
+        seen=tuple(describe_new_nodes(seen)),
+        high_water=seen.high_water(),
+        had_quorum=False,
+        mark=compute_revision_mark(seen) if restore.needs_canary_writes(context) else 0,
+        incident=request.incident,
+        reason=request.reason,
+    )
+
+
+def foresee_node(settings: Cluster, seen: NodeState, node: NewNode) -> NodeState:
+    """Return the state with the etcd that the node will have: its flags, its account and its image."""
+    process = settings.etcd.process
+    properties, image = node.template.units.get(process, {}), node.template.programs.get(ETCD_PROGRAM, "")
+    manifest = PodManifest(process, ETCD_PROGRAM, ETCD_PROGRAM, (), image=image)
+    unit = replace(
+        seen.units.get(process, UnitState(process)),
+        load="loaded",
+        user=properties.get("User", ""),
+        group=properties.get("Group", ""),
+        told=node.get_flags(ETCD_PROGRAM),
+        manifest=manifest if get_etcd_process(settings).runs_from_image else None,
+    )
+    return replace(seen, units={**seen.units, process: unit})
+
+
+def build_site_share(share: NodePlan, survey: SiteSurvey, node: NewNode) -> NodePlan:
+    """Add the files and the units. The controllers are taken out of the processes that the restore starts."""
+    settings, there = survey.settings, node.state.paths
+    pairs = ((get_lay_path(path, list_pod_manifests(settings)), path) for path in node.files.paths)
+    lays = tuple((place, path) for place, path in pairs if place not in there and path not in there)
+    folders = list_parent_directories((*(path for pair in lays for path in pair), *settings.etcd.directories))
+    control = tuple(map(mark_stopped, share.control))
+    move = replace(
+        survey.move,
+        controllers=tuple(each for each in control if each.role != API_SERVER_PROGRAM),
+        enables=tuple(list_units_to_enable(settings, node)),
+        has_kubelet=KUBELET_UNIT in node.template.units,
+    )
+    share = replace(
+        share,
+        etcd=mark_stopped(share.etcd),
+        control=tuple(each for each in control if each.role == API_SERVER_PROGRAM),
+        lays=lays,
+        makes=tuple(each for each in folders if each not in there),
+        site=move,
+    )
+    if data := node.files.files.get(settings.etcd.data_dir):
+        share = replace(share, owner=f"{data.owner}:{data.group}", mode=f"{data.mode:o}")
+    if wal := node.files.files.get(settings.etcd.wal_dir or ""):
+        share = replace(share, wal_owner=f"{wal.owner}:{wal.group}", wal_mode=f"{wal.mode:o}")
+    return share
+
+
+def mark_stopped(process: SupervisedProcess) -> SupervisedProcess:
+    """Set the state that an undo returns to. A manifest stays parked, or the kubelet would start it."""
+    return replace(process, before=FROZEN_STATE if process.is_run_by_kubelet else "inactive")
+
+
+def list_units_to_enable(settings: Cluster, node: NewNode) -> Iterator[str]:
+    for name in (*restore.list_processes(settings), KUBELET_UNIT):
+        present = node.state.units.get(name)
+        is_enabled = present and present.load == "loaded" and present.file_state == "enabled"
+        if node.template.units.get(name, {}).get("UnitFileState") == "enabled" and not is_enabled:
+            yield name
+
+
+def is_step_needed(step: Step, settings: Cluster, shares: tuple[NodePlan, ...]) -> bool:
+    if step.key == "kubelet":
+        return any(share.site and share.site.has_kubelet for share in shares)
+    if step.key == "record":
+        return bool(settings.control_plane) and may_any_be_from_kubeadm(restore.list_processes(settings))
+    return bool(settings.control_plane) or step.key not in KUBERNETES_STEP_KEYS
+
+
+def describe_new_nodes(seen: ClusterState) -> Iterator[str]:
+    yield from (f"{name}: the node answers, and has no etcd data" for name in sorted(seen.reachable))
+    yield from (f"{name}: {answer.reason}" for name, answer in sorted(seen.unreachable.items()))
+
+
+def describe_old_site(survey: SiteSurvey) -> Iterator[str]:
+    if silent := [each for each in survey.old_ports if each not in survey.answers]:
+        yield (
+            f"{survey.manifest.cluster}: nothing answers at {', '.join(silent)}; it is unknown whether these "
+            "machines are off or only cut off, and Quorate does not change them"
+        )
+
+
+def list_followups(cluster: str, survey: SiteSurvey) -> Iterator[str]:
+    """List what stays a person's work, in its order."""
+    settings, old = survey.settings, survey.manifest.cluster
+    hosts = ", ".join(each.hosts[0] if each.hosts else each.host for each in survey.move.new)
+    yield f"old machines: make sure that those of {old} cannot start again, and remove {old} from the inventory"
+    yield f"load balancer and DNS: point every name and address that led to {old} to {hosts}"
+    if not settings.control_plane:
+        urls = ",".join(each.client_urls[0] for each in settings.members)
+        yield f"clients of etcd, such as API servers on other machines: give them the endpoints {urls}"
+    else:
+        yield (
+            "workers: join new ones, and delete the Node of each lost one with `kubectl delete node NAME`; a worker "
+            "that has survived needs the new address in its kubelet's kubeconfig, unless that names the load balancer"
+        )
+    known = {*restore.list_processes(settings), KUBELET_UNIT}
+    manifests = list_pod_manifests(settings)
+    others = {name for node in survey.nodes for name in node.template.units}
+    others |= {path for node in survey.nodes for path in node.files.paths if get_lay_path(path, manifests) != path}
+    if others := others - known:
+        yield f"other processes: {', '.join(sorted(others))} get their files, but no data, and are not started"
+    if survey.made_credentials:
+        yield f"credentials: the restore writes {', '.join(survey.made_credentials)}; keep a copy in another place"
+    if any(each.role != API_SERVER_PROGRAM for each in settings.control_plane):
+        yield f"controllers: they stay stopped, also after a reboot, until you run `{advise('thaw', cluster)}`"
