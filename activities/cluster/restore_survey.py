@@ -78,12 +78,15 @@ class RestoreSurveyor(ClusterSurveyor):
     why_no_rights: Callable[[str, Cluster], str] = skip_rights_check  # the missing rights on API servers
     read_removed: Callable[[str], tuple[RemovedMember, ...]] = lambda _cluster: ()  # as the daemon has noted them
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted copy of data whose keys a plan reads
+    plan_other_cluster: "Callable[[RestoreSurveyor, OperationRequest[RestoreOptions]], Plan] | None" = None
 
     def plan(self, request: OperationRequest[RestoreOptions]) -> Plan:
         """Survey the cluster, then plan a restore. Commands and workers use the same code.
 
         Members that an operation has removed are left out, even if the inventory still lists them.
         """
+        if self.plan_other_cluster and request.options.get_other_cluster(request.cluster):
+            return self.plan_other_cluster(self, request)
         removed = select_listed(request.settings, self.read_removed(request.cluster))
         narrowed = leave_out_removed(request, removed)
         seen = self._settled(narrowed)
@@ -93,6 +96,13 @@ class RestoreSurveyor(ClusterSurveyor):
         plan = self._plan_surveyed(narrowed, seen)
         notices = () if narrowed is request else tuple(map(describe_removed_member, still))
         return replace(plan, afterwards=(*notices, *plan.afterwards))
+
+    def survey_backup(self, request: OperationRequest[RestoreOptions]) -> ClusterState:
+        """Survey the nodes, and test whether the requested backup can be read and its restore be verified."""
+        seen = self._sealed(
+            request, self._afresh(request, self.survey(request.cluster, request.settings, request.store))
+        )
+        return self.with_forwarding(request.cluster, request.settings, seen)
 
     def _plan_surveyed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
         if request.options.from_kept:

@@ -34,6 +34,8 @@ def restore(
 
     Quorate shows the plan and asks before it changes anything. The present data is kept on the nodes. If a step fails
     before etcd starts, everything is undone.
+
+    After the loss of a site, `--snapshot OLD/latest` puts a backup of the cluster OLD onto blank machines.
     """
     from quorate.engine.options import RestoreOptions
     from worker.cli.common.planned_command import run_planned_command

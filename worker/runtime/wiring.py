@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from activities.adapters.age import PyrageCipher
 from activities.adapters.audit_files import FileJournals
@@ -74,6 +74,7 @@ if TYPE_CHECKING:
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
     from activities.engine.step_tracker import StepTracker
+    from activities.site.bundle_opening import BundleOpener
     from activities.undelete.handover import ObjectHandover
     from activities.undelete.undelete_activities import UndeleteActivities
     from quorate.engine.operation import OperationRequest
@@ -273,8 +274,21 @@ class Wiring:
             report_progress=self.report_progress,
             read_own_key=self.read_own_key,
             read_removed=self.removed_members.read,
+            plan_other_cluster=self._plan_site_restore,
             fold_directory=self.fold_directory,
         )
+
+    def _plan_site_restore(self, surveyor: RestoreSurveyor, request: "OperationRequest[Any]") -> "Plan":
+        from activities.site.site_survey import SiteSurveyor
+
+        return SiteSurveyor(surveyor, self.bundle_opener, self.settings.inventory.clusters).plan_restore(request)
+
+    @cached_property
+    def bundle_opener(self) -> "BundleOpener":
+        from activities.adapters.x509_issue import X509Issuer
+        from activities.site.bundle_opening import BundleOpener
+
+        return BundleOpener(self.cipher, self.secrets, self.certificate_reader, X509Issuer(), time)
 
     def explain_refused_forwarding(self, node: Node, host: str, port: int) -> str:
         return forwarding_refusal(self.hosts, node, host, port)

@@ -55,7 +55,7 @@ def build_request(
     entry = settings.get_cluster(cluster)
     entry.check_managed(cluster, runbook)
     actor = get_actor(requester.name)
-    check_gates(requester.overrides, get_runbook(runbook).gates, requester.reason)
+    check_gates(requester.overrides, list_gate_ids(runbook, cluster, options), requester.reason)
     check_break_glass(requester)
     chosen_store = settings.get_store(cluster, store)
     request = build_operation_request(
@@ -73,6 +73,16 @@ def build_request(
         reason=requester.reason,
         incident=requester.incident.strip(),
     )
+
+
+def list_gate_ids(runbook: str, cluster: str, options: Options) -> tuple[str, ...]:
+    """List the gates that `--override-gate` knows. A restore onto new machines has some of its own."""
+    gate_ids = get_runbook(runbook).gates
+    if isinstance(options, RestoreOptions) and options.get_other_cluster(cluster):
+        from quorate.site.gates import SITE_GATE_IDS  # other commands load only their own runbook
+
+        return tuple(dict.fromkeys((*gate_ids, *SITE_GATE_IDS)))
+    return gate_ids
 
 
 def build_remedy_request(settings: Settings, cluster: str, remedy: Remedy) -> OperationRequest:
@@ -136,6 +146,8 @@ def check_restore_options(options: RestoreOptions, cluster: str, entry: Cluster)
         flag = "--from-kept" if options.from_kept else "--from-member"
         other = ("--revision" if options.moment.revision else "--at") if options.moment else "--snapshot"
         raise BadInput(f"use either {other} or {flag}: a restore has one source")
+    if other_cluster := options.get_other_cluster(cluster):
+        check_site_options(options, cluster, other_cluster)
     if options.from_member:
         entry.member(options.from_member, cluster)
     members = [member.name for member in entry.members]
@@ -148,6 +160,21 @@ def check_restore_options(options: RestoreOptions, cluster: str, entry: Cluster)
         powered_off=tuple(dict.fromkeys(options.powered_off)),
         without=tuple(dict.fromkeys(options.without)),
     )
+
+
+def check_site_options(options: RestoreOptions, cluster: str, other_cluster: str) -> None:
+    """BadInput for options that a restore of another cluster's backup does not have."""
+    if not re.fullmatch(r"\w[\w.-]*", other_cluster, re.ASCII):
+        raise BadInput(f"{cluster} has no snapshot {options.snapshot}", next=advise("snapshots ls", cluster))
+    if options.moment:
+        raise BadInput(
+            f"the change log of {other_cluster} cannot be restored onto {cluster}: omit --at and --revision"
+        )
+    if options.without or options.powered_off:
+        raise BadInput(
+            f"a backup of {other_cluster} is restored onto all members of {cluster}: omit --without and "
+            "--powered-off, and list only the machines that you have in the inventory"
+        )
 
 
 def check_powered_off(declarations: tuple[str, ...], members: list[str]) -> None:

@@ -7,6 +7,7 @@ from quorate.continuous.moment_text import describe_moment
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Gate, Plan
+from quorate.engine.site_move import SiteMove
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
 from quorate.text.step_titles import reword_step_title
@@ -163,6 +164,8 @@ def format_hosts(plan: Plan) -> str:
             f"    It renames and keeps {share.get_data_dir(plan.operation).live}, "
             "and puts the restored data in its place."
         )
+        if share.site:
+            actions = format_site_actions(share, share.site)
         if share.pushed:
             tool = share.pushed
             actions += f"\n    temporarily gets {tool.program} {tool.version} from the store: {tool.key}"
@@ -170,6 +173,20 @@ def format_hosts(plan: Plan) -> str:
             actions += f"\n    temporarily copied from {share.image}: {', '.join(share.programs)}"
         hosts_by_actions.setdefault(actions, []).append(f"{share.member} ({share.node.host})")
     return "\n".join(f"  {', '.join(names)}:\n    {actions}" for actions, names in hosts_by_actions.items())
+
+
+def format_site_actions(share: NodePlan, site: SiteMove) -> str:
+    """List every file by name, so that the person who approves knows what a new machine gets."""
+    template = site.get_new_machine(share.member).template
+    lines = [
+        f"It gets the files of {template}, with the new addresses and with certificates for them:",
+        *(f"  {show_on_one_line(path)}" for _, path in share.lays),
+        f"Quorate puts the restored data into {share.data_dir}.",
+        f"It starts {', '.join(unit.unit for unit in (share.etcd, *share.control))}.",
+    ]
+    if site.controllers:
+        lines.append(f"These stay stopped until `quorate thaw`: {', '.join(each.unit for each in site.controllers)}.")
+    return "\n    ".join(lines)
 
 
 def render_replace_plan(plan: Plan, colour: TextColours) -> str:
