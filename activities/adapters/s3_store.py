@@ -25,9 +25,10 @@ from botocore.credentials import (
 from botocore.loaders import JSONFileLoader, Loader
 from botocore.utils import parse_timestamp
 
+from activities.adapters.part_reader import PartReader
 from activities.adapters.s3_features import StoreFeatures
 from activities.adapters.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
-from activities.adapters.s3_upload import UPLOADERS, PartReader, PartUpload
+from activities.adapters.s3_upload import UPLOADERS, PartUpload
 from quorate.advice import Advice
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable

@@ -1,12 +1,12 @@
 """Upload an object to S3 in parts: cut, send two at a time, complete."""
 
 from collections import deque
-from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
+from activities.adapters.part_reader import PartReader
 from activities.adapters.s3_features import StoreFeatures
 from quorate.converge import Heartbeat
 
@@ -15,29 +15,6 @@ if TYPE_CHECKING:
 
 UPLOADERS = 2
 TICK_S = 1.0
-
-
-@dataclass(slots=True)
-class PartReader:
-    """Cuts chunks into parts of equal size, except for the last: some stores require that."""
-
-    chunks: Iterator[bytes]
-    rest: memoryview = field(default_factory=lambda: memoryview(b""))
-
-    def fill(self, part: bytearray) -> int:
-        """Fill the buffer, and return the number of bytes; it is smaller than the buffer only at the end."""
-        length = 0
-        while length < len(part):
-            if not self.rest:
-                chunk = next(self.chunks, None)
-                if chunk is None:
-                    break
-                self.rest = memoryview(chunk)
-            taken = self.rest[: len(part) - length]
-            part[length : length + len(taken)] = taken
-            self.rest = self.rest[len(taken) :]
-            length += len(taken)
-        return length
 
 
 @dataclass(slots=True)

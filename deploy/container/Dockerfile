@@ -25,7 +25,8 @@ RUN pip download --quiet --require-hashes --no-deps --requirement requirements.l
 ENV PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels
 COPY pyproject.toml ./
 RUN python -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
-print(*project["dependencies"], *project["optional-dependencies"]["server"], sep="\n")' > libraries.txt \
+extras = project["optional-dependencies"]; \
+print(*project["dependencies"], *extras["server"], *extras["azure"], sep="\n")' > libraries.txt \
  && pip install --quiet --requirement libraries.txt
 
 # Quorate has a small layer of its own, so that a change of the source does not copy the libraries again.

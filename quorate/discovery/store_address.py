@@ -7,9 +7,10 @@ from pydantic import ValidationError
 
 from quorate.discovery.backup_settings import DEFAULT_STORE_NAME
 from quorate.errors import BadInput
-from quorate.inventory.stores import S3, Store
+from quorate.inventory.stores import S3, Azure, Store
 
-S3_SCHEME = "s3://"
+S3_SCHEME, AZURE_SCHEME = "s3://", "azure://"
+ADDRESS_FORMS = "s3://BUCKET/PREFIX, azure://ACCOUNT/CONTAINER/PREFIX"
 FIELD_RULES = {
     "bucket": "the name of a bucket has 3 to 63 lower-case letters, digits, dots and hyphens",
     "prefix": "the prefix may have only letters, digits and . _ - /",
@@ -29,10 +30,33 @@ def parse_s3_address(address: str, settings: Mapping[str, object]) -> Store:
     try:
         return Store(s3=S3.model_validate({"bucket": bucket, "prefix": prefix or "quorate", **settings}))
     except ValidationError as error:
-        first = error.errors()[0]
-        name = str(first["loc"][0])
-        problem = FIELD_RULES.get(name) or f"{name}: {first['msg'].removeprefix('Value error, ')}"
-        raise BadInput(f"the store is not valid: {problem}; nothing was done") from None
+        raise explain_invalid_store(error, FIELD_RULES) from None
+
+
+def is_azure_address(address: str) -> bool:
+    return address.lower().startswith(AZURE_SCHEME)
+
+
+def parse_azure_address(address: str, settings: Mapping[str, object]) -> Store:
+    """Parse `azure://account/container/prefix`. `settings` are further fields of `azure`, such as the credential."""
+    account, _, path = address[len(AZURE_SCHEME) :].partition("/")
+    container, _, prefix = path.partition("/")
+    place = {"account": account, "container": container, "prefix": prefix.strip("/") or "quorate"}
+    try:
+        return Store(azure=Azure.model_validate({**place, **settings}))
+    except ValidationError as error:
+        rules = {
+            name: f"{name}: expected {Azure.model_fields[name].description}" for name in (*place, "managed_identity")
+        }
+        raise explain_invalid_store(error, rules) from None
+
+
+def explain_invalid_store(error: ValidationError, rules: Mapping[str, str]) -> BadInput:
+    """Name the first mistake by the rule of its field. No value is quoted, because it may be a secret."""
+    first = error.errors()[0]
+    name, message = str(first["loc"][0]) if first["loc"] else "", first["msg"].removeprefix("Value error, ")
+    problem = rules.get(name) or (f"{name}: {message}" if name else message)
+    return BadInput(f"the store is not valid: {problem}; nothing was done")
 
 
 def parse_directory_address(address: str) -> str:
@@ -40,7 +64,7 @@ def parse_directory_address(address: str) -> str:
     path = address.removeprefix("file://")
     if not path or re.match(r"[A-Za-z][A-Za-z0-9+.@-]*:|s3//", path):
         raise BadInput(
-            "the store must be s3://BUCKET/PREFIX or the path of a directory; for an S3 server other than AWS, add "
+            f"the store must be {ADDRESS_FORMS} or the path of a directory; for an S3 server other than AWS, add "
             "--s3-endpoint URL; nothing was done"
         )
     return path
@@ -48,11 +72,12 @@ def parse_directory_address(address: str) -> str:
 
 def find_same_store(store: Store, known: Mapping[str, Store]) -> str:
     """Return the name of the known store at the same place, or "". A store without an endpoint matches any."""
-    endpoint = store.s3.endpoint if store.s3 else None
+    endpoint = store.service.endpoint if store.service else None
     same = (
         name
         for name, each in known.items()
-        if each.url.rstrip("/") == store.url and (not endpoint or (each.s3 and each.s3.endpoint == endpoint))
+        if each.url.rstrip("/") == store.url
+        and (not endpoint or (each.service and each.service.endpoint == endpoint))
     )
     return next(same, "")
 

@@ -158,8 +158,8 @@ def list_missing_needs(scenario: Scenario, settings: Cluster, store: Store) -> I
     yield from list_missing_sandbox(scenario, settings)
     if scenario.needs.copies and not settings.backup.copies:
         yield "a second store (backup.copies)"
-    if any(stage.store == "away" for stage in scenario.stages) and not store.s3:
-        yield "an S3 store"
+    if any(stage.store == "away" for stage in scenario.stages) and not store.service:
+        yield "a store in S3 or Azure"
     # One approval is enough while the requester is absent. Without names the requester could give that one.
     lowers_approval = scenario.absent and settings.approval.people > 1
     if (scenario.needs.approvers or lowers_approval) and len(settings.approval.names) < 2:

@@ -136,5 +136,6 @@ def find_claim_owner(situation: DrillSituation) -> str:
 
 def replace_store_endpoint(store: Store) -> Store:
     """Return the store with an unreachable address, for one operation only."""
-    assert store.s3, "checked before the drill started"
-    return Store(s3=store.s3.model_copy(update={"endpoint": UNREACHABLE_ENDPOINT}))
+    needs_tls = bool(store.azure)  # the token of a managed identity is sent only with TLS
+    endpoint = UNREACHABLE_ENDPOINT.replace("http:", "https:") if needs_tls else UNREACHABLE_ENDPOINT
+    return store.change_service({"endpoint": endpoint})

@@ -211,8 +211,8 @@ class Inventory(StrictModel):
                         f"clusters.{name}.backup refers to the store {store!r}; stores that exist: {known}"
                     )
             store = cluster.backup.store
-            if cluster.backup.lock and not self.stores[store].s3:
-                raise ValueError(f"clusters.{name}.backup.lock needs an S3 store: {store} is a directory")
+            if cluster.backup.lock and not self.stores[store].service:
+                raise ValueError(f"clusters.{name}.backup.lock needs a store in S3 or Azure: {store} is a directory")
         return self
 
     @model_validator(mode="after")

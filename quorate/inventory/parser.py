@@ -68,7 +68,7 @@ def find_cross_field_mistakes(document: object) -> Iterator[Mistake]:
             if isinstance(copy, str) and copy not in stores:
                 yield ("clusters", name, "backup", "copies"), f"has {copy!r}; stores that exist: {known}"
         if get_section(cluster, "backup").get("lock") and "directory" in get_section(stores, str(store)):
-            yield ("clusters", name, "backup", "lock"), f"needs an S3 store: {store} is a directory"
+            yield ("clusters", name, "backup", "lock"), f"needs a store in S3 or Azure: {store} is a directory"
         if get_section(cluster, "backup").get("restore_within") and not get_section(cluster).get("sandbox"):
             yield ("clusters", name, "backup", "restore_within"), "needs a sandbox, where the backup is restored"
         host = get_section(cluster, "sandbox").get("host")

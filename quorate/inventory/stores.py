@@ -1,12 +1,15 @@
 """Stores for backups."""
 
 import re
+from collections.abc import Mapping
 from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, model_validator
 
-from quorate.inventory.fields import AbsolutePath, Reference, StrictModel
+from quorate.inventory.fields import AbsolutePath, Reference, StrictModel, is_unset
+
+SYSTEM_IDENTITY = "system"
 
 
 def require_scheme(value: str) -> str:
@@ -61,26 +64,89 @@ class S3(StrictModel):
         return self
 
 
+def check_account_url(value: str) -> str:
+    """Check that the URL has no secret: it appears in messages and payloads."""
+    if set(value) & set("?#@;"):
+        raise ValueError("expected the URL of the account alone: a SAS belongs into `sas`, as a reference")
+    return value.rstrip("/")
+
+
+class Azure(StrictModel):
+    """A container in Azure Blob Storage, with exactly one of `account_key`, `sas` and `managed_identity`.
+
+    `endpoint` is the URL of the account if that is not in Azure's public cloud. `ca` is the file of an authority
+    that the system does not know.
+    """
+
+    account: str = Field(pattern=r"^[a-z0-9]{3,24}$", description="3 to 24 lower-case letters and digits")
+    container: str = Field(
+        pattern=r"^[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$", description="3 to 63 lower-case letters, digits and hyphens"
+    )
+    prefix: str = Field(
+        default="quorate",
+        pattern=r"^[A-Za-z0-9._-]*[A-Za-z0-9_-](/[A-Za-z0-9._-]*[A-Za-z0-9_-])*$",
+        description="names of letters, digits and . _ - with a slash between them and no dot at their end",
+    )
+    endpoint: Annotated[EndpointUrl, AfterValidator(check_account_url)] | None = None
+    account_key: Reference | None = None
+    sas: Reference | None = None
+    managed_identity: str | None = Field(
+        default=None,
+        pattern=rf"^({SYSTEM_IDENTITY}|[0-9a-fA-F]{{8}}(-[0-9a-fA-F]{{4}}){{3}}-[0-9a-fA-F]{{12}})$",
+        description="system, or the client id of an identity",
+    )
+    ca: AbsolutePath | None = None
+
+    @model_validator(mode="after")
+    def check_credential(self) -> Self:
+        if sum(map(bool, (self.account_key, self.sas, self.managed_identity))) != 1:
+            raise ValueError("expected exactly one of account_key, sas, managed_identity")
+        if self.managed_identity and urlsplit(self.account_url).scheme != "https":
+            raise ValueError("managed_identity needs an endpoint with https://")
+        return self
+
+    @property
+    def account_url(self) -> str:
+        return self.endpoint or f"https://{self.account}.blob.core.windows.net"
+
+    @property
+    def url(self) -> str:
+        return f"azure://{self.account}/{self.container}/{self.prefix}"
+
+
 class Store(StrictModel):
-    """Where backups lie: one of `s3` and `directory`."""
+    """Where backups lie: one of `s3`, `azure` and `directory`."""
 
     s3: S3 | None = None
+    azure: Azure | None = Field(default=None, exclude_if=is_unset)
     directory: AbsolutePath | None = None
 
     @model_validator(mode="after")
     def check_one(self) -> Self:
-        if (self.s3 is None) == (self.directory is None):
-            raise ValueError("expected exactly one of s3, directory")
+        if sum(each is not None for each in (self.s3, self.azure, self.directory)) != 1:
+            raise ValueError("expected exactly one of s3, azure, directory")
         return self
 
     @property
+    def service(self) -> S3 | Azure | None:
+        """The settings of a store that is reached over the network and can lock objects; None for a directory."""
+        return self.s3 or self.azure
+
+    def change_service(self, fields: Mapping[str, str]) -> "Store":
+        """Return the store with other values in these fields of its service."""
+        assert self.service, "a directory has no fields"
+        return self.model_copy(update={"s3" if self.s3 else "azure": self.service.model_copy(update=fields)})
+
+    @property
     def url(self) -> str:
-        """URL as people write it: `s3://bucket/prefix` or `file:///directory`."""
+        """URL as people write it: `s3://bucket/prefix`, `azure://account/container/prefix` or `file:///directory`."""
         if self.s3:
             return f"s3://{self.s3.bucket}/{self.s3.prefix}"
-        return f"file://{self.directory}"
+        return self.azure.url if self.azure else f"file://{self.directory}"
 
     @property
     def place(self) -> str:
         """Unique name of the store, endpoint or region included. Cached data belongs to exactly one store."""
-        return f"{self.url} at {self.s3.endpoint or self.s3.region}" if self.s3 else self.url
+        if self.s3:
+            return f"{self.url} at {self.s3.endpoint or self.s3.region}"
+        return f"{self.url} at {self.azure.endpoint}" if self.azure and self.azure.endpoint else self.url

@@ -28,8 +28,8 @@ StoreOption = Annotated[
     typer.Option(
         "--store",
         metavar="ADDRESS",
-        help="Store the backups in s3://BUCKET/PREFIX or in a directory. With --add, you can also name a store"
-        " of the inventory.",
+        help="Store the backups in s3://BUCKET/PREFIX, in azure://ACCOUNT/CONTAINER/PREFIX or in a directory."
+        " With --add, you can also name a store of the inventory.",
     ),
 ]
 EndpointOption = Annotated[
@@ -44,6 +44,20 @@ RegionOption = Annotated[
     str,
     typer.Option(
         "--s3-region", metavar="NAME", help="Use the bucket in this region. The default is the value of AWS_REGION."
+    ),
+]
+AzureEndpointOption = Annotated[
+    str,
+    typer.Option(
+        "--azure-endpoint", metavar="URL", help="Use this URL of the storage account, outside Azure's public cloud."
+    ),
+]
+AzureIdentityOption = Annotated[
+    str,
+    typer.Option(
+        "--azure-identity",
+        metavar="ID",
+        help="Use a managed identity of this machine for the store in Azure: `system`, or its client id.",
     ),
 ]
 AddOption = Annotated[bool, typer.Option("--add", help="Add the cluster to the inventory that exists.")]
@@ -189,6 +203,8 @@ def init(
     add: AddOption = False,
     s3_endpoint: EndpointOption = "",
     s3_region: RegionOption = "",
+    azure_endpoint: AzureEndpointOption = "",
+    azure_identity: AzureIdentityOption = "",
     age_key: AgeKeyOption = None,
     trust: TrustOption = None,
     ssh_config: SshConfigOption = None,
@@ -235,7 +251,7 @@ def init(
         config_file=Path(build_file_reference(ssh_config).removeprefix("file:")) if ssh_config else None,
     )
     flags = InitFlags(
-        store=StoreFlags(store, s3_endpoint, s3_region),
+        store=StoreFlags(store, s3_endpoint, s3_region, azure_endpoint, azure_identity),
         cluster=cluster,
         add=add,
         age_keys=tuple(age_key or ()),

@@ -51,6 +51,7 @@ from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_cache import open_store_cache
 
 if TYPE_CHECKING:
+    from activities.adapters.azure_clients import AzureStores
     from activities.adapters.credential_files import LocalCredentialFiles
     from activities.adapters.etcd_metrics import EtcdMetrics
     from activities.adapters.etcd_watch import GrpcWatchedMembers
@@ -105,6 +106,12 @@ class ConfiguredStores:
 
         return S3Stores(self.secrets)
 
+    @cached_property
+    def azure(self) -> "AzureStores":
+        from worker.runtime.azure_extra import load_azure_stores
+
+        return load_azure_stores(self.secrets)
+
     def at(self, settings: StoreSettings) -> ObjectStore:
         store = (
             TimeLimitedStore(self._open_adapter(settings), settings.place, hung_at=self.hung_at)
@@ -116,6 +123,8 @@ class ConfiguredStores:
     def _open_adapter(self, settings: StoreSettings) -> ObjectStore:
         if settings.s3:
             return self.s3.at(settings.s3)
+        if settings.azure:
+            return self.azure.at(settings.azure)
         assert settings.directory is not None
         return DirectoryStore(settings.directory, self.state)
 
@@ -224,7 +233,7 @@ class Wiring:
             lambda: self.signing_key,
             recipients=policy.recipients,
             identities=policy.identities,
-            lock=policy.lock if settings.s3 else None,
+            lock=policy.lock if settings.service else None,
             read_backup_index=lambda objects, name: self.read_backup_index(objects, settings, name),
             known_records=self.known_log_records.setdefault((settings.place, cluster), {}),
         )

@@ -37,7 +37,8 @@ from quorate.backup.restore_tools import (
     list_object_sizes,
     read_signed_tools,
 )
-from quorate.errors import BadInput, Corrupt, QuorateError
+from quorate.errors import BadInput, Corrupt, Denied, QuorateError
+from worker.runtime.azure_extra import AZURE_PACKAGES, require_azure_extra
 from worker.runtime.operations_client import get_version
 from worker.service.kit_wheels import build_wheels, describe_python, list_pages, zip_files
 
@@ -97,7 +98,14 @@ def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
             contents[f"{KIT_FILES_FOLDER}{path}"] = check_no_private_key(path, read_user_file(Path(path)))
         except OSError as error:
             findings.append(f"{path} is not in the kit: {error.strerror}")
-    contents |= {f"{KIT_WHEELS_FOLDER}/{name}": data for name, data in build_wheels().items()}
+    uses_azure = any(store.azure for store in wiring.settings.inventory.stores.values())
+    try:
+        if uses_azure:
+            require_azure_extra()
+    except Denied as error:
+        findings.append(f"the kit cannot read a store in Azure: {error}")
+    wheels = build_wheels(AZURE_PACKAGES if uses_azure else ())
+    contents |= {f"{KIT_WHEELS_FOLDER}/{name}": data for name, data in wheels.items()}
     contents |= {f"{KIT_RUNBOOKS_FOLDER}/{name}": path.read_bytes() for name, path in list_pages().items()}
     return contents, findings
 

@@ -6,7 +6,7 @@ import io
 import re
 import sysconfig
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from importlib import metadata
 from pathlib import Path
 
@@ -28,11 +28,12 @@ def describe_python() -> str:
     return f"Python {sysconfig.get_python_version()} on {sysconfig.get_platform()}"
 
 
-def build_wheels() -> dict[str, bytes]:
-    """Build wheels of Quorate and of all that it requires, by file name."""
-    wheels = dict(
-        build_wheel(each) for name, each in sorted(find_requirements(OWN_PACKAGE, {}).items()) if name != OWN_PACKAGE
-    )
+def build_wheels(extra_packages: Iterable[str] = ()) -> dict[str, bytes]:
+    """Build wheels of Quorate, of these packages and of all that they require, by file name."""
+    distributions: dict[str, metadata.Distribution] = {}
+    for package in (OWN_PACKAGE, *extra_packages):
+        find_requirements(package, distributions)
+    wheels = dict(build_wheel(each) for name, each in sorted(distributions.items()) if name != OWN_PACKAGE)
     own_distribution = metadata.distribution(OWN_PACKAGE)
     return {
         **wheels,

@@ -60,7 +60,10 @@ def describe_copies(options: InitOptions, result: InitResult) -> Iterator[tuple[
         names = ", ".join(path.name for path in result.copied_paths)
         yield "copied", f"{names} from a node to {folder}; they give full access to the cluster"
     if options.plan and options.plan.store.keys:
-        yield "copied", f"the S3 keys from your environment to {folder}, where the daemon reads them"
+        if options.plan.store.settings.azure:
+            yield "copied", f"the secret of the store from your environment to {folder}, where the daemon reads it"
+        else:
+            yield "copied", f"the S3 keys from your environment to {folder}, where the daemon reads them"
 
 
 def describe_age_key(plan: ProtectionPlan) -> Iterator[str]:

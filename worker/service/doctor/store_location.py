@@ -31,6 +31,8 @@ class StoreLocation:
 def locate_store(store: Store) -> StoreLocation:
     if store.s3:
         return locate_endpoint(store.s3.endpoint or "")
+    if store.azure:
+        return locate_endpoint(store.azure.account_url, server="an Azure emulator", bucket="an Azure container")
     try:
         mounts = MOUNT_TABLE.read_text(errors="replace")
     except OSError:
@@ -38,11 +40,11 @@ def locate_store(store: Store) -> StoreLocation:
     return locate_directory(os.path.realpath(store.directory or "/"), mounts)
 
 
-def locate_endpoint(endpoint: str) -> StoreLocation:
+def locate_endpoint(endpoint: str, *, server: str = "an S3 server", bucket: str = "an S3 bucket") -> StoreLocation:
     host = urlsplit(endpoint).hostname or ""
     if is_own_host(host):
-        return StoreLocation(is_remote=False, description=f"an S3 server on this machine ({host})")
-    return StoreLocation(is_remote=True, description=f"an S3 bucket at {host or 'AWS'}")
+        return StoreLocation(is_remote=False, description=f"{server} on this machine ({host})")
+    return StoreLocation(is_remote=True, description=f"{bucket} at {host or 'AWS'}")
 
 
 def locate_directory(directory: str, mounts: str) -> StoreLocation:

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
@@ -13,9 +13,12 @@ from quorate.backup.catalogue import BackupIndex, build_backup_index, select_man
 from quorate.continuous.segment import LOG_FOLDER
 from quorate.discovery.earlier_backups import list_cluster_names
 from quorate.discovery.store_address import (
+    ADDRESS_FORMS,
     choose_store_name,
     find_same_store,
+    is_azure_address,
     is_s3_address,
+    parse_azure_address,
     parse_directory_address,
     parse_s3_address,
 )
@@ -23,7 +26,9 @@ from quorate.engine.operation_records import load_lineages
 from quorate.errors import BadInput, Denied, QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
+from worker.runtime.azure_extra import load_azure_stores
 from worker.service.doctor.store import check_store
+from worker.service.setup.azure_store import SECRET_VARIABLES, build_azure_values, describe_sas_end, read_azure_secret
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import expand_path
 
@@ -40,11 +45,22 @@ CREDENTIAL_VARIABLES = (
 
 @dataclass(frozen=True, slots=True)
 class StoreFlags:
-    """`--store`, `--s3-endpoint` and `--s3-region`; each is "" if it was not given."""
+    """`--store`, `--s3-endpoint`, `--s3-region`, `--azure-endpoint` and `--azure-identity`; each is "" if it was not given."""
 
     address: str = ""
     endpoint: str = ""
     region: str = ""
+    azure_endpoint: str = ""
+    azure_identity: str = ""
+
+    def check_address(self) -> None:
+        """Refuse flags that belong to another kind of store."""
+        if (self.endpoint or self.region) and not is_s3_address(self.address):
+            raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
+        if (self.azure_endpoint or self.azure_identity) and not is_azure_address(self.address):
+            raise BadInput(
+                "--azure-endpoint and --azure-identity need --store azure://ACCOUNT/CONTAINER/PREFIX; nothing was done"
+            )
 
 
 @dataclass(frozen=True)
@@ -60,6 +76,8 @@ class ChosenStore:
 
     @cached_property
     def objects(self) -> ObjectStore:
+        if self.settings.azure:
+            return load_azure_stores(LocalSecrets(os.environ)).at(self.settings.azure)
         if self.settings.s3 is None:
             return DirectoryStore(str(self.settings.directory))
         from activities.adapters.s3_store import S3Stores
@@ -68,7 +86,7 @@ class ChosenStore:
 
     @cached_property
     def listing(self) -> tuple[StoredObject, ...]:
-        if self.settings.s3:
+        if self.settings.service:
             self.objects.check()  # names a missing bucket more clearly than a listing does
         return self.objects.ls("", skip=LOG_FOLDER)
 
@@ -87,7 +105,7 @@ class ChosenStore:
     def check_writable(self, cluster: str) -> None:
         """Store, read and remove a test object. A directory that does not exist is not created yet."""
         path = Path(self.settings.directory or "/")
-        if self.settings.s3 or os.access(path, os.F_OK):
+        if self.settings.service or os.access(path, os.F_OK):
             check_store(self.objects, cluster)
             return
         parent = next(each for each in path.parents if os.access(each, os.F_OK))
@@ -96,11 +114,12 @@ class ChosenStore:
 
     def refer_to_key_files(self, folder: Path) -> tuple[Store, Mapping[Path, str]]:
         """Return settings that read the keys from files, and those files. A daemon then needs no variables."""
-        paths = {name: folder / f"s3-{name.replace('_', '-')}" for name in self.keys}
-        if self.settings.s3 is None or not paths:
+        kind = "azure" if self.settings.azure else "s3"
+        paths = {name: folder / f"{kind}-{name.replace('_', '-')}" for name in self.keys}
+        if not paths:
             return self.settings, {}
-        s3 = self.settings.s3.model_copy(update={name: f"file:{path}" for name, path in paths.items()})
-        return Store(s3=s3), {paths[name]: key for name, key in self.keys.items()}
+        settings = self.settings.change_service({name: f"file:{path}" for name, path in paths.items()})
+        return settings, {paths[name]: key for name, key in self.keys.items()}
 
     def explain_error(self, error: QuorateError) -> QuorateError:
         """Name the store in an error of its first use, and say what to change."""
@@ -110,6 +129,8 @@ class ChosenStore:
                 "after you checked the bucket, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or "
                 "AWS_PROFILE, --s3-region and --s3-endpoint"
             )
+        if self.settings.azure and self.is_new:
+            condition = f"after you checked the container, {' or '.join(SECRET_VARIABLES.values())}, and the flags"
         message = f"the store {self.settings.place} cannot be used, so nothing was written: {error}"
         return type(error)(message, next=error.advice or advise_repeat(comment=condition))
 
@@ -118,7 +139,7 @@ def choose_store(flags: StoreFlags, stores: Mapping[str, Store], dialog: SetupDi
     """Choose the store by the flag, or ask. `stores` are the stores of the inventory to which a cluster is added."""
     if flags.address:
         return build_store(flags, stores)
-    if len(stores) == 1 and not (flags.endpoint or flags.region):
+    if len(stores) == 1 and flags == StoreFlags():
         return build_store(StoreFlags(next(iter(stores))), stores)
     if dialog.may_ask:
         return ask_for_store(flags, stores, dialog)
@@ -127,8 +148,7 @@ def choose_store(flags: StoreFlags, stores: Mapping[str, Store], dialog: SetupDi
             f"name the store with --store; the inventory has: {', '.join(stores)}; nothing was done",
             next=advise_repeat("--store", next(iter(stores)), comment="or another one"),
         )
-    if flags.endpoint or flags.region:
-        raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
+    flags.check_address()
     return None
 
 
@@ -137,21 +157,22 @@ def ask_for_store(flags: StoreFlags, stores: Mapping[str, Store], dialog: SetupD
         if not answer and not stores:
             return None
         if answer not in stores and not set(answer) & set("/:"):  # a stray word must not become a directory
-            raise BadInput("type s3://BUCKET/PREFIX, or the path of a directory such as /mnt/backups")
-        return build_store(StoreFlags(answer, flags.endpoint, flags.region), stores)
+            raise BadInput(f"type {ADDRESS_FORMS}, or the path of a directory such as /mnt/backups")
+        return build_store(replace(flags, address=answer), stores)
 
     otherwise = f"The inventory has these stores: {', '.join(stores)}." if stores else "Press Enter to decide later."
-    dialog.show_notice(f"Where do the backups go? Type s3://BUCKET/PREFIX or the path of a directory. {otherwise}")
+    dialog.show_notice(f"Where do the backups go? Type {ADDRESS_FORMS} or the path of a directory. {otherwise}")
     return dialog.ask_value("Store:", parse_answer)
 
 
 def build_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
-    if (flags.endpoint or flags.region) and not is_s3_address(flags.address):
-        raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
+    flags.check_address()
     if flags.address in stores:
         return ChosenStore(flags.address, stores[flags.address], is_new=False)
     if stores and not set(flags.address) & set("/:"):
         raise BadInput(f"the inventory has no store {flags.address!r}; it has: {', '.join(stores)}; nothing was done")
+    if is_azure_address(flags.address):
+        return build_azure_store(flags, stores)
     settings = build_s3_settings(flags) if is_s3_address(flags.address) else build_directory_settings(flags.address)
     if name := find_same_store(settings, stores):
         return ChosenStore(name, stores[name], is_new=False)
@@ -164,6 +185,20 @@ def build_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
     if all(keys.values()):
         return ChosenStore(choose_store_name(stores), settings, is_new=True, keys=keys)
     return ChosenStore(choose_store_name(stores), settings, is_new=True, note=describe_credentials(os.environ))
+
+
+def build_azure_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
+    """Choose a store in Azure. One that the inventory has keeps its credential, so the environment needs none."""
+    values = build_azure_values(os.environ, endpoint=flags.azure_endpoint, identity=flags.azure_identity)
+    settings = parse_azure_address(flags.address, values)
+    if name := find_same_store(settings, stores):
+        return ChosenStore(name, stores[name], is_new=False)
+    if flags.azure_identity:
+        note = "The store uses the identity of this machine. Run the daemon on a machine that has the same identity."
+        return ChosenStore(choose_store_name(stores), settings, is_new=True, note=note)
+    keys = read_azure_secret(os.environ)
+    note = describe_sas_end(keys.get("sas", ""))
+    return ChosenStore(choose_store_name(stores), settings, is_new=True, keys=keys, note=note)
 
 
 def build_directory_settings(address: str) -> Store:
