@@ -115,9 +115,9 @@ def choose_restore_tool(known: tuple[VisitedNode, ...]) -> InventoryEntry:
         return InventoryEntry(
             "programs",
             DEFAULT_PROGRAMS,
-            decide=f"{distribution.title} has no etcdutl, which a restore needs. Unpack the release archive of etcd "
-            f"{get_minor_version(version) or '(its version)'} for the nodes' architecture into this directory, on the "
-            "machine of the daemon. The next backup copies etcdutl into the store.",
+            decide=f"{distribution.title} has no etcdutl, which a restore needs. Copy it from the release archive of "
+            f"etcd {get_minor_version(version) or '(its version)'} for the nodes' architecture into this directory, "
+            "on the machine of the daemon. The next backup puts it into the store.",
         )
     where = {path: None for each in known if each.there for path in each.there.tools}
     found = f"{', '.join(where)} is missing on a node or has another version" if where else "None was found"
