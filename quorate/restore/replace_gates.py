@@ -30,6 +30,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
 from quorate.node.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.probe import NodeState
+from quorate.node.temporary_etcd import find_etcd_program
 from quorate.restore.environment_gates import QUOTA_PART_MAX, find_certificate_problems, get_quota_bytes
 from quorate.restore.gates import find_mount_problem, list_configuration_differences
 
@@ -126,9 +127,25 @@ def build_replacement_etcd(aim: ReplaceContext) -> JoiningEtcd:
     names = {m.peer_urls: m.name for m in aim.settings.members}
     others = {row.name or names.get(row.peer_urls, row.id): row.peer_urls for row in aim.rows if row.id != aim.former}
     try:
-        return build_joining_etcd(aim.settings, aim.member, aim.node or NodeState(), dict(sorted(others.items())))
+        return build_joining_etcd(aim.settings, aim.member, complete_etcd_flags(aim), dict(sorted(others.items())))
     except BadInput:
         return JoiningEtcd(aim.settings.etcd.process, "", "", ())
+
+
+def complete_etcd_flags(aim: ReplaceContext) -> NodeState:
+    """Return the member's node. If its distribution runs no etcd now, take program and flags from another member.
+
+    k0s keeps etcd's flags in no file, and gives the same paths to all members.
+    """
+    node, process = aim.node or NodeState(), aim.settings.etcd.process
+    if not aim.settings.distribution or find_etcd_program(aim.settings, node):
+        return node
+    others = (each for _, each in sorted(aim.seen.reachable.items()) if find_etcd_program(aim.settings, each))
+    if (other := next(others, None)) is None:
+        return node
+    model = other.units[process]
+    flags = {name: value for name, value in model.flags.items() if not name.endswith("-urls")}
+    return replace(node, units={**node.units, process: replace(model, told=flags)})
 
 
 def list_replace_gates(aim: ReplaceContext) -> Iterator[Gate]:
