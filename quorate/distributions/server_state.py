@@ -52,6 +52,7 @@ class ServerState:
 
     settings: ServerSettings
     token: Setting = field(default_factory=Setting)  # the one that wins, or the file that should have it
+    written_token: str = field(default="", repr=False)  # in `server/token`, from the last start or rotation
     etcd_dir: str = ""  # without symbolic links
     file_hashes: Mapping[str, str] = field(default_factory=dict, repr=False)  # by the path below `server`
     node_name: str = ""
@@ -61,6 +62,11 @@ class ServerState:
     @property
     def password(self) -> str:
         return parse_token_password(self.token.value)
+
+    @property
+    def has_changed_token(self) -> bool:
+        """Tell whether the server would start with another token than the one that it has used last."""
+        return parse_token_password(self.written_token) not in {"", self.password}
 
 
 def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
@@ -81,6 +87,7 @@ def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
     return ServerState(
         settings=settings,
         token=choose_token(settings, key_rows["file"]),
+        written_token=key_rows["file"].get(f"{settings.server_dir}/token", "").strip(),
         etcd_dir=key_rows["fact"]["etcd"].strip(),
         file_hashes={path: text.strip() for path, text in key_rows["hash"].items()},
         node_name=(settings.get_value("node-name") or facts["host"].strip()).lower(),

@@ -50,6 +50,7 @@ class StartFindings:
     evidence: Mapping[str, str] = field(default_factory=dict)  # by the id of each gate that refuses
     differing: Mapping[str, DifferingFiles] = field(default_factory=dict)  # by member
     join_ports: tuple[int, ...] = ()  # of the URLs at which the servers ask for the keys before they read the data
+    changed_tokens: tuple[str, ...] = ()  # members whose token is no longer that of their present data
     agents: tuple[str, ...] = ()  # Nodes in the data that are no servers
     unknown: tuple[str, ...] = ()  # what could not be checked, and why
 
@@ -151,6 +152,7 @@ def judge_start(situation: StartSituation) -> StartFindings:
         evidence={gate: text for gate, text in evidence.items() if text},
         differing={name: server.differing_files for name, server in situation.servers.items()},
         join_ports=tuple(sorted({each.state.settings.join_port for each in situation.servers.values()} - {0})),
+        changed_tokens=tuple(name for name, server in situation.servers.items() if server.state.has_changed_token),
         agents=tuple(node.name for node in situation.nodes if not node.labels & {ETCD_ROLE, CONTROL_PLANE_ROLE}),
         unknown=(f"{unreadable} Nodes in the data are encrypted, and are not checked",) if unreadable else (),
     )

@@ -16,6 +16,7 @@ from quorate.database.tree_writer import SnapshotWriter, build_bucket_content
 from quorate.distributions.server_state import ServerState, read_server_state
 from quorate.remote.command import Command
 
+RECORDING = Path(__file__).with_name("k3s_recording.json")  # written by record_k3s.py
 # Answers `show -p NAME …` and `is-active …` from the files beside it.
 SYSTEMCTL = '#!/bin/sh\n[ "$1" = show ] && n=$3 || n=$1\ncat "${0%/*}/$n" 2>/dev/null\n'
 
