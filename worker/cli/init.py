@@ -79,6 +79,15 @@ TrustOption = Annotated[
         "option for each signer.",
     ),
 ]
+CaKeysOption = Annotated[
+    bool | None,
+    typer.Option(
+        "--ca-keys/--no-ca-keys",
+        show_default=False,
+        help="Put the keys of the certificate authorities into the backups, which a restore onto new machines needs."
+        " The default is to ask, or without a terminal to leave them out.",
+    ),
+]
 SshConfigOption = Annotated[
     Path | None, typer.Option("--ssh-config", metavar="FILE", help="Read this file instead of ~/.ssh/config.")
 ]
@@ -207,6 +216,7 @@ def init(
     azure_identity: AzureIdentityOption = "",
     age_key: AgeKeyOption = None,
     trust: TrustOption = None,
+    ca_keys: CaKeysOption = None,
     ssh_config: SshConfigOption = None,
     identity: IdentityOption = "",
     certificate: CertificateOption = None,
@@ -266,6 +276,7 @@ def init(
         own_tls=check_own_tls(ca, cert, key),
         own_kubeconfig=build_file_reference(kubeconfig) if kubeconfig else "",
         etcd=etcd,
+        ca_keys=ca_keys,
     )
     # The questions go to stderr. If that is a file, nobody sees them.
     dialog = TerminalDialog(may_ask=sys.stdin.isatty() and sys.stderr.isatty() and output is OutputForm.TABLE)

@@ -7,6 +7,7 @@ from quorate.discovery.backup_settings import RETENTION_TEXT, Protection
 from quorate.ssh_signatures import format_fingerprint
 from worker.cli.views.format import format_table
 from worker.cli.views.terminal import join_lines
+from worker.service.setup.ca_keys import describe_ca_keys
 from worker.service.setup.discovery import InitOptions, InitResult
 from worker.service.setup.findings import advise_after_init, list_findings, list_notes
 from worker.service.setup.protection import ProtectionPlan
@@ -15,10 +16,15 @@ from worker.service.setup.protection import ProtectionPlan
 def render_init_result(options: InitOptions, result: InitResult, operation: str) -> str:
     name, plan = options.cluster.value, options.plan
     cluster = result.content.inventory.clusters[name]
+    own = cluster.own_distribution
     roles = ", ".join(each.role for each in cluster.control_plane) or "no control plane on these nodes"
     rows = [
-        ("cluster", f"{name}: {', '.join(each.name for each in cluster.members)}; {roles}"),
+        (
+            "cluster",
+            f"{name}: {', '.join(each.name for each in cluster.members)}; {f'servers of {own.title}' if own else roles}",
+        ),
         *(describe_protection(plan, result.protection) if plan and result.protection else ()),
+        *(("CA keys", each) for each in describe_ca_keys(cluster) if plan),
         *describe_copies(options, result),
         *(("finding", each) for each in list_findings(options, result)),
         *(("note", each) for each in list_notes(options, result)),

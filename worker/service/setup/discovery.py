@@ -35,6 +35,7 @@ from quorate.remote.command import Node
 from worker.inventory_file import Settings
 from worker.runtime.wiring import InitWiring
 from worker.service.setup.access import NodeAccess
+from worker.service.setup.ca_keys import choose_ca_keys
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import SecretFiles, create_file, replace_inventory, write_secret_files
@@ -61,6 +62,7 @@ class InitOptions:
     etcd: str = ""  # systemd unit or manifest of etcd, if nodes run several
     existing: bytes | None = None  # the inventory to which the cluster is added
     plan: ProtectionPlan | None = None  # None without a store
+    ca_keys: bool | None = None  # None if no flag has answered the question
 
     @property
     def kubeconfig_copy(self) -> Path:
@@ -119,6 +121,9 @@ def create_inventory(
         if is_lacking and dialog.may_ask and copy_own_kubeconfig(options, wiring, nodes, files, dialog):
             copy = DraftValue(draft_input.kubeconfig.value, "Copied from the current context of your kubeconfig.")
             draft_input, is_lacking = replace(draft_input, kubeconfig=copy), False
+            content = format_content(draft_inventory(draft_input, nodes), options)
+        if choose_ca_keys(nodes, dialog, flag=options.ca_keys, has_store=options.plan is not None):
+            draft_input = replace(draft_input, ca_keys=True)
             content = format_content(draft_inventory(draft_input, nodes), options)
         if options.plan and draft_input.protection:
             signing_key = create_signing_key(Settings(options.inventory_path, content.inventory))

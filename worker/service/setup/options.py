@@ -41,6 +41,7 @@ class InitFlags:
     own_tls: tuple[str, str, str] | None
     own_kubeconfig: str
     etcd: str
+    ca_keys: bool | None = None
 
 
 def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
@@ -77,6 +78,7 @@ def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
         etcd=flags.etcd,
         existing=existing,
         plan=plan,
+        ca_keys=flags.ca_keys,
     )
 
 
