@@ -38,7 +38,9 @@ def node(name: str, own: Distribution, etcd: EtcdStatus | NoAnswer, *, with_etcd
 
 def drafted(*met: VisitedNode) -> InventoryDraft:
     keys = (DraftValue("file:/ca"), DraftValue("file:/cert"), DraftValue("file:/key"))
-    return draft_inventory(DraftInput(DraftValue("prod"), "/state", "/store", SSH, keys, DraftValue("")), met)
+    return draft_inventory(
+        DraftInput(DraftValue("prod"), "/state", "/store", SSH, keys, DraftValue("file:/admin")), met
+    )
 
 
 @pytest.mark.parametrize("own", DISTRIBUTIONS, ids=lambda own: own.id)
@@ -49,6 +51,9 @@ def test_init_drafts_inventory_for_kubernetes_distribution(own: Distribution) ->
     assert [member.client_urls for member in cluster.members] == [
         (f"https://{node_address(name)}:2379",) for name in "abc"
     ]
+    assert (cluster.etcd.unit or "", cluster.backup.bundle is not None) == (own.unit, True)
+    api_urls = tuple(f"https://{node_address(name)}:6443" for name in "abc")
+    assert (cluster.kubernetes.api_urls if cluster.kubernetes else ()) == (api_urls if own.unit else ())
     assert (own.restore in found.findings[0]) is ("restore" not in own.runbooks)
     with pytest.raises(Refusal, match="starts and stops etcd itself"):
         cluster.check_managed("prod", "upgrade")

@@ -1,0 +1,75 @@
+"""`quorate doctor` says whether a cluster would survive the loss of all its machines."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+import yaml
+
+from quorate.backup.catalogue import Manifest, ManifestBundle
+from quorate.cluster.state import ClusterState
+from quorate.inventory.models import Cluster
+from tests.support.cluster_states import HEALTHY
+from tests.support.distribution_clusters import RECIPIENT, build_inventory
+from tests.support.manifests import manifest
+from worker.service.doctor.site_loss import check_site_loss
+
+TOKEN = "/var/lib/rancher/k3s/server/token"
+CA, CA_KEY = "/etc/etcd/ca.crt", "/etc/etcd/ca.key"
+
+
+def build_cluster(distribution: str | None, **backup: Any) -> Cluster:
+    return build_inventory(distribution, **{"recipients": [RECIPIENT], **backup}).clusters["demo"]
+
+
+def build_survey(*paths: str) -> ClusterState:
+    files = dict.fromkeys(paths, ("a",))
+    bundle = ManifestBundle(
+        key="k", size_bytes=1, sha256="0" * 64, stored_bytes=1, stored_sha256="0" * 64, files=files
+    )
+    backup: Manifest = manifest().model_copy(update={"bundle": bundle})
+    return replace(HEALTHY, manifests=(backup,))
+
+
+@pytest.mark.parametrize(
+    ("distribution", "backup", "lacks"),
+    [
+        ("k3s", {"bundle": "off"}, "the server token"),
+        ("rke2", {"bundle": "off"}, "the server token"),
+        ("k0s", {"bundle": "off"}, "the keys of the certificate authorities"),
+        (None, {"bundle": {"paths": ["/etc/haproxy"]}}, "the keys of the certificate authorities"),
+    ],
+)
+def test_warning_about_the_inventory_ends_with_its_lines_and_a_backup(
+    distribution: str | None, backup: dict[str, Any], lacks: str
+) -> None:
+    survey = build_survey(TOKEN, TOKEN.replace("k3s", "rke2"), CA, CA_KEY)
+    warning = check_site_loss("demo", build_cluster(distribution, **backup), survey)
+    assert (warning.state, "would NOT survive" in warning.evidence, lacks in warning.evidence) == ("WARN", True, True)
+    mended = build_cluster(distribution, **yaml.safe_load(warning.additions[-1].line))
+    assert check_site_loss("demo", mended, survey).evidence.startswith("this cluster would survive")
+    assert mended.backup.bundle
+    assert mended.backup.bundle.paths == (() if distribution else ("/etc/haproxy",))
+
+
+@pytest.mark.parametrize(
+    ("distribution", "survey", "verdict"),
+    [
+        ("k3s", replace(HEALTHY, manifests=()), "NOT survive the loss of all its machines: the store has no backup"),
+        ("k3s", HEALTHY, "has no bundle, so it does not have the server token"),
+        ("k3s", build_survey("/etc/rancher/k3s/config.yaml"), "does not have the server token"),
+        ("k3s", replace(HEALTHY, store="it is down"), "it is unknown whether"),
+        (None, build_survey(CA), "has no key of a certificate authority"),
+        (None, build_survey(CA, CA_KEY, "/etc/k8s/ca.pem"), "has no key beside /etc/k8s/ca.pem"),
+    ],
+)
+def test_right_inventory_does_not_pass_without_the_files(
+    distribution: str | None, survey: ClusterState, verdict: str
+) -> None:
+    check = check_site_loss("demo", build_cluster(distribution, bundle={"ca_keys": True}), survey)
+    assert (check.state, verdict in check.evidence) == ("WARN", True)
+
+
+def test_token_without_encryption_leads_to_the_page_about_encryption() -> None:
+    check = check_site_loss("demo", build_cluster("k3s", recipients=[]), build_survey(TOKEN))
+    assert (check.state, str(check.advice)) == ("WARN", "quorate page encryption")
