@@ -45,7 +45,7 @@ CREDENTIAL_VARIABLES = (
 
 @dataclass(frozen=True, slots=True)
 class StoreFlags:
-    """`--store`, `--s3-endpoint`, `--s3-region`, `--azure-endpoint` and `--azure-identity`; each is "" if it was not given."""
+    """`--store`, and the flags that begin with `--s3-` and `--azure-`; each is "" if it was not given."""
 
     address: str = ""
     endpoint: str = ""
@@ -59,7 +59,8 @@ class StoreFlags:
             raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
         if (self.azure_endpoint or self.azure_identity) and not is_azure_address(self.address):
             raise BadInput(
-                "--azure-endpoint and --azure-identity need --store azure://ACCOUNT/CONTAINER/PREFIX; nothing was done"
+                "--azure-endpoint and --azure-identity need --store azure://ACCOUNT/CONTAINER/PREFIX; "
+                "nothing was done"
             )
 
 
@@ -182,9 +183,8 @@ def build_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
     if finding := explain_expiring_credentials():
         return ChosenStore(choose_store_name(stores), settings, is_new=True, finding=finding)
     keys = {name: os.environ.get(variable, "") for name, variable in KEY_VARIABLES.items()}
-    if all(keys.values()):
-        return ChosenStore(choose_store_name(stores), settings, is_new=True, keys=keys)
-    return ChosenStore(choose_store_name(stores), settings, is_new=True, note=describe_credentials(os.environ))
+    store = ChosenStore(choose_store_name(stores), settings, is_new=True)
+    return replace(store, keys=keys) if all(keys.values()) else replace(store, note=describe_credentials(os.environ))
 
 
 def build_azure_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
