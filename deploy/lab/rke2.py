@@ -92,7 +92,7 @@ def format_bootstrap_entry(password: str, files: dict[str, NodeFile]) -> str:
 
 
 def list_certificate_files(node: Node, trust: Trust) -> list[NodeFile]:
-    """List the node's pairs and kubeconfigs. Follows k3s, pkg/daemons/control/deps/deps.go: CreateRuntimeCertFiles."""
+    """List the node's pairs and kubeconfigs. Follows k3s, control/deps/deps.go: CreateRuntimeCertFiles."""
     hosts, sign = (node.name, node.address, *LOCAL), trust.kubernetes.sign
     users = {
         "/etc/rancher/rke2/rke2.yaml": ("system:admin", "system:masters"),

@@ -1,0 +1,123 @@
+"""The rules that only RKE2 and k0s have: their stops and starts, and their gates."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from quorate.converge import RemainingActs, Wait
+from quorate.engine.plan import Plan
+from quorate.inventory.models import explain_unknown_layout
+from quorate.node.distribution_unit import DistributionUnit
+from quorate.node.k0s_unit import K0sUnit
+from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.processes import NodeProcess, NodePrograms
+from quorate.node.rke2_unit import FORCE_RESTART_FILE, MANIFEST_DIRECTORY, ROOT, Rke2Unit
+from quorate.node.static_pod_state import get_parked_path
+from quorate.remote.command import Command
+from quorate.restore.leaving_members import MEMBER_OBJECT_PREFIX, list_leave_gates
+from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate, list_tried_distributions
+from tests.support import demo_plans
+from tests.support.edited_inventory import build_inventory
+from tests.support.rolling_states import refused, request, settings
+
+K0S, RKE2 = K0sUnit("etcd", "k0scontroller.service", (2379,)), Rke2Unit("etcd", "rke2-server.service", (2379,))
+ETCD_MANIFEST = f"{MANIFEST_DIRECTORY}/etcd.yaml"
+FILE = PathState("regular file", "root:root", "600", "1", 0, "1")
+
+
+def build_barred_node(unit: DistributionUnit, *processes: NodeProcess, pid: int = 0, path: str = "") -> NodeState:
+    state = UnitState(unit.unit, "loaded", "active" if pid else "inactive", pid=pid, drop_ins=(unit.drop_in,))
+    return NodeState(
+        units={unit.unit: replace(state, assert_failed=True)},
+        paths=dict.fromkeys((unit.drop_in, unit.flag, path), FILE),
+        programs=NodePrograms(processes),
+    )
+
+
+def build_process(program: str, pid: int, cgroup: str, *arguments: str) -> NodeProcess:
+    return NodeProcess(program, pid, "/", f"0::{cgroup}", (program, *arguments))
+
+
+def list_words(acts: RemainingActs[Command]) -> list[tuple[str, ...]]:
+    assert not isinstance(acts, Wait)
+    return [act.argv for act in acts]
+
+
+class TestFence:
+    def test_children_of_a_stopped_k0s_are_killed_with_etcd_last(self) -> None:
+        own = f"/system.slice/{K0S.unit}"
+        processes = build_process("etcd", 7, own), build_process("kube-apiserver", 8, own)
+        (kill,) = list_words(K0S.fence(build_barred_node(K0S, *processes), 0))
+        assert kill[-2:] == ("8", "7")
+
+    @pytest.mark.parametrize("unit", [K0S, RKE2])
+    def test_etcd_of_a_workload_keeps_running(self, unit: DistributionUnit) -> None:
+        workload = build_process("etcd", 9, "/kubepods/pod1/abc", "--data-dir=/data")
+        assert unit.fence(build_barred_node(unit, workload), 0) == ()
+
+    def test_rke2_stops_its_pods_while_containerd_still_runs(self) -> None:
+        move, pods, unit = list_words(RKE2.fence(build_barred_node(RKE2, pid=5, path=ETCD_MANIFEST), 0))
+        assert move[-2:] == (ETCD_MANIFEST, get_parked_path(ETCD_MANIFEST))
+        assert f"{ROOT}/bin/crictl --runtime-endpoint unix:///run/k3s/containerd/containerd.sock stop" in pods[2]
+        assert f"systemctl stop {RKE2.unit}" in unit[2]
+
+    def test_pod_that_has_outlived_rke2_is_killed(self) -> None:
+        etcd = build_process("etcd", 7, "/kubepods/pod1/abc", f"--config-file={ROOT}/server/db/etcd/config")
+        (kill,) = list_words(RKE2.fence(build_barred_node(RKE2, etcd), 0))
+        assert kill[-1] == "7"
+
+    def test_start_of_rke2_returns_the_manifests_and_forces_new_pods(self) -> None:
+        acts = list_words(RKE2.start(build_barred_node(RKE2, path=get_parked_path(ETCD_MANIFEST)), 0))
+        assert [words[-1] for words in acts] == [FORCE_RESTART_FILE, ETCD_MANIFEST]
+
+    def test_undo_leaves_a_frozen_rke2_as_it_is(self) -> None:
+        node = build_barred_node(RKE2, path=get_parked_path(ETCD_MANIFEST))
+        assert replace(RKE2, before=FROZEN_STATE).resume(node, 0) == ()
+
+    def test_rke2_in_another_directory_is_not_stopped(self) -> None:
+        etcd = settings(distribution="rke2").etcd
+        assert f"only if its data is in {ROOT}/server/db/etcd" in explain_unknown_layout(RKE2.distribution, etcd)
+
+
+def build_gated_plan(distribution: str | None, tried: tuple[str, ...] = (), overrides: tuple[str, ...] = ()) -> Plan:
+    asked = request(settings(distribution=distribution), overrides=overrides)
+    return add_untried_gate(demo_plans.plan(), asked, lambda: tried)
+
+
+class TestUntriedGate:
+    @pytest.mark.parametrize(("distribution", "other"), [("rke2", "k0s"), ("k0s", "rke2")])
+    def test_only_a_drill_on_the_same_distribution_opens_it(self, distribution: str, other: str) -> None:
+        assert refused(build_gated_plan(distribution, (other,))) == [UNTRIED_GATE]
+        assert refused(build_gated_plan(distribution, (distribution,))) == []
+
+    def test_override_is_recorded(self) -> None:
+        plan = build_gated_plan("k0s", overrides=(UNTRIED_GATE,))
+        assert (refused(plan), [gate.id for gate in plan.overridden]) == ([], [UNTRIED_GATE])
+
+    def test_plan_still_warns_after_a_drill(self) -> None:
+        assert "not tried on the real thing" in build_gated_plan("rke2", ("rke2",)).losses[-1]
+
+    @pytest.mark.parametrize("distribution", [None, "k3s"])
+    def test_plans_of_other_clusters_are_unchanged(self, distribution: str | None) -> None:
+        assert build_gated_plan(distribution) == demo_plans.plan()
+
+    def test_cluster_that_has_left_the_inventory_proves_nothing(self) -> None:
+        inventory = build_inventory(distribution="k0s")
+        assert [list_tried_distributions(inventory, [name]) for name in ("demo", "gone")] == [{"k0s"}, set()]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "refuses"),
+    [
+        ("a", {"spec": {"leave": True}}, True),
+        ("other-name", {"spec": {"leave": True}, "status": {"peerAddress": "10.0.0.2"}}, True),
+        ("a", "k8s:enc:aescbc:v1", True),
+        ("a", {"spec": {"leave": False}}, False),
+        ("long-gone", {"spec": {"leave": True}, "status": {"peerAddress": "10.0.0.9"}}, False),
+    ],
+)
+def test_k0s_data_must_not_ask_a_restored_member_to_leave(name: str, value: object, *, refuses: bool) -> None:
+    objects = {MEMBER_OBJECT_PREFIX + name.encode(): json.dumps(value).encode()}
+    assert any(list_leave_gates(objects, settings().members)) is refuses
