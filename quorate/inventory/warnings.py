@@ -19,6 +19,10 @@ from quorate.text.yaml_reader import FieldPath, YamlDocument
 BARE_NUMBER = re.compile(r"[-+]?(0x[0-9a-fA-F_]+|[0-9_]+(:[0-9]+)*)")
 POSITIVE_DURATIONS = frozenset({"every", "expires", "connect_timeout_s"})
 LEFT_OUT = "the daemon leaves this schedule out: write every and jitter as durations below 100 years"
+K0S_LOOPBACK = (
+    "the etcd of k0s usually hears clients only on loopback: give each member "
+    "`client_urls: [https://127.0.0.1:2379]`, and set `ssh.forward: true`"
+)
 BECH32_ALPHABET = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 BECH32_GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
 
@@ -34,6 +38,8 @@ def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mist
     for name, cluster in inventory.clusters.items():
         yield from list_backup_warnings(cluster.backup, ("clusters", name, "backup"), document)
         yield from ((("clusters", name, *each, "schedule"), LEFT_OUT) for each in list_unusable_schedules(cluster))
+        if cluster.distribution == "k0s" and any(each.remote_client_urls for each in cluster.members):
+            yield ("clusters", name, "members"), K0S_LOOPBACK
         for index, approver in enumerate(cluster.approval.approvers):
             if re.search("[,;]", approver.name):
                 warning = f"{approver.name!r} is one person: list several as [kim, lee], without quotes around both"
