@@ -80,3 +80,10 @@ def test_replay_from_image_needs_space_for_etcd_program(tmp_path: Path) -> None:
         for name in "abc"
     }
     assert sizes == {"a": PROGRAM_BYTES + RESERVE_BYTES, "b": 0, "c": 0}
+
+
+def test_server_of_k3s_needs_space_for_a_third_copy(tmp_path: Path) -> None:
+    cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"distribution": "k3s"})
+    origin = MemberHoldings("b", "c1", size_bytes=100 * MIB)
+    extras = list_extra_space("a", RESTORABLE_NODE, cluster, CLUSTER_DOWN, origin)
+    assert [(each.path, each.size_bytes) for each in extras] == [(LIVE, 100 * MIB)]
