@@ -1,4 +1,4 @@
-"""Make a blank machine a member: its files, its kubelet and its units. Quorate's own credentials are made here too."""
+"""Give a blank machine its files, its kubelet and its units, and give Quorate the credentials for it."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

@@ -1,4 +1,4 @@
-"""Survey for a restore onto new machines: these machines, the lost cluster's backup, and whether that still answers."""
+"""Survey the new machines, the backup of the lost cluster, and the addresses of its old machines."""
 
 import socket
 from collections.abc import Mapping

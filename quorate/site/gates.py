@@ -64,7 +64,7 @@ class SiteSurvey:
 def list_old_ports(
     entries: tuple[Cluster, ...], manifest: Manifest, bundle: BundleContents, new: Cluster
 ) -> list[str]:
-    """List `host:port` of the old members and API servers. Addresses that the new cluster has taken over are not old."""
+    """List `host:port` of the old members and API servers. Those of the new cluster are left out."""
     urls = [url for each in manifest.members for url in each.peer_urls]
     api_flags = next(iter(bundle.nodes.values())).flags.get(API_SERVER_PROGRAM, {})
     ports: list[tuple[str, object]] = []
