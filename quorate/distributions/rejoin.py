@@ -69,7 +69,7 @@ def list_join_problems(situation: RejoinSituation, etcd_dir: str) -> Iterator[st
         yield f"it has no valid token: set `token` in {settings.config_file} to that of {peer}"
     elif state.password != situation.peer_state.password:
         yield f"its token, from {state.token.source}, is not that of {peer}"
-    if problem := find_join_url_problem(situation.url, (*situation.member.hosts, *state.addresses)):
+    if problem := find_join_url_problem(situation.url, situation.member.hosts):
         yield problem
 
 

@@ -165,7 +165,7 @@ def list_missing_needs(scenario: Scenario, settings: Cluster, store: Store) -> I
     if (scenario.needs.approvers or lowers_approval) and len(settings.approval.names) < 2:
         yield "two named approvers"
     if scenario.needs.control_plane and not settings.control_plane:
-        yield "a control plane"
+        yield "API servers that stop apart from etcd" if settings.distribution else "a control plane"
     known = {"leader", "follower", "majority", *(member.name for member in settings.members)}
     unknown = {stage.fault.at for stage in scenario.stages if stage.fault} - known
     if unknown:

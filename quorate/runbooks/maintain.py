@@ -14,6 +14,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import estimate_defragmentation_s, needs_drain
 from quorate.etcd.members import HashKV
 from quorate.node.probe import NodeState
+from quorate.node.supervised_processes import get_etcd_process
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.rolling.api_servers import list_api_processes, plan_drains
 from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS, list_maintain_gates
@@ -103,7 +104,10 @@ def describe_waits(case: RollingContext, draining: set[str]) -> Iterator[str]:
             f"the API servers on {', '.join(sorted(moving))} are disconnected from each member for its turn, and use "
             "the others; a write that is under way at that moment may fail"
         )
-    if waiting := [api.node for api in list_api_processes(case) if api.node not in moving]:
+    apis = [api.node for api in list_api_processes(case)]
+    if get_etcd_process(case.settings).runs_control_plane:  # each API server uses only the member beside it
+        apis = sorted(case.up)
+    if waiting := [node for node in apis if node not in moving]:
         yield (
             f"requests to the API servers on {', '.join(waiting)} wait up to "
             f"{ceil(estimate_defragmentation_s(largest))} s while a member that they use is defragmented"

@@ -1,0 +1,168 @@
+"""A server of K3s or RKE2 joins its cluster again, and never founds a new one."""
+
+import getpass
+import grp
+import os
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from quorate.converge import Decide, converge
+from quorate.distributions.rejoin import (
+    RejoinSituation,
+    build_join_file,
+    describe_differing_keys,
+    list_join_problems,
+    list_rejoin_followups,
+)
+from quorate.distributions.server_state import ServerState
+from quorate.engine.plan import Plan
+from quorate.errors import NoAnswer
+from quorate.inventory.distributions import DISTRIBUTION_BY_ID
+from quorate.inventory.machines import Member
+from quorate.node.data_directory import DataDir
+from quorate.node.directory_swap import DirectoryOwnership
+from quorate.node.member_rejoin import MemberRejoin
+from quorate.node.probe import NodeState
+from quorate.remote.command import Command
+from quorate.runbooks.replace_member import plan_replace_member
+from tests.support.demo_cluster import LIVE
+from tests.support.demo_plans import replacement_plan
+from tests.support.k3s_data import LocalServer
+from tests.support.local_node import LocalNode, LocalNodes
+from tests.support.operations_on_fakes import OperationsOnFakes
+
+FIRST, SECOND = (
+    Member(name=name, host=host, peer_urls=(f"https://{host}:2380",), client_urls=(f"https://{host}:2379",))
+    for name, host in (("a", "192.0.2.1"), ("b", "192.0.2.2"))
+)
+
+
+def make_server(root: Path, program: str = "k3s") -> LocalServer:
+    """Make a first server, which has made its token itself."""
+    server = LocalServer(root, program)
+    server.write_unit("--cluster-init")
+    server.write_file("data/server/token", "K10::server:word\n")
+    server.write_file("data/server/tls/server-ca.crt", "an authority")
+    return server
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> LocalServer:
+    return make_server(tmp_path / "a")
+
+
+@pytest.fixture(scope="module")
+def peer_state(tmp_path_factory: pytest.TempPathFactory) -> ServerState:
+    return make_server(tmp_path_factory.mktemp("b")).read_state()
+
+
+def read_situation(server: LocalServer, peer_state: ServerState, peer: Member = SECOND) -> RejoinSituation:
+    return RejoinSituation(DISTRIBUTION_BY_ID[server.program], FIRST, server.read_state(), peer, peer_state)
+
+
+def build_rejoin(server: LocalServer, peer_state: ServerState) -> MemberRejoin:
+    data = DataDir(f"{server.server_dir}/db/etcd", "replace-1", f"{server.root}/home")
+    owner = DirectoryOwnership(f"{getpass.getuser()}:{grp.getgrgid(os.getgid()).gr_name}")
+    return MemberRejoin(build_join_file(read_situation(server, peer_state)), data, owner)
+
+
+def carry_out(rejoin: MemberRejoin, decide: Decide[NodeState, Command]) -> None:
+    converge(LocalNode(LocalNodes(), rejoin.look()), decide, 60, time, lambda _: None)
+
+
+def test_first_server_has_an_address_and_its_token_until_it_has_data(
+    server: LocalServer, peer_state: ServerState
+) -> None:
+    server.write_file("data/server/db/etcd/member/wal/0.wal", "old")
+    rejoin = build_rejoin(server, peer_state)
+    carry_out(rejoin, rejoin.prepare)
+    carry_out(rejoin, rejoin.data.swap)
+    carry_out(rejoin, rejoin.remove_file)
+    state = server.read_state()
+    assert (state.settings.get_value("server"), state.password) == ("https://192.0.2.2:6443", "word")
+    assert state.settings.get_value("token-file") == f"{server.server_dir}/token"
+    assert "word" not in rejoin.file.text.replace(str(server.root), "")
+    assert not list(Path(rejoin.data.live).iterdir())
+    assert Path(rejoin.data.kept, "member/wal/0.wal").read_text() == "old"
+
+    server.write_file("data/server/db/etcd/member/wal/0.wal", "new")
+    carry_out(rejoin, rejoin.remove_file)
+    assert not Path(rejoin.file.path).exists()
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+def test_undo_leaves_the_address_only_to_a_server_without_data(
+    server: LocalServer, peer_state: ServerState, *, has_data: bool
+) -> None:
+    server.write_file("data/server/db/etcd/member/wal/0.wal" if has_data else "data/server/db/other", "old")
+    rejoin = build_rejoin(server, peer_state)
+    carry_out(rejoin, rejoin.prepare)
+    carry_out(rejoin, rejoin.undo)
+    assert (Path(rejoin.file.path).exists(), Path(rejoin.data.staged).exists()) == (not has_data, False)
+    assert build_rejoin(server, peer_state).file == rejoin.file
+
+
+def test_argument_of_the_unit_decides_the_address(server: LocalServer, peer_state: ServerState) -> None:
+    server.write_unit("--server https://balancer:6443 --token word")
+    situation = read_situation(server, peer_state)
+    assert build_join_file(situation).text == 'server: "https://balancer:6443"\n'
+    assert not list(list_rejoin_followups(situation))
+
+
+def test_rke2_joins_at_its_own_port_also_over_ipv6(tmp_path: Path, peer_state: ServerState) -> None:
+    peer = SECOND.model_copy(update={"peer_urls": ("https://[2001:db8::2]:2380",)})
+    assert read_situation(make_server(tmp_path, "rke2"), peer_state, peer).url == "https://[2001:db8::2]:9345"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "problem"),
+    [
+        ("--token other", "is not that of b"),
+        ("--token-file /missing", "has no valid token"),
+        ("--server https://192.0.2.1:6443", "names the server itself"),
+        ("--server=", "would found a new cluster"),
+        ("--cluster-reset", "has the setting cluster-reset"),
+    ],
+)
+def test_server_that_could_not_join_is_found(
+    server: LocalServer, peer_state: ServerState, arguments: str, problem: str
+) -> None:
+    server.write_unit(arguments)
+    (found,) = list_join_problems(read_situation(server, peer_state), f"{server.server_dir}/db/etcd")
+    assert problem in found
+
+
+def test_other_authority_is_named(server: LocalServer, peer_state: ServerState) -> None:
+    assert describe_differing_keys(read_situation(server, peer_state)) == ""
+    server.write_file("data/server/tls/server-ca.crt", "that of a new cluster")
+    assert "tls/server-ca.crt" in describe_differing_keys(read_situation(server, peer_state))
+
+
+def plan_rejoin(root: Path, own: ServerState | NoAnswer, peer_state: ServerState) -> Plan:
+    fakes = OperationsOnFakes(None, root)  # type: ignore[arg-type]
+    fakes.machines["a"].units["etcd.service"].state = "failed"
+    request = fakes.request("replace-member")
+    request = replace(request, settings=request.settings.model_copy(update={"distribution": "k3s"}))
+    return plan_replace_member(request, fakes.seen, {}, {"a": own, "b": peer_state, "c": peer_state})
+
+
+def test_plan_gives_the_address_before_it_stops_and_adds_no_member(tmp_path: Path, peer_state: ServerState) -> None:
+    plan = plan_rejoin(tmp_path, replace(peer_state, etcd_dir=LIVE), peer_state)
+    keys = [step.key for step in plan.chosen.steps]
+    assert keys[:9] == ["claim", "prepare", "bar", "fence", "weigh", "remove", "swap", "start", "vote"]
+    assert not {"add", "promote"} & set(keys)
+    assert not {"no-program", "keys-differ"} & {gate.id for gate in plan.refusals}
+    assert "founds a new cluster" in plan.afterwards[-1]
+
+
+def test_unknown_settings_refuse_the_plan(tmp_path: Path, peer_state: ServerState) -> None:
+    plan = plan_rejoin(tmp_path, NoAnswer("a timed out"), peer_state)
+    (gate,) = (each for each in plan.refusals if each.id == "cannot-join")
+    assert (gate.overridable, "a timed out" in gate.evidence) == (False, True)
+
+
+def test_digest_of_other_replacements_has_no_join_file() -> None:
+    assert "join_file" not in replacement_plan().chosen.dump_approved_fields()["replaced"]
