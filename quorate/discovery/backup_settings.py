@@ -16,6 +16,13 @@ SANDBOX_ENTRY = InventoryEntry(
     source="Open backups on a follower's node. For a spare machine, write {host: ADDRESS}. See `quorate page prove`.",
     commented_out=True,
 )
+# The servers of a distribution have no etcd and no kube-apiserver that a sandbox could start by themselves.
+MACHINE_SANDBOX_ENTRY = InventoryEntry(
+    "sandbox",
+    fields=(InventoryEntry("host", "ADDRESS"),),
+    source="Open backups on a spare machine. It can take etcd from `etcd.programs`. See `quorate page prove`.",
+    commented_out=True,
+)
 RESTORE_WITHIN_ENTRY = InventoryEntry(
     "restore_within", "7d", "Restore a backup in the sandbox every 7 days. This needs `sandbox`.", commented_out=True
 )

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 from quorate.advice import advise
 from quorate.discovery.backup_settings import (
+    MACHINE_SANDBOX_ENTRY,
     SANDBOX_ENTRY,
     Protection,
     build_backup_entries,
@@ -111,7 +112,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
         *(build_kubernetes_entries(given, rows) if has_api_servers else build_external_api_entries(given)),
         InventoryEntry("backup", fields=(*backup, *build_bundle_entries(met, ca_keys=given.ca_keys))),
         *build_trust_entries(given.protection),
-        SANDBOX_ENTRY,
+        MACHINE_SANDBOX_ENTRY if own else SANDBOX_ENTRY,
         explain(
             InventoryEntry("objectives", fields=(InventoryEntry("rto", "1h"), InventoryEntry("rpo", "2h"))),
             "Set the longest allowed outage (rto) and the highest allowed age of the newest backup (rpo).",

@@ -18,10 +18,11 @@ def render_init_result(options: InitOptions, result: InitResult, operation: str)
     cluster = result.content.inventory.clusters[name]
     own = cluster.own_distribution
     roles = ", ".join(each.role for each in cluster.control_plane) or "no control plane on these nodes"
+    control_plane = f"servers of {own.title}" if own else roles
     rows = [
         (
             "cluster",
-            f"{name}: {', '.join(each.name for each in cluster.members)}; {f'servers of {own.title}' if own else roles}",
+            f"{name}: {', '.join(each.name for each in cluster.members)}; {control_plane}",
         ),
         *(describe_protection(plan, result.protection) if plan and result.protection else ()),
         *(("CA keys", each) for each in describe_ca_keys(cluster) if plan),

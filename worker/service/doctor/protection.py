@@ -5,6 +5,7 @@ from itertools import count
 from pathlib import Path
 
 from quorate.advice import advise
+from quorate.backup.site_loss import get_token_path
 from quorate.inventory.backup_policy import INTERVAL_S_MAX, INTERVAL_S_MIN
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.writer import format_scalar
@@ -140,7 +141,8 @@ def check_proofs(settings: Settings, name: str) -> DoctorCheck:
         interval = format_setting_duration(within_s)
         message = f"a new backup is restored in the sandbox whenever the last proof is older than {interval}"
         return DoctorCheck("proof", name, ok=True, evidence=message)
-    if cluster.sandbox is None and cluster.has_spare_member:
+    has_programs = not cluster.distribution or (get_token_path(cluster) and cluster.etcd.programs)
+    if cluster.sandbox is None and cluster.has_spare_member and has_programs:
         lines += (InventoryLine(f"clusters.{name}", "sandbox: member"),)
     elif cluster.sandbox is None:
         hint = "# SANDBOX_ADDRESS is a machine with SSH and systemd that belongs to no cluster."

@@ -10,8 +10,9 @@ from quorate.inventory.models import Cluster
 from worker.service.setup.dialog import SetupDialog
 
 EXPLANATION = (
-    "If all machines of this cluster are lost, a restore onto new ones needs the keys of its certificate authorities. "
-    "With those keys in the backups, whoever can decrypt a backup can issue certificates for the cluster."
+    "If all machines of this cluster are lost, a restore onto new ones needs the keys of its certificate "
+    "authorities. With those keys in the backups, whoever can decrypt a backup can issue certificates for the "
+    "cluster."
 )
 QUESTION = "Put the keys of the authorities into the encrypted backups?"
 
