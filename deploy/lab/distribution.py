@@ -11,6 +11,7 @@ if TYPE_CHECKING:
 
     from docker import DockerClient
 
+    from deploy.lab.binaries import Recipe
     from deploy.lab.machine import NodeFile
     from deploy.lab.node_files import Trust
     from deploy.lab.process import Say
@@ -31,3 +32,6 @@ class LabDistribution:
     set_up: Callable[[Lab], None]  # runs once, when all machines are on
     list_checks: Callable[[Lab], Iterable[Check]]  # beyond SSH, etcd and the control plane
     loopback_url: str = ""  # if etcd hears clients only there
+    api_server: Recipe | None = (
+        None  # for a sandbox, if the lab's own is too old; its folder has etcd and etcdutl too
+    )

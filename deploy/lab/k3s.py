@@ -12,7 +12,7 @@ from deploy.lab.distribution import LabDistribution
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
 from deploy.lab.k3s_files import AGENT_UNIT, CONTEXT, DATA_DIR, PAUSE_ARCHIVE, PAUSE_IMAGE, ROOT, SERVER_UNIT
-from deploy.lab.k3s_program import PROGRAM, make_k3s
+from deploy.lab.k3s_program import API_SERVER, PROGRAM, link_etcd_programs, make_k3s
 from deploy.lab.pki import write_secret
 from deploy.lab.pod_images import make_archive
 from deploy.lab.process import poll_until
@@ -53,8 +53,9 @@ CREDENTIALS = {
 
 
 def make_parts(_: LabSpec, client: DockerClient, say: Say) -> str:
-    """Make the program, the image of the pods, and the image of the machines."""
+    """Make the programs, the image of the pods, and the image of the machines."""
     make_k3s(say)
+    link_etcd_programs()
     base = image.pod_node_image(client, say)
     name = f"quorate-lab-k3s-node:{image.hash_image_sources(base.encode(), (CONTEXT / 'Dockerfile').read_bytes())}"
     with lock_cache("image"):
@@ -150,4 +151,5 @@ K3S = LabDistribution(
     list_blank_files=k3s_files.list_blank_files,
     set_up=set_up,
     list_checks=list_checks,
+    api_server=API_SERVER,
 )

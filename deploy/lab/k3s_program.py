@@ -1,4 +1,4 @@
-"""The real K3s, built once from its Go module and kept in the cache with the two files that it needs."""
+"""The real K3s, built once from its Go module and kept in the cache with the files that it needs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from deploy.lab.binaries import Recipe
+from deploy.lab.binaries import ETCD, Recipe
 from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.errors import LabError
 from deploy.lab.process import run_program
@@ -22,6 +22,10 @@ if TYPE_CHECKING:
 MODULE = "github.com/k3s-io/k3s"
 RELEASE, ETCD_VERSION = "v1.35.1+k3s1", "3.6.7"
 PROGRAM = Recipe("k3s", "1.35.1-0.20260211145931-c5b158798933", (("k3s", f"{MODULE}/cmd/server"),), (MODULE,), 900)
+# A sandbox needs an API server as new as the kubelets. The packages of this one are compiled for K3s anyway.
+API_SERVER = Recipe(
+    "kubernetes", "1.35.1-k3s1", (("kube-apiserver", "k8s.io/kubernetes/cmd/kube-apiserver"),), (), 20
+)
 # A release has these in its installer and in its program; a build from the module embeds no manifest.
 SOURCE_FILES = ("k3s.service", "manifests/rolebindings.yaml")
 TAGS = "ctrd netcgo osusergo providerless urfave_cli_no_docs sqlite_omit_load_extension no_cri_dockerd"
@@ -33,7 +37,7 @@ BUILD_ENVIRONMENT = {**ENVIRONMENT, "CGO_ENABLED": "1", "GOGC": "1000", "CGO_CFL
 def make_k3s(say: Say) -> None:
     """Put K3s into the cache unless it is there; another process may be building it."""
     with lock_cache("build-k3s"):
-        if PROGRAM.made:
+        if not (missing := [recipe for recipe in (PROGRAM, API_SERVER) if not recipe.made]):
             return
         if not shutil.which("gcc"):
             raise LabError("K3s is built with cgo, and this machine has no gcc: apt-get install gcc libc6-dev")
@@ -43,7 +47,15 @@ def make_k3s(say: Say) -> None:
         PROGRAM.folder.mkdir(parents=True, exist_ok=True)
         for name in SOURCE_FILES:
             shutil.copyfile(source / name, PROGRAM.path(Path(name).name))
-        build_program(go, source, say)
+        build_programs(missing, go, source, say)
+
+
+def link_etcd_programs() -> None:
+    """Link etcd and etcdutl beside the API server. K3s ships none of the three, so an inventory names this folder."""
+    with lock_cache("build-k3s"):
+        for name in ("etcd", "etcdutl"):
+            if not API_SERVER.path(name).exists():
+                os.link(ETCD["3.6"].path(name), API_SERVER.path(name))
 
 
 def download_module(go: str) -> Path:
@@ -64,18 +76,20 @@ def run_go(go: str, *words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([go, *words], capture_output=True, text=True, check=False, cwd=get_cache(), env=environment)
 
 
-def build_program(go: str, source: Path, say: Say) -> None:
+def build_programs(recipes: list[Recipe], go: str, source: Path, say: Say) -> None:
     """Build beside, then rename: a half-built program is never taken for a whole one."""
     work, log = get_cache() / "work" / PROGRAM.part, get_cache() / "logs" / f"k3s-{PROGRAM.version}.log"
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(parents=True)
     (work / "go.mod").write_text(format_go_mod((source / "go.mod").read_text()))
     ldflags = format_linker_flags(run_go(go, "env", "GOVERSION").stdout.strip())
-    ((name, package),) = PROGRAM.programs
-    with lock_cache("compiler"):
-        argv = [go, "build", "-v", *BUILD_FLAGS, "-ldflags", ldflags, "-o", name, package]
-        run_program(argv, log, say, cwd=work, env=BUILD_ENVIRONMENT)
-    (work / name).replace(PROGRAM.path(name))
+    for recipe in recipes:
+        ((name, package),) = recipe.programs
+        with lock_cache("compiler"):
+            argv = [go, "build", "-v", *BUILD_FLAGS, "-ldflags", ldflags, "-o", name, package]
+            run_program(argv, log, say, cwd=work, env=BUILD_ENVIRONMENT)
+        recipe.folder.mkdir(parents=True, exist_ok=True)
+        (work / name).replace(recipe.path(name))
     shutil.rmtree(work)
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from deploy.lab.binaries import CONTROL_PLANE, CRICTL, NODE_AGENT, TEMPORAL, VERSITYGW, Recipe, make_recipe
 from deploy.lab.cache import get_cache, lock_cache
+from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
 from deploy.lab.etcd_release import get_next_release, get_release
 from deploy.lab.pod_images import get_folder as pod_images
@@ -41,7 +42,7 @@ def list_recipes(spec: LabSpec) -> tuple[Recipe, ...]:
     """Return the programs that this lab needs."""
     wanted = (*(() if spec.etcd == "3.4" else (get_release(spec),)), VERSITYGW, TEMPORAL)
     kubernetes = KUBERNETES_PARTS[spec.control_plane]
-    if spec.sandbox and spec.control_plane == "distribution":
+    if spec.sandbox and (distribution := find_distribution(spec)) and not distribution.api_server:
         kubernetes = (CONTROL_PLANE,)
     return (*wanted, *filter(None, [get_next_release(spec)]), *kubernetes)
 
@@ -66,7 +67,9 @@ def node_programs(spec: LabSpec) -> list[Path]:
 
 def sandbox_programs(spec: LabSpec) -> list[Path]:
     """An etcd, and an API server where the cluster has one."""
-    return [etcd_programs(spec), *([] if spec.control_plane == "none" else [CONTROL_PLANE.folder])]
+    distribution = find_distribution(spec)
+    api_server = (distribution.api_server if distribution else None) or CONTROL_PLANE
+    return [etcd_programs(spec), *([] if spec.control_plane == "none" else [api_server.folder])]
 
 
 def etcd_programs(spec: LabSpec) -> Path:

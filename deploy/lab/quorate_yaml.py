@@ -81,8 +81,8 @@ def build_cluster_entry(
 
 def build_tool_entry(spec: LabSpec) -> dict[str, str]:
     """Say where etcdutl is. No distribution ships one, so it comes from the lab's build of etcd on this machine."""
-    if find_distribution(spec):
-        return {"programs": str(get_release(spec).folder)}
+    if distribution := find_distribution(spec):
+        return {"programs": str((distribution.api_server or get_release(spec)).folder)}
     return {"restore_tool": restore_tool(spec)}
 
 
