@@ -2,7 +2,6 @@
 
 import logging
 import re
-import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.client import HTTPException
@@ -59,13 +58,7 @@ def get_error_kind(error: BaseException) -> type[QuorateError]:
     status, code = read_answer(error)
     if kind := ERROR_CODES.get(code) or STATUS_KINDS.get(status):
         return kind
-    return Denied if 300 <= status < 500 or is_certificate_refused(error) else Unreachable
-
-
-def is_certificate_refused(error: BaseException | None) -> bool:
-    while error and not isinstance(error, ssl.SSLCertVerificationError):
-        error = error.__cause__ or error.__context__
-    return error is not None
+    return Denied if 300 <= status < 500 or "CERTIFICATE_VERIFY_FAILED" in str(error) else Unreachable
 
 
 def describe_error(error: BaseException) -> str:

@@ -1,4 +1,4 @@
-"""What every store promises: the one in memory, a directory, and a real S3 server."""
+"""What every store promises: the one in memory, a directory, a real S3 server, and Azurite."""
 
 import errno
 import os
@@ -11,6 +11,8 @@ import pytest
 from botocore import exceptions as boto
 from botocore.awsrequest import AWSRequest
 
+from activities.adapters.azure_store import AzureStore
+from activities.adapters.azure_upload import format_block_id
 from activities.adapters.directory_store import ERROR_KINDS, DirectoryStore, map_disk_errors
 from activities.adapters.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
 from activities.adapters.s3_store import S3Store, get_error_kind
@@ -39,13 +41,17 @@ def real_s3(s3_server: lab_s3.S3, tmp_path: Path) -> S3Store:
     return open_s3_store(s3_server, f"tests/{tmp_path.name}")
 
 
-@pytest.fixture(params=["memory", "directory", pytest.param("s3", marks=pytest.mark.server)])
+@pytest.fixture(
+    params=["memory", "directory", *(pytest.param(each, marks=pytest.mark.server) for each in ("s3", "azure"))]
+)
 def store(request: pytest.FixtureRequest, tmp_path: Path) -> ObjectStore:
     match request.param:
         case "memory":
             return MemoryStore()
         case "directory":
             return DirectoryStore(str(tmp_path / "store"))
+        case "azure":
+            return request.getfixturevalue("azurite").open_store(f"tests/{tmp_path.name}")
     real: S3Store = request.getfixturevalue("real_s3")
     return real
 
@@ -69,6 +75,8 @@ def left_open(store: ObjectStore) -> list[str]:
         return [row["Key"] for row in answer.get("Uploads", [])]
     if isinstance(store, DirectoryStore):
         return [str(path) for path in store.root.rglob("*") if path.is_file() and path.name.endswith(".part")]
+    if isinstance(store, AzureStore):
+        return [each.key for each in store.list_unfinished_uploads("")]
     return []
 
 
@@ -165,6 +173,9 @@ def leave_half_done(store: ObjectStore, key: str) -> None:
         place = {"Bucket": store.settings.bucket, "Key": f"{store.settings.prefix}/{key}"}
         upload = store.client.create_multipart_upload(**place)
         store.client.upload_part(**place, UploadId=upload["UploadId"], PartNumber=1, Body=b"half")
+    elif isinstance(store, AzureStore):
+        blob = store.client.get_blob_client(f"{store.settings.prefix}/{key}")
+        blob.stage_block(format_block_id("killed", 0, time.time()), b"half")
 
 
 def test_removed_object_is_gone_with_empty_directories(store: ObjectStore) -> None:
@@ -218,8 +229,8 @@ def test_removed_key_can_be_put_again(store: ObjectStore) -> None:
 
 
 def test_object_behind_delete_marker_is_listed_as_hidden(store: ObjectStore) -> None:
-    if isinstance(store, DirectoryStore):
-        return  # there a deleted file is gone
+    if isinstance(store, DirectoryStore | AzureStore):
+        return  # there a deleted file is gone, and Azurite keeps no versions
     for key in ("a/1", "a/2", "b/1"):
         store.put(key, [b"x"], ignore)
     hide(store, "a/1")

@@ -8,6 +8,7 @@ PACKAGES = {
     "ssh-keygen": "openssh-client",
     "ss": "iproute2",
     "aws": "awscli",
+    "curl": "curl",
     "zstd": "zstd",
 }
 
