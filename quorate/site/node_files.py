@@ -63,7 +63,7 @@ def select_files(template: BundledNode) -> Iterator[PackedFile]:
 
 
 def build_account_commands(template: BundledNode) -> Iterator[Command]:
-    """Create the groups and users that own the files or run the units, unless they exist. Their numbers may differ."""
+    """Create the missing groups and users that own the files or run the units. Their numbers may differ."""
     groups = {line.split(":")[2]: line.split(":")[0] for line in template.groups}
     for name in sorted(set(groups.values()) - {"root"}):
         yield Command(("sh", "-c", 'getent group "$0" >/dev/null || groupadd -r -- "$0"', name))

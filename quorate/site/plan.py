@@ -71,7 +71,7 @@ def require_new_machines(request: OperationRequest[RestoreOptions], seen: Cluste
     require_supported(request.settings)
     if manifest.bundle is None:
         raise Refusal(
-            f"{manifest.id} has no files of the nodes (`backup.bundle`), which new machines need; nothing was changed",
+            f"{manifest.id} has no bundle with the files that new machines need; nothing was changed",
             next=advise("page", SITE_PAGE),
         )
 

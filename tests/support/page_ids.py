@@ -22,11 +22,12 @@ from quorate.runbooks.freeze import FREEZE_GATES
 from quorate.runbooks.rolling_plan import SETTINGS_GATE
 from quorate.runbooks.start_member import START_GATES
 from quorate.runbooks.undelete import UNDELETE_GATES
+from quorate.site.gates import SITE_GATES
 from tests.support.repository import ROOT
 from worker.service.kit_wheels import PACKAGES
 
 GATE_TABLES = {
-    "restore": RESTORE_GATES,
+    "restore": (*RESTORE_GATES, *SITE_GATES),
     "replace-member": REPLACE_GATES,
     "maintain": MAINTAIN_GATES,
     "rotate-certificates": ROTATION_GATES,

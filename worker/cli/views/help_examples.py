@@ -171,6 +171,10 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
         ("Restore the newest backup. Quorate shows the plan and asks first.", "quorate restore prod"),
         ("Restore the newest write that continuous backup has stored.", "quorate restore prod --at latest"),
         (
+            "Restore a lost cluster onto the blank machines of prod-2.",
+            "quorate restore prod-2 --snapshot prod/latest",
+        ),
+        (
             "Restore the data of a surviving member while one node is switched off.",
             'quorate restore prod --from-member etcd-1 --powered-off etcd-3="switched off in the console"',
         ),

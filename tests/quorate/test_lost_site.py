@@ -1,0 +1,324 @@
+"""The rules of a restore onto new machines, on a real bundle with real certificates."""
+
+import base64
+import time
+from dataclasses import replace
+from typing import Any
+
+import pytest
+import yaml
+from pydantic import TypeAdapter
+
+from activities.adapters.x509 import X509Reader
+from activities.adapters.x509_issue import X509Issuer
+from deploy.lab.kubeconfig import format_kubeconfig
+from deploy.lab.pki import create_authority
+from quorate.backup.bundle import NodeBundle, write_bundle_tar
+from quorate.backup.catalogue import ManifestBundle
+from quorate.cluster.state import ClusterState
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
+from quorate.engine.plan import Plan
+from quorate.errors import BadInput, Corrupt, NoAnswer, Refusal
+from quorate.etcd.members import build_etcd_target
+from quorate.inventory.models import Cluster
+from quorate.inventory.stores import Store
+from quorate.node.certificates import Certificate
+from quorate.node.diagnostics import NodeDiagnostics
+from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.tar_archive import PackedFile
+from quorate.site.addresses import AddressRewrite, choose_templates
+from quorate.site.bundle_contents import BundleContents, parse_bundle
+from quorate.site.certificates import Authorities, list_authority_texts
+from quorate.site.credentials import make_credentials
+from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
+from quorate.site.node_files import KUBELET_PAIR, KUBELET_PAIR_LINK, build_site_files
+from quorate.site.plan import build_site_move, plan_site_restore, plan_source_refusal, require_new_machines
+from tests.support.manifests import manifest
+from worker.service.requests import check_restore_options
+
+OLD = {"a": "10.0.0.1", "b": "10.0.0.10", "c": "10.0.0.11"}
+NEW = {"x": "10.9.0.1", "y": "10.9.0.2", "z": "10.9.0.3"}
+UNIT, SERVER, CA_KEY = "/etc/systemd/system/etcd.service", "/etc/etcd/server.crt", "/etc/etcd/ca.key"
+KUBELET_CONFIG = "/etc/kubernetes/kubelet.conf"
+ROLES = ("kube-apiserver", "kube-controller-manager")
+AUTHORITY = create_authority("etcd-ca")
+FILE = PathState("regular file", "root:root", "644", "1", 1)
+BUNDLE = ManifestBundle(key="k", size_bytes=1, sha256="0" * 64, stored_bytes=1, stored_sha256="0" * 64, files={})
+MANIFEST = manifest().model_copy(update={"bundle": BUNDLE})
+
+
+def build_entry(hosts: dict[str, str], **etcd: str) -> dict[str, Any]:
+    tls = {name: f"file:/pki/{name}" for name in ("ca", "cert", "key")}
+    return {
+        "ssh": {"user": "root", "identity": "file:/id", "known_hosts": "/known_hosts"},
+        "etcd": {"data_dir": "/var/lib/etcd", "tls": tls, **etcd},
+        "members": [
+            {
+                "name": name,
+                "host": host,
+                "peer_urls": [f"https://{host}:2380"],
+                "client_urls": [f"https://{host}:2379"],
+            }
+            for name, host in hosts.items()
+        ],
+        "control_plane": [{"role": role, "unit": f"{role}.service"} for role in ROLES],
+        "kubernetes": {
+            "kubeconfig": "file:/admin.conf",
+            "api_urls": [f"https://{each}:6443" for each in hosts.values()],
+        },
+        "backup": {"store": "here"},
+    }
+
+
+def pack_node(name: str, host: str, hosts: dict[str, str], *, has_ca_key: bool) -> NodeBundle:
+    flags = {
+        "name": name,
+        "data-dir": "/var/lib/etcd",
+        "listen-peer-urls": f"https://{host}:2380",
+        "initial-advertise-peer-urls": f"https://{host}:2380",
+        "initial-cluster": ",".join(f"{each}=https://{address}:2380" for each, address in hosts.items()),
+        "trusted-ca-file": "/etc/etcd/ca.crt",
+        "cert-file": SERVER,
+    }
+    server = AUTHORITY.sign(name, hosts=(name, host, "127.0.0.1", "lb.example.org"))
+    kubelet = AUTHORITY.sign(f"system:node:{name}", "system:nodes")
+    arguments = " ".join(f"--{key}={value}" for key, value in flags.items())
+    texts = {
+        UNIT: f"ExecStart=/usr/local/bin/etcd {arguments}".encode(),
+        "/etc/etcd/ca.crt": AUTHORITY.pair.cert,
+        SERVER: server.cert,
+        "/etc/etcd/server.key": server.key,
+        KUBELET_CONFIG: format_kubeconfig(f"https://{host}:6443", AUTHORITY.pair.cert, kubelet, "kubelet"),
+        KUBELET_PAIR_LINK: kubelet.cert + kubelet.key,
+        "/var/lib/kubelet/pki/kubelet.crt": create_authority(name).sign(name, hosts=(name,)).cert,
+        "/etc/resolv.conf": b"nameserver 10.0.0.53",
+        **({CA_KEY: AUTHORITY.pair.key} if has_ca_key else {}),
+    }
+    files = [PackedFile(path, 0o600, "root", "root", 0, 0, 0, data) for path, data in texts.items()]
+    files.append(PackedFile("/var/lib/etcd", 0o700, "etcd", "etcd", 800, 800, 0))
+    units = {
+        f"{each}.service": {"FragmentPath": f"/etc/systemd/system/{each}.service", "UnitFileState": "enabled"}
+        for each in ("etcd", *ROLES)
+    }
+    about = {"flags": {"etcd": flags}, "programs": {"etcd": "/bin/etcd"}, "units": units, "users": [], "groups": []}
+    return NodeBundle(name, about, tuple(files))
+
+
+def build_bundle(hosts: dict[str, str] = OLD, key_holders: str = "b") -> BundleContents:
+    inventory = yaml.safe_dump({"clusters": {"demo": build_entry(hosts)}})
+    nodes = (pack_node(name, host, hosts, has_ca_key=name in key_holders) for name, host in hosts.items())
+    return parse_bundle(b"".join(write_bundle_tar(inventory, nodes)), "bundle")
+
+
+def collect_authorities(bundle: BundleContents, *given: bytes) -> Authorities:
+    return Authorities(list_authority_texts(bundle, given), X509Reader(), X509Issuer(), time.time())
+
+
+def build_survey(
+    bundle: BundleContents, hosts: dict[str, str] = NEW, given: tuple[bytes, ...] = (), **etcd: str
+) -> SiteSurvey:
+    """Survey blank machines that have etcd, its restore tool and room."""
+    settings = Cluster.model_validate(build_entry(hosts, **etcd))
+    move, authorities = (
+        build_site_move(settings, bundle, {name: name for name in hosts}),
+        collect_authorities(bundle, *given),
+    )
+    nodes = []
+    for own in move.new:
+        state = NodeState(
+            paths={"/bin/etcd": FILE},
+            tools={settings.etcd.restore_tool: "3.6.14"},
+            spaces={settings.etcd.data_dir: 2**40},
+            signs=NodeDiagnostics(addresses=frozenset({own.host})),
+        )
+        files = build_site_files(bundle, move, own.name, authorities)
+        nodes.append(NewNode(own.name, state, bundle.nodes[own.template], AddressRewrite(move, own), files, {}))
+    seen = ClusterState({each.name: each.state for each in nodes}, dict.fromkeys(hosts, NoAnswer("refused")))
+    return SiteSurvey(settings, seen, MANIFEST, bundle, move, tuple(nodes), (), {})
+
+
+def build_request(survey: SiteSurvey, *overrides: str) -> OperationRequest[RestoreOptions]:
+    options = RestoreOptions("demo/latest")
+    return OperationRequest("restore-1", "new", survey.settings, Store(directory="/store"), "me", options, overrides)
+
+
+def list_refusals(survey: SiteSurvey, *overrides: str) -> dict[str, str]:
+    return {gate.id: gate.evidence for gate in plan_site_restore(build_request(survey, *overrides), survey).refusals}
+
+
+def change_first_node(survey: SiteSurvey, **changes: Any) -> SiteSurvey:
+    first, *others = survey.nodes
+    return replace(survey, nodes=(replace(first, state=replace(first.state, **changes)), *others))
+
+
+def read_text(node: NewNode, path: str) -> str:
+    return (node.files.files[path].data or b"").decode()
+
+
+def read_certificate(pem: str) -> Certificate:
+    certificate = X509Reader().read(pem)
+    assert certificate
+    assert X509Reader().find_issuer(pem, (AUTHORITY.pair.cert.decode(),))
+    return certificate
+
+
+@pytest.fixture(scope="module")
+def bundle() -> BundleContents:
+    return build_bundle()
+
+
+@pytest.fixture(scope="module")
+def survey(bundle: BundleContents) -> SiteSurvey:
+    return build_survey(bundle)
+
+
+def test_member_gets_the_files_of_its_namesake_or_of_the_next_old_member() -> None:
+    assert choose_templates(("a", "b"), ("x", "a", "y")) == {"x": "b", "a": "a", "y": "a"}
+
+
+@pytest.mark.parametrize("count", [1, 3, 5])
+def test_settings_name_only_the_new_members_whatever_their_number(bundle: BundleContents, count: int) -> None:
+    hosts = {f"n{number}": f"10.9.0.{number}" for number in range(1, count + 1)}
+    members = ",".join(f"{name}=https://{host}:2380" for name, host in hosts.items())
+    for node in build_survey(bundle, hosts).nodes:
+        unit, own = read_text(node, UNIT), hosts[node.name]
+        assert "10.0.0." not in unit
+        assert {f"--name={node.name}", f"--initial-cluster={members}"} < set(unit.split())
+        assert f"--listen-peer-urls=https://{own}:2380" in unit.split()
+        servers = node.addresses.rewrite_flags({"etcd-servers": ",".join(f"https://{h}:2379" for h in OLD.values())})
+        assert sorted(servers["etcd-servers"].split(",")) == [f"https://{each}:2379" for each in hosts.values()]
+
+
+def test_only_whole_addresses_are_replaced(survey: SiteSurvey) -> None:
+    text = "10.0.0.1 10.0.0.10 10.0.0.100 110.0.0.1 10.0.0.1:6443 127.0.0.1"
+    expected = "10.9.0.1 10.9.0.2 10.0.0.100 110.0.0.1 10.9.0.1:6443 127.0.0.1"
+    assert survey.nodes[0].addresses.rewrite_text(text) == expected
+
+
+def test_host_name_is_replaced_in_urls_but_not_in_paths_or_accounts() -> None:
+    (node,) = build_survey(build_bundle({"a": "etcd"}, "a"), {"x": "x.example.org"}).nodes
+    rewritten = node.addresses.rewrite_text("User=etcd /var/lib/etcd https://etcd:2379 https://etcd/ etcd:6443")
+    assert rewritten == "User=etcd /var/lib/etcd https://x.example.org:2379 https://x.example.org/ x.example.org:6443"
+
+
+def test_certificate_names_the_new_machine_and_keeps_its_key_and_other_names(survey: SiteSurvey) -> None:
+    node = survey.nodes[0]
+    new = read_certificate(read_text(node, SERVER))
+    assert set(new.names) == {"x", "10.9.0.1", "127.0.0.1", "lb.example.org"}
+    assert new.public_key == read_certificate((node.template.files[SERVER].data or b"").decode()).public_key
+
+
+def test_kubelet_logs_in_under_its_new_name_and_makes_its_serving_certificate_itself(survey: SiteSurvey) -> None:
+    node = survey.nodes[0]
+    kubeconfig = yaml.safe_load(read_text(node, KUBELET_CONFIG))
+    embedded = base64.b64decode(kubeconfig["users"][0]["user"]["client-certificate-data"]).decode()
+    assert kubeconfig["clusters"][0]["cluster"]["server"] == "https://10.9.0.1:6443"
+    for pem in (embedded, read_text(node, KUBELET_PAIR)):
+        assert read_certificate(pem).subject == "CN=system:node:x,O=system:nodes"
+    assert [path for path in node.files.paths if path.startswith("/var/lib/kubelet/")] == [KUBELET_PAIR]
+
+
+def test_missing_key_of_an_authority_refuses_despite_an_override() -> None:
+    keyless = build_bundle(key_holders="")
+    assert SERVER in list_refusals(build_survey(keyless), "no-ca-keys")["no-ca-keys"]
+    assert list_refusals(build_survey(keyless, given=(AUTHORITY.pair.key,))) == {}
+
+
+def test_plan_starts_only_the_api_servers_and_says_what_stays_to_do(survey: SiteSurvey) -> None:
+    plan = plan_site_restore(build_request(survey), survey)
+    share = plan.chosen.shares[0]
+    assert share.site
+    assert [each.role for each in share.control] == ["kube-apiserver"]
+    assert [each.role for each in share.site.controllers] == ["kube-controller-manager"]
+    assert (share.owner, share.mode, plan.refusals) == ("etcd:etcd", "700", ())
+    assert [
+        word for word in ("load balancer", "DNS", "workers", "thaw new") if word not in str(plan.afterwards)
+    ] == []
+
+
+def test_plan_keeps_its_digest_as_a_payload_and_holds_no_key(survey: SiteSurvey, bundle: BundleContents) -> None:
+    adapter, plan = TypeAdapter(Plan), plan_site_restore(build_request(survey), survey)
+    payload = adapter.dump_json(plan)
+    assert b"-----" not in payload
+    assert adapter.validate_json(payload).chosen.digest() == plan.chosen.digest()
+    assert plan_site_restore(build_request(survey), build_survey(bundle)).chosen.digest() == plan.chosen.digest()
+
+
+def test_answer_of_the_old_site_refuses(survey: SiteSurvey) -> None:
+    assert list(list_refusals(replace(survey, answers={"10.0.0.1:6443": "x"}))) == ["old-site-answers"]
+
+
+def test_addresses_that_the_new_cluster_has_taken_over_are_not_asked(bundle: BundleContents) -> None:
+    new = Cluster.model_validate(build_entry({"x": OLD["a"], "y": OLD["b"]}))
+    ports = list_old_ports((bundle.settings,), MANIFEST, bundle, new)
+    assert ports == ["10.0.0.11:2379", "10.0.0.11:2380", "10.0.0.11:6443"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "gates"),
+    [
+        ({"paths": {"/bin/etcd": FILE, SERVER: FILE}}, ["not-blank"]),
+        ({"paths": {"/bin/etcd": FILE, "/etc/resolv.conf": FILE}}, []),
+        ({"units": {"etcd.service": UnitState("etcd.service", "loaded")}}, ["not-blank"]),
+        ({"paths": {}}, ["program-missing"]),
+        ({"signs": NodeDiagnostics(addresses=frozenset({"10.9.9.9"}))}, ["foreign-address"]),
+    ],
+)
+def test_machine_that_cannot_take_the_files_refuses(
+    survey: SiteSurvey, changes: dict[str, Any], gates: list[str]
+) -> None:
+    assert list(list_refusals(change_first_node(survey, **changes))) == gates
+
+
+def test_other_data_directory_than_at_the_backup_refuses(bundle: BundleContents) -> None:
+    assert "etcd.data_dir is /data" in list_refusals(build_survey(bundle, data_dir="/data"))["site-differs"]
+
+
+def test_untrusted_backup_is_refused_before_its_bundle_is_opened(survey: SiteSurvey) -> None:
+    seen = replace(survey.seen, doubted={MANIFEST.id: "its manifest is not signed"})
+    refused = plan_source_refusal(build_request(survey), seen, MANIFEST)
+    assert refused
+    assert [gate.id for gate in refused.refusals] == ["manifest-unsigned"]
+
+
+def test_cluster_with_data_of_its_own_takes_no_backup_of_another(survey: SiteSurvey) -> None:
+    seen = replace(survey.seen, nodes={"x": NodeState(paths={"/var/lib/etcd/member/snap/db": FILE})})
+    with pytest.raises(BadInput, match="only onto blank machines"):
+        require_new_machines(build_request(survey), seen, MANIFEST)
+
+
+def test_distribution_is_refused(survey: SiteSurvey) -> None:
+    request = replace(build_request(survey), settings=survey.settings.model_copy(update={"distribution": "k0s"}))
+    with pytest.raises(Refusal, match="distribution k0s onto new machines"):
+        require_new_machines(request, survey.seen, MANIFEST)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        RestoreOptions("demo/latest", without=("x",)),
+        RestoreOptions("demo/latest", moment=MomentChoice(revision=7)),
+        RestoreOptions("../latest"),
+    ],
+)
+def test_options_that_a_lost_site_does_not_have_are_bad_input(survey: SiteSurvey, options: RestoreOptions) -> None:
+    with pytest.raises(BadInput):
+        check_restore_options(options, "new", survey.settings)
+
+
+def test_bundle_without_an_inventory_is_corrupt() -> None:
+    with pytest.raises(Corrupt, match="has no inventory"):
+        parse_bundle(b"".join(write_bundle_tar("- text", ())), "bundle")
+
+
+def test_lost_client_certificate_is_made_only_together_with_its_key(
+    survey: SiteSurvey, bundle: BundleContents
+) -> None:
+    node, target = survey.nodes[0], build_etcd_target(survey.settings, survey.settings.members[0])
+    sources = (target, "", node.template, node.files, collect_authorities(bundle))
+    made = make_credentials({target.ca, target.cert, target.key}, *sources)
+    assert made[target.ca] == AUTHORITY.pair.cert
+    assert read_certificate(made[target.cert].decode()).subject == "CN=quorate"
+    assert make_credentials({target.cert}, *sources) == {}
