@@ -23,9 +23,19 @@ MODULE = "github.com/k3s-io/k3s"
 RELEASE, ETCD_VERSION = "v1.35.1+k3s1", "3.6.7"
 PROGRAM = Recipe("k3s", "1.35.1-0.20260211145931-c5b158798933", (("k3s", f"{MODULE}/cmd/server"),), (MODULE,), 900)
 # A sandbox needs an API server as new as the kubelets. The packages of this one are compiled for K3s anyway.
-API_SERVER = Recipe(
-    "kubernetes", "1.35.1-k3s1", (("kube-apiserver", "k8s.io/kubernetes/cmd/kube-apiserver"),), (), 20
+API_SERVER = Recipe("kubernetes", "1.35.1-k3s1", (("kube-apiserver", "lab.quorate/k3s"),), (), 20)
+# In the Kubernetes of K3s, the main package of the API server sets up the signals twice, and panics.
+API_SERVER_MAIN = """package main
+
+import (
+    "os"
+
+    "k8s.io/component-base/cli"
+    "k8s.io/kubernetes/cmd/kube-apiserver/app"
 )
+
+func main() { os.Exit(cli.Run(app.NewAPIServerCommand(nil))) }
+"""
 # A release has these in its installer and in its program; a build from the module embeds no manifest.
 SOURCE_FILES = ("k3s.service", "manifests/rolebindings.yaml")
 TAGS = "ctrd netcgo osusergo providerless urfave_cli_no_docs sqlite_omit_load_extension no_cri_dockerd"
@@ -82,6 +92,7 @@ def build_programs(recipes: list[Recipe], go: str, source: Path, say: Say) -> No
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(parents=True)
     (work / "go.mod").write_text(format_go_mod((source / "go.mod").read_text()))
+    (work / "main.go").write_text(API_SERVER_MAIN)
     ldflags = format_linker_flags(run_go(go, "env", "GOVERSION").stdout.strip())
     for recipe in recipes:
         ((name, package),) = recipe.programs
