@@ -19,7 +19,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 from docker.errors import NotFound
 
-from deploy.lab import k3s_files, kubespray
+from deploy.lab import kubespray
 from deploy.lab.binaries import KUBERNETES
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, NoAnswerError
@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 ANSWER_S = 15
 LEASE_AGE = timedelta(seconds=30)  # a leader renews its lease every 2 s
-CERTIFICATE_DIRS = ("/etc/etcd", "/etc/ssl/etcd", "/etc/kubernetes/pki", f"{k3s_files.ROOT}/server/tls")
+CERTIFICATE_DIRS = ("/etc/etcd", "/etc/ssl/etcd", "/etc/kubernetes/pki")
 CONTROL_PLANE_ROLE = "node-role.kubernetes.io/control-plane"
 ETCD_URL_ANNOTATION = "kubeadm.kubernetes.io/etcd.advertise-client-urls"
 SERVICES = """
