@@ -14,6 +14,7 @@ from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_re
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.process_kind import FROZEN_STATE
+from quorate.runbooks.freeze import are_controllers_held
 
 
 def get_quorum_state(case: DiagnosisContext) -> str:
@@ -78,6 +79,11 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
         return
     if units := case.frozen:
         evidence = "; ".join(f"{name}: {', '.join(each)}" for name, each in units.items())
+        if case.seen.has_quorum and are_controllers_held(case.settings, case.seen):
+            message = "the controllers stay stopped until you release them; etcd has a quorum"
+            advice = advise("thaw", case.name, comment="only if no other copy of this cluster can run")
+            yield Finding(FROZEN_STATE, "FAIL", message, evidence, advice)
+            return
         message = "the cluster is frozen: stopped processes do not start, even after a reboot"
         if whole := set(case.seen.etcd) - set(units):
             message = f"only part of the cluster is frozen; not frozen: {', '.join(sorted(whole))}"

@@ -22,6 +22,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.freeze_note import format_freeze_note, parse_freeze_note
 from quorate.node.probe import NodeState
 from quorate.node.process_kind import FROZEN_STATE
+from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.node.supervised_processes import get_etcd_process
 from quorate.restore.environment_gates import check_crictl
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
@@ -176,8 +177,10 @@ def find_frozen_processes(settings: Cluster, seen: ClusterState) -> dict[str, tu
 def find_parked_manifests(settings: Cluster, seen: ClusterState) -> dict[str, tuple[str, ...]]:
     """Find static pods whose manifests are parked although the member's etcd answers.
 
-    This is no freeze, which would have stopped etcd too.
+    This is no freeze, which would have stopped etcd too. Controllers that wait for their release do not count.
     """
+    if are_controllers_held(settings, seen):
+        return {}
     manifests = tuple(each.manifest for each in settings.control_plane if each.manifest)
     found = {
         name: tuple(each for each in manifests if each in node.units and node.units[each].assert_failed)
@@ -185,6 +188,13 @@ def find_parked_manifests(settings: Cluster, seen: ClusterState) -> dict[str, tu
         if name in seen.answering
     }
     return {name: units for name, units in found.items() if units}
+
+
+def are_controllers_held(settings: Cluster, seen: ClusterState) -> bool:
+    """Tell whether exactly the controllers are frozen on every node, as a restore onto new machines leaves them."""
+    controllers = tuple(each.process for each in settings.control_plane if each.role != API_SERVER_PROGRAM)
+    frozen = {list_frozen_processes(settings, node) for node in seen.reachable.values()}
+    return bool(controllers) and frozen == {controllers}
 
 
 def is_awaiting_data(settings: Cluster, seen: ClusterState, name: str) -> bool:
