@@ -6,6 +6,7 @@ import logging
 import os
 import sys
 import traceback
+import warnings
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,8 @@ os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
 os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client")
 # grpc logs a line for each refused handshake, which would appear before our own error.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+# The authorities of K3s have the serial number 0. cryptography warns of that, and no user can change it.
+warnings.filterwarnings("ignore", "Parsed a (negative )?serial number")
 
 DEFECT_EXIT = 1
 DETACHED_EXIT = 130
