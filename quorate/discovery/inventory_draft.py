@@ -136,9 +136,8 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
             "clusters", fields=(InventoryEntry(given.cluster.value, fields=settings, decide=given.cluster.decide),)
         ),
     )
-    return InventoryDraft(
-        entries, (*((describe_distribution_support(own),) if own else ()), *list_draft_findings(met, who))
-    )
+    limits = (describe_distribution_support(own),) if own and "restore" not in own.runbooks else ()
+    return InventoryDraft(entries, (*limits, *list_draft_findings(met, who)))
 
 
 def explain_default(entry: InventoryEntry, comment: str) -> InventoryEntry:

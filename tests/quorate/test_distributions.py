@@ -54,7 +54,7 @@ def test_init_drafts_inventory_for_kubernetes_distribution(own: Distribution) ->
     assert (cluster.etcd.unit or "", cluster.backup.bundle is not None) == (own.unit, True)
     api_urls = tuple(f"https://{node_address(name)}:6443" for name in "abc")
     assert (cluster.kubernetes.api_urls if cluster.kubernetes else ()) == (api_urls if own.unit else ())
-    assert (own.restore in found.findings[0]) is ("restore" not in own.runbooks)
+    assert any(own.restore in each for each in found.findings) is ("restore" not in own.runbooks)
     with pytest.raises(Refusal, match="starts and stops etcd itself"):
         cluster.check_managed("prod", "upgrade")
 
