@@ -52,7 +52,7 @@ def time_own_restore(quorate: Quorate, work: Path, say: Say) -> float:
     with run_prober(lab, work, API_ONLY) as probes:
         result = quorate.read("restore", lab.name, "--snapshot", snapshot, "--confirm", lab.name, *WHY)
         stops = [step for step in result["steps"] if step["id"] == "fence"]
-        first_stop = min(step["started"] for step in stops)
+        first_stop: float = min(step["started"] for step in stops)
         all_stopped = max(step["started"] + step["duration_s"] for step in stops)
         outage_s = wait_for_all_writes(lab, probes, all_stopped) - first_stop
     say(f"bench: quorate: {outage_s:.1f} s; {describe_steps(result)}")

@@ -50,10 +50,9 @@ class GrpcCaller:
         service, name = METHODS[path]
         request = ParseDict(body or {}, create_message(f"{name}Request"))
         self.channel = self.channel or grpc.secure_channel(urlsplit(self.url).netloc, self.credentials, OPTIONS)
+        send: Any = self.channel.unary_unary(f"/etcdserverpb.{service}/{name}", None, None)
         try:
-            answer = self.channel.unary_unary(f"/etcdserverpb.{service}/{name}")(
-                request.SerializeToString(), timeout=self.timeout_s
-            )
+            answer = send(request.SerializeToString(), timeout=self.timeout_s)
         except grpc.RpcError as error:
             self.channel.close()
             self.channel = None
