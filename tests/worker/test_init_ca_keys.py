@@ -1,0 +1,51 @@
+"""`quorate init` asks whether the backups get the keys of the certificate authorities."""
+
+import io
+from dataclasses import replace
+
+import pytest
+
+from quorate.discovery.backup_settings import build_bundle_entries
+from quorate.discovery.installation import build_installation
+from quorate.discovery.node_survey import VisitedNode
+from quorate.errors import BadInput
+from quorate.inventory.distributions import DISTRIBUTION_BY_ID
+from quorate.inventory.writer import format_inventory
+from quorate.node.probe import NodeState
+from tests.support.visited_nodes import visited_node
+from worker.cli.common.init_questions import TerminalDialog
+from worker.service.setup.ca_keys import QUESTION, choose_ca_keys
+
+NODES = (visited_node("a", answers="a"),)
+K3S_NODES = (replace(VisitedNode("a", NodeState()), installed=build_installation(DISTRIBUTION_BY_ID["k3s"])),)
+
+
+@pytest.mark.parametrize(
+    ("flag", "typed", "is_chosen", "is_asked"),
+    [
+        (None, "y\n", True, True),
+        (None, "\n", False, True),
+        (None, "", False, False),
+        (True, "", True, False),
+        (False, "y\n", False, False),
+    ],
+)
+def test_keys_enter_the_bundle_only_by_the_flag_or_an_answer(
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    flag: bool | None,
+    typed: str,
+    is_chosen: bool,
+    is_asked: bool,
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO(typed))
+    chosen = choose_ca_keys(NODES, TerminalDialog(may_ask=bool(typed)), flag=flag, has_store=True)
+    text = format_inventory(build_bundle_entries(NODES, ca_keys=chosen))
+    assert (text.startswith("bundle:\n  ca_keys: true"), QUESTION in capsys.readouterr().err) == (is_chosen, is_asked)
+
+
+def test_k3s_is_not_asked_and_cannot_leave_the_keys_out(capsys: pytest.CaptureFixture[str]) -> None:
+    choose_ca_keys(K3S_NODES, TerminalDialog(may_ask=True), flag=None, has_store=True)
+    assert capsys.readouterr().err == ""
+    with pytest.raises(BadInput, match="the bundle has the token that opens them"):
+        choose_ca_keys(K3S_NODES, TerminalDialog(may_ask=False), flag=False, has_store=True)
