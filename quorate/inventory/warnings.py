@@ -38,8 +38,7 @@ def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mist
     for name, cluster in inventory.clusters.items():
         yield from list_backup_warnings(cluster.backup, ("clusters", name, "backup"), document)
         yield from ((("clusters", name, *each, "schedule"), LEFT_OUT) for each in list_unusable_schedules(cluster))
-        if cluster.distribution == "k0s" and any(each.remote_client_urls for each in cluster.members):
-            yield ("clusters", name, "members"), K0S_LOOPBACK
+        yield from ((("clusters", name, "members"), each) for each in list_member_warnings(cluster))
         for index, approver in enumerate(cluster.approval.approvers):
             if re.search("[,;]", approver.name):
                 warning = f"{approver.name!r} is one person: list several as [kim, lee], without quotes around both"
@@ -51,6 +50,11 @@ def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mist
                 "and remedies count for both, which may turn off `maintenance`; `quorate config show` prints them"
             )
             yield ("clusters", name, "members"), warning
+
+
+def list_member_warnings(cluster: Cluster) -> Iterator[str]:
+    if cluster.distribution == "k0s" and any(each.remote_client_urls for each in cluster.members):
+        yield K0S_LOOPBACK
 
 
 def list_unusable_schedules(cluster: Cluster) -> Iterator[FieldPath]:

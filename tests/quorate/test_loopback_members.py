@@ -6,6 +6,7 @@ from quorate.cluster.connectivity import list_dial_targets
 from quorate.errors import BadInput
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
+from quorate.inventory.warnings import K0S_LOOPBACK, list_member_warnings
 from quorate.node.block_removed import list_member_addresses
 from quorate.node.etcd_servers_flag import list_removed_urls
 from quorate.rolling.api_servers import ApiProcess, choose_servers
@@ -35,6 +36,10 @@ def test_equal_loopback_urls_without_forward_are_refused_with_the_remedy() -> No
 def test_other_equal_client_urls_are_refused_despite_forward() -> None:
     with pytest.raises(BadInput, match="two members have the client URL"):
         build_cluster(url("a"))
+
+
+def test_k0s_at_the_addresses_of_its_nodes_gets_a_warning() -> None:
+    assert list(list_member_warnings(build_inventory(distribution="k0s").cluster("demo"))) == [K0S_LOOPBACK]
 
 
 def test_removed_member_takes_no_loopback_address_with_it() -> None:
