@@ -18,7 +18,7 @@ MISTAKES_MAX = 100
 KEY_FIELDS = frozenset({"ssh_key", "recipients", "trust"})  # a private key is easily put in place of the public one
 PLAIN_KEY = re.compile(r"[\w. \[\]<-]{0,64}")
 PLAIN_VALUE = re.compile(r"[^@\n]{0,100}")
-TOKEN = re.compile(r"[A-Za-z0-9+]{20}")
+TOKEN = re.compile(r"[A-Za-z0-9+]{20}|sig=|AccountKey=")  # also a SAS and a connection string of Azure
 URL_PASSWORD = re.compile(r"(?<=://)[^/\s]+@")
 NOT_SHOWN = "another value (not shown, since it may be a secret)"
 MAPPING = "must be a mapping of fields, such as {name: value}, with a space after each colon"

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 
 from activities.cluster.survey import get_running_version
@@ -28,6 +29,7 @@ from worker.service.doctor.node import check_etcd, check_jump_host, check_node
 from worker.service.doctor.object_lock import check_object_lock
 from worker.service.doctor.protection import check_protection, warn_of_no_encryption
 from worker.service.doctor.sandbox import check_sandbox
+from worker.service.doctor.sas_end import check_sas_end
 from worker.service.doctor.site_loss import check_site_loss
 from worker.service.doctor.store import check_store
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
@@ -95,6 +97,18 @@ async def check_cluster(wiring: Wiring, name: str, cluster_ids: dict[str, str]) 
     return [replace(each, advice=replace_refused_advice(cluster, each.advice)) for each in checks]
 
 
+def check_sas_ends(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
+    """Check the end of each SAS with which the backups or their copies are stored."""
+
+    def check_reference(reference: str) -> str:
+        return check_sas_end(wiring.secrets.resolve(reference).decode(errors="replace"), datetime.now(UTC))
+
+    stores = (wiring.settings.get_store(name, each) for each in cluster.backup.stores)
+    for reference in dict.fromkeys(each.azure.sas for each in stores if each.azure and each.azure.sas):
+        advice = advise("page", "azure", comment=f"and store a new SAS at {reference}")
+        yield run_check("store", f"{name} {reference}", partial(check_reference, reference), advice)
+
+
 def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
     """Check the store, and the keys with which backups are encrypted and signed."""
     store = wiring.settings.get_store(name)
@@ -104,6 +118,7 @@ def check_backups(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[Docto
         lambda: check_store(wiring.stores.at(store), name),
         advise_editing_inventory("correct the settings of the store, or the store itself"),
     )
+    yield from check_sas_ends(wiring, name, cluster)
     yield run_check(
         "lock",
         name,

@@ -1,9 +1,9 @@
 """The settings of a new store in Azure, from the flags of `quorate init` and the variables of the program `az`."""
 
 from collections.abc import Mapping
-from urllib.parse import parse_qs
 
 from quorate.errors import BadInput
+from worker.service.doctor.sas_end import read_sas_end
 from worker.service.setup.dialog import advise_repeat
 from worker.service.setup.files import expand_path
 
@@ -35,5 +35,6 @@ def build_azure_values(environment: Mapping[str, str], *, endpoint: str, identit
 
 def describe_sas_end(sas: str) -> str:
     """Say when the SAS ends; "" if it names no end."""
-    ends = parse_qs(sas.removeprefix("?")).get("se")
-    return f"The SAS ends at {ends[0]}. Write a new one into its file before that, or backups fail." if ends else ""
+    if (end := read_sas_end(sas)) is None:
+        return ""
+    return f"The SAS ends at {end:%Y-%m-%d %H:%M}Z. Write a new one into its file before that, or backups fail."
