@@ -9,9 +9,10 @@ DistributionId = Literal["rke2", "k3s", "k0s", "openshift"]
 RANCHER_DIRECTORY = "/var/lib/rancher"
 OPENSHIFT_DIRECTORY = "/etc/kubernetes/static-pod-resources/etcd-certs"
 API_PORT = 6443
+JOINING_RUNBOOKS = ("scale", "migrate", "replace-member", "update-member")  # by hand, each lets a server join
 
 # The runbooks that Quorate runs on a distribution, of those that change nodes. All others are refused.
-K3S_RUNBOOKS: frozenset[str] = frozenset()
+K3S_RUNBOOKS: frozenset[str] = frozenset({"replace-member", "undelete"})
 RKE2_RUNBOOKS: frozenset[str] = frozenset()
 K0S_RUNBOOKS: frozenset[str] = frozenset()
 
@@ -76,7 +77,7 @@ def build_rancher_distribution(
             "rotate-certificates": f"systemctl stop {unit} && {name} certificate rotate && systemctl start {unit}",
             "rotate-authority": f"{name} certificate rotate-ca --path DIRECTORY",
             "upgrade": f"INSTALL_{name.upper()}_VERSION=VERSION sh install.sh && systemctl restart {unit}",
-            **dict.fromkeys(("scale", "migrate", "replace-member"), f"{name} server --server URL --token-file FILE"),
+            **dict.fromkeys(JOINING_RUNBOOKS, f"{name} server --server URL --token-file FILE"),
         },
     )
 
@@ -110,7 +111,7 @@ DISTRIBUTIONS = (
             "start-member": "k0s start",
             "rotate-certificates": "systemctl restart k0scontroller",
             "upgrade": "k0sctl apply",
-            **dict.fromkeys(("scale", "migrate", "replace-member"), "k0s token create --role controller"),
+            **dict.fromkeys(JOINING_RUNBOOKS, "k0s token create --role controller"),
         },
     ),
     Distribution(
