@@ -72,6 +72,17 @@ def shut(cluster: Cluster, seen: ClusterState) -> dict[str, str]:
     return {gate.id: gate.evidence for gate in list_restore_gates(cluster, seen, seen.manifests[-1])}
 
 
+def test_controllers_that_are_parked_on_every_node_wait_for_a_thaw(cluster: Cluster) -> None:
+    manifest_path = "/etc/kubernetes/manifests/kube-scheduler.yaml"
+    components = (*cluster.control_plane, Component(role="kube-scheduler", manifest=manifest_path))
+    node = replace(NODE, units={**RUNS, manifest_path: UnitState(manifest_path, "loaded", assert_failed=True)})
+    findings = found(
+        cluster.model_copy(update={"control_plane": components}), replace(WELL, nodes=dict.fromkeys("abc", node))
+    )
+    assert findings[0].message.startswith("the controllers stay stopped")
+    assert all(str(each.advice).startswith("quorate thaw demo") for each in findings)
+
+
 def test_restore_without_usable_kubeconfig_is_refused(cluster: Cluster) -> None:
     evidence = shut(cluster, replace(WELL, kubeconfig="/pki/admin.conf: No such file or directory"))["no-kubeconfig"]
     assert evidence == "the API servers could not be verified: /pki/admin.conf: No such file or directory"
