@@ -196,7 +196,7 @@ def render_replace_plan(plan: Plan, colour: TextColours) -> str:
     parts = [
         colour(f"REPLACE MEMBER {replaced_share.member} of {chosen.cluster}", "bold"),
         "state now:\n" + "\n".join(f"  {line}" for line in plan.seen),
-        f"what happens:\n{format_replace_host(plan, replaced_share)}",
+        "\n  ".join((f"what happens:\n{format_replace_host(plan, replaced_share)}", *plan.changes)),
         "the quorum:\n" + "\n".join(f"  {line}" for line in plan.quorum),
         colour("what will be lost:", "yellow") + "\n" + "\n".join(f"  {line}" for line in plan.losses),
         "steps:\n" + format_steps(plan),
