@@ -1,0 +1,187 @@
+"""The rules that stop, start and restore a server of K3s, on probe outputs recorded from a real one."""
+
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from pydantic import TypeAdapter
+
+from quorate.cluster.state import ClusterState
+from quorate.converge import Receipt, RemainingActs, Wait
+from quorate.distributions.start_checks import StartFindings
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import RestoreOptions
+from quorate.engine.plan import Plan
+from quorate.errors import BadInput, DidNotConverge, Refusal
+from quorate.inventory.models import Cluster
+from quorate.inventory.parser import parse_inventory
+from quorate.inventory.stores import Store
+from quorate.node.distribution_unit import K3sUnit
+from quorate.node.probe import NodeState, parse_probe_output
+from quorate.node.supervised_processes import SupervisedProcess, get_process
+from quorate.node.systemd import SystemdUnit
+from quorate.node.temporary_etcd import build_temporary_etcd
+from quorate.remote.command import Command
+from quorate.restore.outage import measure_restore
+from quorate.runbooks.freeze import is_awaiting_data
+from quorate.runbooks.restore import plan_restore
+from tests.support.manifests import manifest
+
+SAMPLES = Path(__file__).parent / "samples" / "k3s-unit"
+DATA_DIR = "/var/lib/rancher/k3s/server/db/etcd"
+UNIT = K3sUnit("etcd", "k3s.service", (2379, 2380), 0.1)
+INVENTORY = """\
+apiVersion: quorate/v1
+state_dir: /state
+stores: {here: {directory: /store}}
+clusters:
+  demo:
+    distribution: k3s
+    ssh: {user: quorate, identity: agent, known_hosts: /known_hosts}
+    etcd: {data_dir: /var/lib/rancher/k3s/server/db/etcd}
+    members:
+      - {name: a, host: 10.0.0.1, peer_urls: ["https://10.0.0.1:2380"], client_urls: ["https://10.0.0.1:2379"]}
+    kubernetes: {kubeconfig: "file:/kubeconfig", api_urls: ["https://10.0.0.1:6443"]}
+    backup: {store: here}
+"""
+
+
+def read_sample(state: str) -> NodeState:
+    return parse_probe_output((SAMPLES / f"{state}.txt").read_text())
+
+
+def parse_cluster(old: str = "", new: str = "") -> Cluster:
+    return parse_inventory(INVENTORY.replace(old, new), "quorate.yaml").clusters["demo"]
+
+
+def make_plan(settings: Cluster, findings: StartFindings | None = None) -> Plan:
+    request = OperationRequest("restore-1", "demo", settings, Store(directory="/store"), "ann", RestoreOptions())
+    seen = ClusterState(nodes={"a": read_sample("running")}, etcd={}, manifests=(manifest(),), bootstrap=findings)
+    return plan_restore(request, seen)
+
+
+def format_acts(acts: RemainingActs[Command]) -> str:
+    assert not isinstance(acts, Wait)
+    return "\n".join(f"{' '.join(each.argv)} {each.stdin}" for each in acts)
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [("k3s.service", K3sUnit), ("k3s-edge.service", K3sUnit), ("k3s-agent.service", SystemdUnit),
+     ("k3s-etcd.service", SystemdUnit)],
+)  # fmt: skip
+def test_only_units_of_servers_are_of_the_k3s_kind_also_in_a_payload(name: str, kind: type) -> None:
+    adapter: TypeAdapter[SupervisedProcess] = TypeAdapter(SupervisedProcess)
+    assert type(adapter.validate_json(adapter.dump_json(get_process(name)))) is kind
+
+
+def test_inventory_without_a_unit_gets_that_of_its_distribution() -> None:
+    assert parse_cluster().etcd.process == "k3s.service"
+
+
+def test_runbook_that_stays_the_distributions_is_refused_with_its_command() -> None:
+    with pytest.raises(Refusal, match="k3s certificate rotate"):
+        parse_cluster().check_managed("demo", "rotate-certificates")
+
+
+def test_unit_that_is_not_the_distributions_is_refused() -> None:
+    with pytest.raises(Refusal, match=r"set etcd\.unit"):
+        parse_cluster("etcd: {", "etcd: {unit: kube.service, ").check_managed("demo", "restore")
+
+
+def test_fence_and_fault_kill_only_the_main_process() -> None:
+    barred = read_sample("barred")
+    for acts in (UNIT.fence(barred, 0.0), UNIT.interrupt(barred, 0.0, kill=True)):
+        text = format_acts(acts)
+        assert text.count("systemctl kill") == text.count("systemctl kill --kill-who=main") == 1
+    assert "KillMode=process" in format_acts(UNIT.fence(read_sample("running"), 0.0))
+
+
+def test_stopped_server_is_fenced_although_its_pods_run() -> None:
+    assert UNIT.fence(read_sample("frozen"), 0.0) == ()
+
+
+def test_start_does_not_block_and_ends_when_etcd_listens() -> None:
+    assert "systemctl start --no-block k3s.service" in format_acts(UNIT.start(read_sample("frozen"), 0.0))
+    assert UNIT.start(read_sample("starting"), 0.0) == ()
+
+
+def test_undo_waits_until_the_server_is_ready_again() -> None:
+    assert isinstance(UNIT.resume(read_sample("starting"), 0.0), Wait)
+    assert UNIT.resume(read_sample("running"), 0.0) == ()
+
+
+def test_start_fails_if_the_server_keeps_ending() -> None:
+    assert isinstance(UNIT.start(read_sample("failing"), 1.0), Wait)
+    with pytest.raises(DidNotConverge, match="ends again and again"):
+        UNIT.start(read_sample("failing"), 30.0)
+
+
+@pytest.mark.parametrize("name", ["a-0123abcd", ""])
+def test_staged_data_keeps_the_members_name_or_gets_one(name: str, tmp_path: Path) -> None:
+    live, built = tmp_path / "live", tmp_path / "built"
+    built.mkdir()
+    if name:
+        live.mkdir()
+        (live / "name").write_text(name)
+    for command in UNIT.build_staging_commands(str(live), str(built)):
+        subprocess.run(command.argv, check=True)
+    staged = (built / "name").read_text()
+    assert staged == name if name else len(staged.rpartition("-")[2]) == 8
+
+
+def test_plan_verifies_kubernetes_without_steps_for_a_control_plane() -> None:
+    plan = make_plan(parse_cluster())
+    keys = [step.key for step in plan.chosen.steps]
+    assert keys[keys.index("start") :][:4] == ["start", "verify", "admit", "verify-api"]
+    assert not {"fence-api", "start-api", "kubelets", "record"} & set(keys)
+    assert not any("kube-apiserver" in each for each in plan.afterwards)
+    assert any("does not undo" in each for each in plan.losses)
+
+
+def test_plan_closes_the_api_and_the_way_to_a_load_balancer() -> None:
+    (share,) = make_plan(parse_cluster(), StartFindings("k3s", join_ports=(443,))).chosen.shares
+    assert {2379, 6443} <= set(share.clients.ports)
+    rules = format_acts(share.clients.close(read_sample("running"), 0.0))
+    assert 'oifname != "lo" tcp dport { 6443, 443 } reject' in rules
+    assert share.peers
+    assert (share.peers.ports, share.peers.metrics_port) == ((2380,), 2381)
+
+
+def test_plan_swaps_the_directory_of_another_data_dir() -> None:
+    (share,) = make_plan(parse_cluster("/var/lib/rancher/k3s", "/srv/k3s")).chosen.shares
+    assert share.get_data_dir("restore-1").kept == "/srv/k3s/server/db/etcd.before-restore-1"
+
+
+def test_plan_without_kubernetes_says_that_it_is_not_verified() -> None:
+    plan = make_plan(parse_cluster().model_copy(update={"kubernetes": None}))
+    assert "verify-api" not in [step.key for step in plan.chosen.steps]
+    assert any("Kubernetes is not verified" in each for each in plan.afterwards)
+
+
+def test_servers_without_etcd_are_refused() -> None:
+    servers = "kubernetes: {api_servers: [{name: d, host: 10.0.0.4, unit: k3s.service}], "
+    with pytest.raises(Refusal, match=r"servers without etcd \(d\)"):
+        make_plan(parse_cluster("kubernetes: {", servers))
+
+
+def test_replay_needs_etcd_from_the_daemons_machine() -> None:
+    settings, node = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, "), read_sample("frozen")
+    assert build_temporary_etcd(settings, settings.members[0], node).release == "/opt/etcd"
+    with pytest.raises(BadInput, match=r"set etcd\.programs"):
+        build_temporary_etcd(parse_cluster(), settings.members[0], node)
+
+
+def test_thaw_passes_by_a_server_without_data() -> None:
+    frozen = read_sample("frozen")
+    wiped = replace(frozen, paths={path: each for path, each in frozen.paths.items() if DATA_DIR not in path})
+    seen = ClusterState(nodes={"a": frozen, "b": wiped}, etcd={})
+    assert [is_awaiting_data(parse_cluster(), seen, name) for name in "ab"] == [False, True]
+
+
+def test_result_names_the_agents_unit_and_warns_of_deleting_a_living_server() -> None:
+    facts = {"workers": "w1", "retired": "c", "agent_unit": "k3s-agent.service"}
+    restart, deletion = measure_restore({"verify-api": [Receipt(facts=facts)]}).findings
+    assert "`systemctl restart k3s-agent.service`" in restart
+    assert "Keep the Node of a server that has joined again" in deletion
