@@ -160,7 +160,9 @@ def check_has_etcd(met: VisitedNode, own: Distribution) -> None:
         why = met.etcd.reason if isinstance(met.etcd, NoAnswer) else ""
         keys = "" if own.files else "; set --ca, --cert and --key, `quorate page distributions` shows their paths"
         raise Refusal(
-            f"{met.host}: the etcd of {own.title} does not answer: {why}{keys}. {describe_distribution_support(own)}"
+            f"{met.host}: the etcd of {own.title} does not answer: {why}{keys}. Name a server whose etcd answers. If "
+            f"there is none and you have no earlier inventory, restore with its own command: `{own.restore}`",
+            next=advise("page", "distributions"),
         )
 
 
