@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
+from quorate.inventory.distributions import find_unit_distribution
 from quorate.node import containers, diagnostics, effective_flags, processes, static_pod_state, text_search
 from quorate.node.diagnostics import DiagnosticsRequest, NodeDiagnostics
 from quorate.node.flag_values import normalize_path
@@ -384,6 +385,8 @@ def _parse_units(lines: list[str], told: ProcessFlags) -> dict[str, UnitState]:
 def _parse_unit(block: dict[str, str], told: ProcessFlags) -> UnitState:
     pid = int(block.get("MainPID", "0") or 0)
     argv, flags, folder = _get_unit_command(block, told)
+    if find_unit_distribution(block["Id"]) and argv and not is_program(argv[0], (processes.ETCD_PROGRAM,)):
+        argv, flags = argv[:1], {}  # they are not etcd's, and may hold a token
     return UnitState(
         unit=block["Id"],
         load=block.get("LoadState", ""),
