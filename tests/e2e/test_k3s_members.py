@@ -1,0 +1,79 @@
+"""Replace a server, maintain, prove, undelete and drill on real K3s."""
+
+import pytest
+
+from deploy.lab.https import Caller
+from deploy.lab.k3s import list_pod_processes
+from deploy.lab.k3s_files import DATA_DIR
+from deploy.lab.lab import READY_S, wreck
+from deploy.lab.ready import api_identity, await_ready
+from tests.support.e2e.drills import assert_drill_passes
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
+from tests.support.e2e.k3s_lab import K3S_MARKS, SECRETS, create_secret, read_secret
+from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
+from tests.support.e2e.replaced_member import replace_member
+
+pytestmark = K3S_MARKS
+JOIN_FILE = "/etc/rancher/k3s/config.yaml.d/zz-quorate-join.yaml"
+
+
+def test_backup_has_stored_the_tool_that_no_node_has(k3s: QuorateCli) -> None:
+    assert run_on_node(k3s.lab, "command -v etcdutl || true") == ""
+    assert "from the store runs here" in k3s.run("doctor", k3s.cluster).stdout
+
+
+def test_wiped_first_server_joins_again_and_keeps_its_pods(k3s: QuorateCli) -> None:
+    lab, first = k3s.lab, k3s.lab.nodes[0]
+    create_secret(lab, "before-the-wipe", "kept")
+    pods = list_pod_processes(lab)
+    wreck(lab, "wipe", first.name)
+    result = replace_member(k3s, first.name)
+    await_ready(lab, READY_S)
+    assert (result["outcome"], read_secret(lab, first, "before-the-wipe")) == ("replaced", "kept")
+    assert list_pod_processes(lab) == pods
+    assert run_on_node(lab, f"ls {JOIN_FILE} 2>/dev/null || true") == ""
+    assert any("founds a new cluster" in each for each in result["findings"])
+    assert k3s.run("audit", "verify", result["operation"]).returncode == 0
+
+
+def test_server_with_another_token_is_refused_and_keeps_its_data(k3s: QuorateCli) -> None:
+    lab, other = k3s.lab, "/etc/rancher/k3s/config.yaml.d/other.yaml"
+    name = run_on_node(lab, f"cat {DATA_DIR}/name", 1)
+    run_on_node(lab, f"echo 'token: other' | install -D /dev/stdin {other}", 1)
+    try:
+        healthy = ("--override-gate", "member-healthy", "--reason", "it is a test")
+        refused = replace_member(k3s, lab.nodes[1].name, *healthy, exit_code=4)
+    finally:
+        run_on_node(lab, f"rm {other}", 1)
+    assert "cannot-join" in str(refused)
+    assert run_on_node(lab, f"cat {DATA_DIR}/name", 1) == name
+
+
+def test_every_member_is_defragmented(k3s: QuorateCli) -> None:
+    little = ("--override-gate", "not-worth-it", "--reason", "it is a test")
+    result = k3s.json("maintain", k3s.cluster, *little, "--confirm", k3s.cluster)
+    done = {step["id"] for step in result["steps"] if step["state"] == "done"}
+    assert result["outcome"] == "maintained"
+    assert {f"defrag:{node.name}" for node in k3s.lab.nodes} <= done
+
+
+def test_encrypted_secret_is_undeleted_through_a_sandbox_on_a_member(k3s: QuorateCli) -> None:
+    lab = k3s.lab
+    create_secret(lab, "deleted", "comes back")
+    k3s.backup()
+    Caller(lab.nodes[0].api_url, api_identity(lab)).call("DELETE", f"{SECRETS}/deleted")
+    result = k3s.json("undelete", k3s.cluster, "--namespace", "default", "--on-member", "--confirm", k3s.cluster)
+    assert (result["outcome"], read_secret(lab, lab.nodes[0], "deleted")) == ("undeleted", "comes back")
+
+
+@pytest.mark.parametrize(
+    "scenario", ["restore-sandbox", "leader-failover", "network-partition", "member-loss", "quorum-loss", "data-loss"]
+)
+def test_drill_passes(k3s: QuorateCli, scenario: str) -> None:
+    with temporary_cluster_fields(k3s, sandbox="member"):
+        assert_drill_passes(k3s, scenario)
+
+
+def test_drill_that_stops_only_api_servers_is_refused(k3s: QuorateCli) -> None:
+    refused = k3s.json("drill", "start", "control-plane-loss", k3s.cluster, "--confirm", k3s.cluster, exit_code=4)
+    assert "apart from etcd" in str(refused)
