@@ -386,7 +386,7 @@ def _parse_unit(block: dict[str, str], told: ProcessFlags) -> UnitState:
     pid = int(block.get("MainPID", "0") or 0)
     argv, flags, folder = _get_unit_command(block, told)
     if find_unit_distribution(block["Id"]) and argv and not is_program(argv[0], (processes.ETCD_PROGRAM,)):
-        argv, flags = argv[:1], {}  # they are not etcd's, and may hold a token
+        flags = {}  # they are the distribution's, and not those of etcd
     return UnitState(
         unit=block["Id"],
         load=block.get("LoadState", ""),
