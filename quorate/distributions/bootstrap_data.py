@@ -34,6 +34,8 @@ def read_last_values(read: ReadAt, prefixes: tuple[bytes, ...]) -> dict[bytes, b
         raise Corrupt("the database has no bucket `key`: it is not an etcd database")
     for leaf in reader.read_leaves(records):
         for name, record, _ in leaf:
+            if not record:  # etcdutl writes an empty one when it raises the revision
+                continue
             key, *_, start, stop = decode_key_value(record)
             if not key.startswith(prefixes):
                 continue
