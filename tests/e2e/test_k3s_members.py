@@ -15,6 +15,7 @@ from tests.support.e2e.replaced_member import replace_member
 
 pytestmark = K3S_MARKS
 JOIN_FILE = "/etc/rancher/k3s/config.yaml.d/zz-quorate-join.yaml"
+HEALTHY = ("--override-gate", "member-healthy", "--reason", "it is a test")
 
 
 def test_backup_has_stored_the_tool_that_no_node_has(k3s: QuorateCli) -> None:
@@ -41,12 +42,35 @@ def test_server_with_another_token_is_refused_and_keeps_its_data(k3s: QuorateCli
     name = run_on_node(lab, f"cat {DATA_DIR}/name", 1)
     run_on_node(lab, f"echo 'token: other' | install -D /dev/stdin {other}", 1)
     try:
-        healthy = ("--override-gate", "member-healthy", "--reason", "it is a test")
-        refused = replace_member(k3s, lab.nodes[1].name, *healthy, exit_code=4)
+        refused = replace_member(k3s, lab.nodes[1].name, *HEALTHY, exit_code=4)
     finally:
         run_on_node(lab, f"rm {other}", 1)
     assert "cannot-join" in str(refused)
     assert run_on_node(lab, f"cat {DATA_DIR}/name", 1) == name
+
+
+def test_server_that_cannot_reach_its_peer_is_never_stopped(k3s: QuorateCli) -> None:
+    lab, pid = k3s.lab, "systemctl show -p MainPID --value k3s"
+    rule = f"ip daddr {lab.nodes[0].address} tcp dport 6443 ct state new reject"
+    before = run_on_node(lab, pid, 2)
+    run_on_node(lab, f"nft 'table inet cut {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}'", 2)
+    try:
+        result = replace_member(k3s, lab.nodes[2].name, *HEALTHY, exit_code=9)
+    finally:
+        run_on_node(lab, "nft delete table inet cut", 2)
+    assert "cannot connect to" in str(result)
+    assert run_on_node(lab, f"{pid}; ls -d {JOIN_FILE} {DATA_DIR}.quorate-replace* 2>/dev/null; true", 2) == before
+
+
+def test_server_that_does_not_start_is_held_and_joins_after_a_retry(k3s: QuorateCli) -> None:
+    lab, failing = k3s.lab, "/etc/systemd/system/k3s.service.d/failing.conf"
+    lay = f"printf '[Service]\\nExecStartPre=/bin/false\\n' | install -D -m 644 /dev/stdin {failing}"
+    run_on_node(lab, f"{lay}; systemctl daemon-reload", 2)
+    try:
+        held = replace_member(k3s, lab.nodes[2].name, *HEALTHY, exit_code=10)
+    finally:
+        run_on_node(lab, f"rm {failing}; systemctl daemon-reload", 2)
+    assert k3s.json("retry", held["operation"])["outcome"] == "replaced"
 
 
 def test_every_member_is_defragmented(k3s: QuorateCli) -> None:
