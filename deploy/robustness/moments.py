@@ -15,10 +15,10 @@ STEPS = ("claim", "stage", "compare", "bar", "fence", "swap", "start", "verify",
 OF_SHAPE = {  # of a lab, by its control plane
     "none": STEPS,
     "systemd": (*STEPS[:4], "fence-api", *STEPS[4:9], "start-api", "verify-api", *STEPS[9:]),
-    "k3s": (*STEPS[:9], "verify-api", *STEPS[9:]),
+    "k3s": (STEPS[0], "bootstrap", *STEPS[1:9], "verify-api", *STEPS[9:]),
 }
 NOTING = ("list", "differ")  # came later; to draw from them too would change what older seeds mean
-ONE_PLACE = ("compare", "verify", "verify-api", *NOTING)
+ONE_PLACE = ("bootstrap", "compare", "verify", "verify-api", *NOTING)
 
 
 @dataclass(frozen=True, slots=True)
