@@ -50,7 +50,7 @@ class StartFindings:
     evidence: Mapping[str, str] = field(default_factory=dict)  # by the id of each gate that refuses
     differing: Mapping[str, DifferingFiles] = field(default_factory=dict)  # by member
     join_ports: tuple[int, ...] = ()  # of the URLs at which the servers ask for the keys before they read the data
-    changed_tokens: tuple[str, ...] = ()  # members whose token is no longer that of their present data
+    has_changed_token: bool = False  # on any server; only the one that rotates a token writes it down at once
     agents: tuple[str, ...] = ()  # Nodes in the data that are no servers
     unknown: tuple[str, ...] = ()  # what could not be checked, and why
 
@@ -152,7 +152,7 @@ def judge_start(situation: StartSituation) -> StartFindings:
         evidence={gate: text for gate, text in evidence.items() if text},
         differing={name: server.differing_files for name, server in situation.servers.items()},
         join_ports=tuple(sorted({each.state.settings.join_port for each in situation.servers.values()} - {0})),
-        changed_tokens=tuple(name for name, server in situation.servers.items() if server.state.has_changed_token),
+        has_changed_token=any(server.state.has_changed_token for server in situation.servers.values()),
         agents=tuple(node.name for node in situation.nodes if not node.labels & {ETCD_ROLE, CONTROL_PLANE_ROLE}),
         unknown=(f"{unreadable} Nodes in the data are encrypted, and are not checked",) if unreadable else (),
     )

@@ -39,10 +39,10 @@ def describe_key_changes(findings: StartFindings | None) -> Iterator[str]:
     if findings is None:
         return
     yield from findings.unknown
-    if findings.changed_tokens:
+    if findings.has_changed_token:
         yield (
-            f"the token of {', '.join(findings.changed_tokens)} is not the one in use: after the stop, an undo or a "
-            "rollback cannot start them until you put the token of the present data back"
+            "the configured token is not the one that was used last: if the present data needs that one, an undo or "
+            "a rollback cannot start the servers until you put it back"
         )
     members = sorted(member for member, files in findings.differing.items() if files.names)
     names = sorted({name for files in findings.differing.values() for name in files.names})

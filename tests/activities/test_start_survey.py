@@ -62,7 +62,7 @@ def test_only_the_server_with_another_token_is_named() -> None:
     assert findings.evidence == {
         "token-differs": f"the data is encrypted with another token than the one that {NAME} has in /etc/token"
     }
-    assert "a rollback cannot start them" in next(describe_key_changes(findings))
+    assert "a rollback cannot start the servers" in next(describe_key_changes(findings))
 
 
 def test_missing_token_is_refused_even_if_the_data_is_not_read() -> None:
