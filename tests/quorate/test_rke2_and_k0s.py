@@ -5,22 +5,24 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.cluster.state import ClusterState
 from quorate.converge import RemainingActs, Wait
 from quorate.engine.plan import Plan
 from quorate.inventory.models import explain_unknown_layout
 from quorate.node.distribution_unit import DistributionUnit
 from quorate.node.k0s_unit import K0sUnit
-from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.probe import NodeState, PathState, UnitState, parse_probe_output
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.processes import NodeProcess, NodePrograms
 from quorate.node.rke2_unit import FORCE_RESTART_FILE, MANIFEST_DIRECTORY, ROOT, Rke2Unit
 from quorate.node.static_pod_state import get_parked_path
 from quorate.remote.command import Command
 from quorate.restore.leaving_members import MEMBER_OBJECT_PREFIX, list_leave_gates
+from quorate.restore.replace_gates import ReplaceContext, build_replacement_etcd
 from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate, list_tried_distributions
 from tests.support import demo_plans
 from tests.support.edited_inventory import build_inventory
-from tests.support.rolling_states import refused, request, settings
+from tests.support.rolling_states import refused, request, settings, url
 
 K0S, RKE2 = K0sUnit("etcd", "k0scontroller.service", (2379,)), Rke2Unit("etcd", "rke2-server.service", (2379,))
 ETCD_MANIFEST = f"{MANIFEST_DIRECTORY}/etcd.yaml"
@@ -79,6 +81,24 @@ class TestFence:
     def test_rke2_in_another_directory_is_not_stopped(self) -> None:
         etcd = settings(distribution="rke2").etcd
         assert f"only if its data is in {ROOT}/server/db/etcd" in explain_unknown_layout(RKE2.distribution, etcd)
+
+
+class TestStoppedK0s:
+    def test_its_own_flags_are_not_taken_for_those_of_etcd(self) -> None:
+        command = (
+            "{ path=/usr/local/bin/k0s ; argv[]=/usr/local/bin/k0s controller --data-dir=/k0s ; ignore_errors=no }"
+        )
+        node = parse_probe_output(f"Id={K0S.unit}\nLoadState=loaded\nExecStart={command}\n")
+        assert node.units[K0S.unit].flags == {}
+
+    def test_its_replacement_joins_with_the_flags_of_another_member_at_its_own_address(self) -> None:
+        cluster, program = settings(distribution="k0s"), "/var/lib/k0s/bin/etcd"
+        flags = ("--name=b", f"--listen-peer-urls={url('b', 2380)}", "--quota-backend-bytes=9")
+        running = NodeState(units={K0S.unit: UnitState(K0S.unit, "loaded", "active", argv=(program, *flags))})
+        seen = ClusterState(nodes={"a": build_barred_node(K0S), "b": running}, etcd={})
+        joiner = build_replacement_etcd(ReplaceContext(request(cluster), seen, {}, cluster.members[0]))
+        assert joiner.binary == program
+        assert {"--name=a", f"--listen-peer-urls={url('a', 2380)}", "--quota-backend-bytes=9"} <= set(joiner.flags)
 
 
 def build_gated_plan(distribution: str | None, tried: tuple[str, ...] = (), overrides: tuple[str, ...] = ()) -> Plan:
