@@ -25,7 +25,6 @@ OWN_ADDRESS_FLAGS = (
     "listen-client-http-urls",
     "listen-metrics-urls",
     "bind-address",
-    "node-ip",
 )
 
 

@@ -13,6 +13,7 @@ from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.site_move import SiteMove
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.models import Cluster
+from quorate.node.flag_edit import find_settings
 from quorate.node.missing_files import get_lay_path, list_parent_directories
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.process_kind import FROZEN_STATE
@@ -28,7 +29,7 @@ from quorate.site.gates import SHARED_GATE_IDS, SOURCE_GATE_IDS, NewNode, SiteSu
 from quorate.site.node_files import SiteFiles
 
 SITE_PAGE = "restore-lost-site"
-TRIED_KINDS: tuple[str, ...] = ()
+TRIED_KINDS: tuple[str, ...] = ("unit",)
 HOSTNAME_FILE = "/proc/sys/kernel/hostname"
 
 _RESTORE_STEPS = {step.key: step for step in restore.RESTORE_STEPS}
@@ -92,7 +93,8 @@ def build_site_move(settings: Cluster, bundle: BundleContents, hostnames: Mappin
     templates = choose_templates(bundle.nodes, [each.name for each in settings.members])
     new = []
     for member in settings.members:
-        is_named = "hostname-override" in bundle.nodes[templates[member.name]].flags.get("kubelet", {})
+        texts = (each.data or b"" for each in bundle.nodes[templates[member.name]].files.values())
+        is_named = any(find_settings(text.decode(errors="replace"), "hostname-override") for text in texts)
         node_name = member.name if is_named else hostnames[member.name]
         new.append(describe_machine(member, node_name=node_name.lower(), template=templates[member.name]))
     authority = settings.etcd.authority

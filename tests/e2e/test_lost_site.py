@@ -1,0 +1,137 @@
+"""A cluster is lost with all its machines, and comes back on the lab's spares under another name."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from deploy.lab.lab import Lab, Node, node_exec, wreck
+from deploy.lab.process import poll_until
+from deploy.lab.quorate_yaml import build_member_entry
+from deploy.lab.wreck import run_checked
+from tests.support.e2e.labs import run_lab
+from tests.support.e2e.quorate_cli import QuorateCli
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+NEW = "new"
+UNITS = "/etc/systemd/system/etcd.service /etc/systemd/system/kube-*.service"
+BLANK = f"rm -rf /etc/etcd /etc/kubernetes /var/lib/etcd {UNITS} {UNITS.replace('/etc/', '/usr/lib/')}"
+LAID = "/etc/etcd /etc/kubernetes /var/lib/quorate/fence /etc/systemd/system/*/etcd.service"
+FAILING_MV = "/usr/local/sbin/mv"
+FAILING_MV_SCRIPT = '#!/bin/sh\ncase "$2" in /var/lib/etcd*-g1) echo no rename >&2; exit 1;; esac; exec /bin/mv "$@"'
+WAIT_S = 240
+
+
+@pytest.fixture(params=["systemd-1-1", "systemd-1-3", "static-pods-1-1", "static-pods-3-3"])
+def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
+    """A control plane, the number of its members, and the number of spares, which have only the programs."""
+    control_plane, members, spares = request.param.rsplit("-", 2)
+    for made in run_lab("ls", members=int(members), spares=int(spares), control_plane=control_plane):
+        for spare in made.spares if control_plane == "systemd" else ():
+            run_checked(made, spare, "sh", "-ec", f"{BLANK}; userdel etcd; rm /etc/tmpfiles.d/etcd.conf")
+            run_checked(made, spare, "systemctl", "daemon-reload")
+        yield made
+
+
+def back_up_old_site(lab: Lab) -> tuple[str, str]:
+    """Return the ids of a backup without the keys of the authorities, and of a later one with them."""
+    quorate = QuorateCli(lab, Path(lab.config))
+    inventory = yaml.safe_load(quorate.config.read_text())
+    try:
+        quorate.up()
+        keyless = quorate.backup()["snapshot"]
+        inventory["clusters"][lab.name]["backup"]["bundle"] = {"ca_keys": True}
+        quorate.config.write_text(yaml.safe_dump(inventory))
+        quorate.reload()
+        assert run_kubectl(lab, lab.nodes[0], "create", "secret", "generic", "kept", "--from-literal=a=b")
+        return keyless, quorate.backup()["snapshot"]
+    finally:
+        quorate.down()
+
+
+def install_at_new_site(lab: Lab) -> QuorateCli:
+    """Write an inventory that has only the new cluster. The state and etcd's client certificate are lost."""
+    home, inventory = lab.folder / "new", yaml.safe_load(Path(lab.config).read_text())
+    home.mkdir()
+    entry = inventory["clusters"].pop(lab.name)
+    entry["members"] = [build_member_entry(each) for each in lab.spares]
+    entry["kubernetes"]["api_urls"] = [each.api_url for each in lab.spares]
+    entry["etcd"]["tls"] = {name: f"file:{home}/pki/{name}.pem" for name in ("ca", "cert", "key")}
+    if lab.spec.control_plane == "static-pods":
+        entry["kubernetes"]["kubeconfig"] = f"file:{home}/admin.conf"
+    else:  # no node has the key of etcd's authority
+        entry["etcd"]["authority"] = {"cert": f"file:{lab.etcd.ca}", "key": f"file:{lab.folder}/pki/ca.key"}
+    inventory |= {"state_dir": str(home / "state"), "clusters": {NEW: entry}}
+    (home / "quorate.yaml").write_text(yaml.safe_dump(inventory))
+    return QuorateCli(lab, home / "quorate.yaml")
+
+
+def run_kubectl(lab: Lab, node: Node, *words: str) -> str:
+    """Return the output of kubectl on a node, as the lab's administrator; "" if it fails."""
+    assert lab.kubeconfig
+    script = 'printf %s "$0" > /run/admin.conf; kubectl --kubeconfig /run/admin.conf "$@"'
+    argv = ["sh", "-c", script, Path(lab.kubeconfig).read_text(), "--server", node.api_url, *words]
+    exit_code, output = node_exec(lab, node, argv)
+    return "" if exit_code else output.strip()
+
+
+def count_controllers(lab: Lab, node: Node) -> int:
+    return len(node_exec(lab, node, ["pidof", "kube-controller-manager", "kube-scheduler"])[1].split())
+
+
+def list_refusals(quorate: QuorateCli, snapshot: str) -> set[str]:
+    refused = quorate.json("restore", NEW, "--snapshot", snapshot, "--confirm", NEW, exit_code=4)
+    return {gate["id"] for gate in refused["refusals"]}
+
+
+def check_undo_of_failed_swap(quorate: QuorateCli, snapshot: str) -> None:
+    """Let the last step before etcd's start fail on one machine. All machines are blank afterwards."""
+    lab = quorate.lab
+    run_checked(lab, lab.spares[0], "sh", "-c", f'echo "$0" > {FAILING_MV}; chmod +x {FAILING_MV}', FAILING_MV_SCRIPT)
+    try:
+        undone = quorate.json("restore", NEW, "--snapshot", snapshot, "--confirm", NEW, exit_code=9)
+    finally:
+        run_checked(lab, lab.spares[0], "rm", FAILING_MV)
+    assert "no rename" in undone["error"]["message"], undone["error"]
+    for node in lab.spares:
+        assert node_exec(lab, node, ["sh", "-c", f"find {LAID} ! -type d ! -name '.*' 2>/dev/null"])[1] == ""
+
+
+def test_lost_cluster_serves_on_new_machines_and_controllers_wait_for_a_thaw(lab: Lab) -> None:
+    keyless, whole = back_up_old_site(lab)
+    quorate, latest, first = install_at_new_site(lab), f"{lab.name}/latest", lab.spares[0]
+    assert "no-ca-keys" in list_refusals(quorate, keyless)
+    assert list_refusals(quorate, latest) == {"old-site-answers"}
+    for node in lab.nodes:
+        wreck(lab, "stop-node", node.name)
+    try:
+        quorate.up()
+        assert "afterwards load balancer and DNS" in quorate.run("plan", "restore", NEW, "--snapshot", latest).stdout
+        check_undo_of_failed_swap(quorate, latest)
+        result = quorate.json("restore", NEW, "--snapshot", latest, "--confirm", NEW)
+        assert (result["outcome"], result["snapshot"]) == ("restored", whole)
+        assert [each for each in result["findings"] if "has not got" in each or "delete node ls" in each] == []
+        assert result["next"].endswith(f"thaw {NEW}")
+        for node in lab.spares:
+            assert run_kubectl(lab, node, "get", "secret", "kept", "-o", "jsonpath={.data.a}") == "Yg=="
+            assert count_controllers(lab, node) == 0
+        if lab.spec.control_plane == "static-pods":
+            names = {f"node/{each.name}" for each in lab.spares}
+            for selector in ((), ("-l", "node-role.kubernetes.io/control-plane")):
+                assert set(run_kubectl(lab, first, "get", "nodes", "-o", "name", *selector).split()) == names
+            record = run_kubectl(lab, first, "get", "configmap", "-n", "kube-system", "kubeadm-config", "-o", "yaml")
+            assert f"controlPlaneEndpoint: {first.address}:6443" in record
+        assert "the controllers stay stopped until you release them" in quorate.run("inspect", NEW).stdout
+
+        wreck(lab, "reboot", first.name)
+        assert poll_until(lambda: bool(run_kubectl(lab, first, "get", "--raw", "/readyz")), WAIT_S)
+        assert count_controllers(lab, first) == 0
+        assert quorate.json("thaw", NEW, "--confirm", NEW)["outcome"] == "thawed"
+        assert [count_controllers(lab, node) for node in lab.spares] == [2] * len(lab.spares)
+        assert quorate.json("backup", NEW)["outcome"] in {"verified", "degraded"}
+        again = quorate.run("restore", NEW, "--snapshot", latest, "--confirm", NEW)
+        assert (again.returncode, "only onto blank machines" in again.stderr) == (2, True)
+    finally:
+        quorate.down()
