@@ -138,3 +138,8 @@ def test_earlier_revisions_and_deleted_keys_do_not_count(tmp_path: Path) -> None
     earlier = [(b"/bootstrap/old", b"x"), (b"/bootstrap/old", None), *((key, b"earlier") for key in VALUES)]
     snapshot = build_snapshot([*earlier, *VALUES.items(), (b"/registry/pods/default/p", b"pod")])
     assert read_database_keys([snapshot], STORED_PREFIXES, tmp_path, lambda _: None) == VALUES
+
+
+def test_data_of_a_restored_cluster_is_read(tmp_path: Path) -> None:
+    snapshot = build_snapshot(VALUES.items(), is_bumped=True)
+    assert read_database_keys([snapshot], STORED_PREFIXES, tmp_path, lambda _: None) == VALUES

@@ -34,7 +34,7 @@ def seal_bootstrap(password: str, files: Mapping[str, bytes]) -> tuple[bytes, by
     return key.encode(), salt + b":" + base64.b64encode(sealed)
 
 
-def build_snapshot(writes: Iterable[tuple[bytes, bytes | None]]) -> bytes:
+def build_snapshot(writes: Iterable[tuple[bytes, bytes | None]], *, is_bumped: bool = False) -> bytes:
     """Build a snapshot with one revision for each write. The value None deletes the key."""
     records = {
         encode_record_name(revision) + (b"t" if value is None else b""): encode_key_value(
@@ -42,6 +42,8 @@ def build_snapshot(writes: Iterable[tuple[bytes, bytes | None]]) -> bytes:
         )
         for revision, (key, value) in enumerate(writes, 2)
     }
+    if is_bumped:
+        records[encode_record_name(10**9)] = b""
     return b"".join(SnapshotWriter(4096, {b"key": build_bucket_content(records)}).write_chunks())
 
 
