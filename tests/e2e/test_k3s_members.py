@@ -7,7 +7,7 @@ from deploy.lab.k3s import list_pod_processes
 from deploy.lab.k3s_files import DATA_DIR
 from deploy.lab.lab import READY_S, wreck
 from deploy.lab.ready import api_identity, await_ready
-from tests.support.e2e.drills import assert_drill_passes
+from tests.support.e2e.drills import assert_drill_passes, list_failed_checks
 from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.k3s_lab import K3S_MARKS, SECRETS, create_secret, read_secret
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
@@ -90,12 +90,18 @@ def test_encrypted_secret_is_undeleted_through_a_sandbox_on_a_member(k3s: Quorat
     assert (result["outcome"], read_secret(lab, lab.nodes[0], "deleted")) == ("undeleted", "comes back")
 
 
-@pytest.mark.parametrize(
-    "scenario", ["restore-sandbox", "leader-failover", "network-partition", "member-loss", "quorum-loss", "data-loss"]
-)
+@pytest.mark.parametrize("scenario", ["restore-sandbox", "leader-failover", "network-partition", "member-loss"])
 def test_drill_passes(k3s: QuorateCli, scenario: str) -> None:
     with temporary_cluster_fields(k3s, sandbox="member"):
         assert_drill_passes(k3s, scenario)
+
+
+@pytest.mark.parametrize("scenario", ["quorum-loss", "data-loss"])
+def test_drill_with_a_restore_passes_and_names_the_agents(k3s: QuorateCli, scenario: str) -> None:
+    k3s.backup()
+    result = k3s.json("drill", "start", scenario, k3s.cluster, "--confirm", k3s.cluster, exit_code=3)
+    assert (result["outcome"], list_failed_checks(result)) == ("passed-with-findings", [])
+    assert any("k3s-agent.service" in each for each in result["findings"])
 
 
 def test_drill_that_stops_only_api_servers_is_refused(k3s: QuorateCli) -> None:
