@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from quorate.advice import Advice, advise
 from quorate.cluster.data_source import MemberHoldings, MemberSource, describe_member_losses, find_member_source
+from quorate.cluster.founders import list_lone_founders
 from quorate.cluster.history import (
     ClusterHistory,
     MemberData,
@@ -47,6 +48,8 @@ def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
 
 def rank_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     seen = case.seen
+    if not case.claim and (founders := list_lone_founders(case.settings, seen)):
+        return tuple(offer_replacement(case, name, "which has founded a cluster of its own") for name in founders)
     if case.claim or (len(seen.cluster_ids) > 1 and not find_majority_cluster_id(seen)):
         return ()
     foreign = find_impostor_evidence(seen)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from quorate.cluster import history
 from quorate.cluster.control_plane import describe_duplicate_manifests, find_duplicate_manifests
 from quorate.cluster.deleted_data import find_ending_members, is_data_deleted
+from quorate.cluster.founders import list_lone_founders
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
@@ -255,7 +256,7 @@ def check_member_broken(aim: ReplaceContext) -> str:
         or mine.cluster_id not in {o.cluster_id for o in aim.others.values()}
     ):
         return ""
-    if is_data_deleted(aim.settings, aim.node):
+    if is_data_deleted(aim.settings, aim.node) or aim.name in list_lone_founders(aim.settings, aim.seen):
         return ""
     if aim.name in find_differing_members(aim.hashes) or (mine.member_id, "CORRUPT") in mine.alarms:
         return ""

@@ -5,11 +5,15 @@ import grp
 import os
 import time
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
+from quorate.cluster.founders import list_lone_founders
 from quorate.converge import Decide, converge
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.rules import collect_findings
 from quorate.distributions.rejoin import (
     RejoinSituation,
     build_join_file,
@@ -20,6 +24,7 @@ from quorate.distributions.rejoin import (
 from quorate.distributions.server_state import ServerState
 from quorate.engine.plan import Plan
 from quorate.errors import NoAnswer
+from quorate.etcd.members import ListedMember
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.machines import Member
 from quorate.node.data_directory import DataDir
@@ -28,7 +33,7 @@ from quorate.node.member_rejoin import MemberRejoin
 from quorate.node.probe import NodeState
 from quorate.remote.command import Command
 from quorate.runbooks.replace_member import plan_replace_member
-from tests.support.demo_cluster import LIVE
+from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.demo_plans import replacement_plan
 from tests.support.k3s_data import LocalServer
 from tests.support.local_node import LocalNode, LocalNodes
@@ -162,6 +167,23 @@ def test_unknown_settings_refuse_the_plan(tmp_path: Path, peer_state: ServerStat
     plan = plan_rejoin(tmp_path, NoAnswer("a timed out"), peer_state)
     (gate,) = (each for each in plan.refusals if each.id == "cannot-join")
     assert (gate.overridable, "a timed out" in gate.evidence) == (False, True)
+
+
+@pytest.mark.parametrize("cluster_id", ["c1", "another"])
+def test_server_that_has_founded_its_own_cluster_is_replaced(tmp_path: Path, cluster_id: str) -> None:
+    fakes = OperationsOnFakes(None, tmp_path)  # type: ignore[arg-type]
+    request = fakes.request("replace-member")
+    settings = request.settings.model_copy(update={"distribution": "k3s"})
+    rows = tuple(ListedMember(each.name, each.name, each.peer_urls, ()) for each in settings.members)
+    majority = {name: etcd_status(name, members=rows, leader="b") for name in "bc"}
+    founder = etcd_status("a", members=rows[:1], leader="a", revision=2, cluster_id=cluster_id)
+    seen = replace(fakes.seen, etcd={"a": founder, **majority}, reads={"a": 2, "b": 41, "c": 41})
+
+    first, *_ = collect_findings(DiagnosisContext("demo", settings, seen, datetime.now(UTC)))
+    assert (first.id, [way.id for way in first.ways]) == ("impostor", ["replace-member"])
+    refusals = plan_replace_member(replace(request, settings=settings), seen, {}).refusals
+    assert not {"member-healthy", "impostor", "mixed-ids"} & {gate.id for gate in refusals}
+    assert list_lone_founders(settings, replace(seen, etcd={**seen.etcd, "c": NoAnswer("is down")})) == ()
 
 
 def test_digest_of_other_replacements_has_no_join_file() -> None:
