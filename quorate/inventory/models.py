@@ -21,6 +21,7 @@ from quorate.inventory.distributions import (
     Distribution,
     DistributionId,
     describe_distribution_support,
+    find_unit_distribution,
 )
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
 from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset, list_repeated
@@ -127,11 +128,19 @@ class Cluster(StrictModel):
     def is_managed(self, runbook: str) -> bool:
         """Tell whether Quorate runs a runbook that changes nodes on this cluster."""
         own = self.own_distribution
-        return own is None or (runbook in own.runbooks and not explain_unknown_layout(own, self.etcd))
+        if own is None:
+            return find_unit_distribution(self.etcd.process) is None
+        return runbook in own.runbooks and not explain_unknown_layout(own, self.etcd)
 
     def check_managed(self, cluster: str, runbook: str) -> None:
         """Raise Refusal if the cluster is a distribution that would undo the changes of this runbook."""
         own = self.own_distribution
+        if own is None and (found := find_unit_distribution(self.etcd.process)):
+            raise Refusal(
+                f"{cluster}: {self.etcd.process} is the unit of {found.title}, but the inventory does not say so; "
+                f"write `distribution: {found.id}` there; nothing was done",
+                next=advise("page", "distributions"),
+            )
         if own is None or self.is_managed(runbook):
             return
         reason = (

@@ -87,11 +87,13 @@ class ClientFirewall:
         return "".join(lines)
 
     def _build_output_chain(self) -> str:
+        """Reject only new connections: an open one, such as a tunnel that carries SSH, is not the server's."""
         if not self.outgoing:
             return ""
+        ports = ", ".join(map(str, self.outgoing))
         return (
             "  chain servers {\n    type filter hook output priority -10; policy accept;\n"
-            f'    oifname != "lo" tcp dport {{ {", ".join(map(str, self.outgoing))} }} reject with tcp reset\n  }}\n'
+            f'    oifname != "lo" tcp dport {{ {ports} }} tcp flags & (syn|ack) == syn reject with tcp reset\n  }}\n'
         )
 
     def _close(self) -> tuple[Command, ...]:

@@ -32,6 +32,13 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
         f"pods that the restored data does not have; all others keep running. The controllers of {own.title} start "
         "together with etcd: a rollback brings the previous data back, but does not undo what they did outside it"
     )
+    if ports := [
+        str(each) for each in (seen.bootstrap.join_ports if seen.bootstrap else ()) if each not in own.api_ports
+    ]:
+        yield (
+            f"until etcd is verified, no program on a server can open a connection to port {', '.join(ports)} of "
+            "another machine, because `server:` has that port"
+        )
 
 
 def list_unit_followups(settings: Cluster, gone: tuple[Member, ...]) -> Iterator[str]:

@@ -19,7 +19,7 @@ from quorate.node.peer_firewall import DISTRIBUTION_EXPIRY_S, PeerFirewall
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
-from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process, get_process_kind
+from quorate.node.supervised_processes import RUNNING_STATES, SupervisedProcess, get_etcd_process, get_process_kind
 from quorate.node.temporary_etcd import TemporaryEtcd
 from quorate.remote.command import build_node
 
@@ -61,9 +61,7 @@ def build_node_plan(
         member=member.name,
         peer_urls=member.peer_urls,
         target=build_etcd_target(settings, member),
-        etcd=build_supervised_process(
-            "etcd", settings.etcd, list_url_ports(member.client_urls + member.peer_urls), seen, quorum=quorum
-        ),
+        etcd=build_etcd_process(settings, member, seen, quorum=quorum),
         control=tuple(build_component(settings, each, seen, quorum=quorum) for each in settings.control_plane),
         clients=build_client_firewall(
             settings,
@@ -103,6 +101,15 @@ def get_directory_ownership(seen: NodeState, live: str, root: str = "") -> Direc
     if there := seen.paths.get(live):
         return DirectoryOwnership(there.owner, there.mode)
     return DirectoryOwnership(around.owner) if (around := seen.paths.get(root)) else None
+
+
+def build_etcd_process(settings: Cluster, member: Member, seen: NodeState, *, quorum: bool) -> SupervisedProcess:
+    """Build etcd's process. No undo starts a distribution's server without data: it might found a new cluster."""
+    ports = list_url_ports(member.client_urls + member.peer_urls)
+    etcd = build_supervised_process("etcd", settings.etcd, ports, seen, quorum=quorum)
+    if etcd.distribution and etcd.before in RUNNING_STATES and not seen.has_database(settings.etcd.data_dir):
+        return replace(etcd, before="inactive")
+    return etcd
 
 
 def build_component(settings: Cluster, each: Component, seen: NodeState, *, quorum: bool) -> SupervisedProcess:

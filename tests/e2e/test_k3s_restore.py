@@ -130,7 +130,7 @@ def test_stopped_server_is_replayed_with_etcd_from_the_daemon(k3s: QuorateCli) -
 def test_moment_has_the_writes_after_the_backup(k3s: QuorateCli) -> None:
     lab = k3s.lab
     with temporary_backup_policy(lab, continuous={"every": "1s"}), expect_same_pods_and_no_traces(lab):
-        k3s.backup()
+        wait_until(lambda: k3s.run("backup", k3s.cluster).returncode == 0, 120, poll_s=1)  # a scheduled one may run
         wanted = add_secret(lab)
         revision = str(max(each["revision"] for each in k3s.json("inspect", k3s.cluster)["members"]))
         unwanted = add_secret(lab)

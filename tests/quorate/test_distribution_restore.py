@@ -23,6 +23,7 @@ from quorate.node.supervised_processes import SupervisedProcess, get_process
 from quorate.node.systemd import SystemdUnit
 from quorate.node.temporary_etcd import build_temporary_etcd
 from quorate.remote.command import Command
+from quorate.restore.node_plans import build_etcd_process
 from quorate.restore.outage import measure_restore
 from quorate.runbooks.freeze import is_awaiting_data
 from quorate.runbooks.restore import plan_restore
@@ -90,6 +91,21 @@ def test_unit_that_is_not_the_distributions_is_refused() -> None:
         parse_cluster("etcd: {", "etcd: {unit: kube.service, ").check_managed("demo", "restore")
 
 
+def test_unit_of_k3s_is_refused_if_the_inventory_names_no_distribution() -> None:
+    settings = parse_cluster().model_copy(update={"distribution": None})
+    with pytest.raises(Refusal, match="write `distribution: k3s`"):
+        settings.check_managed("demo", "restore")
+
+
+def test_undo_does_not_start_a_server_whose_data_is_deleted() -> None:
+    settings, running = parse_cluster(), read_sample("running")
+    states = [
+        build_etcd_process(settings, settings.members[0], node, quorum=True).before
+        for node in (running, replace(running, paths={}))
+    ]
+    assert states == ["active", "inactive"]
+
+
 def test_fence_and_fault_kill_only_the_main_process() -> None:
     barred = read_sample("barred")
     for acts in (UNIT.fence(barred, 0.0), UNIT.interrupt(barred, 0.0, kill=True)):
@@ -141,10 +157,12 @@ def test_plan_verifies_kubernetes_without_steps_for_a_control_plane() -> None:
 
 
 def test_plan_closes_the_api_and_the_way_to_a_load_balancer() -> None:
-    (share,) = make_plan(parse_cluster(), StartFindings("k3s", join_ports=(443,))).chosen.shares
+    plan = make_plan(parse_cluster(), StartFindings("k3s", join_ports=(443,)))
+    (share,) = plan.chosen.shares
+    assert any("port 443 of another machine" in each for each in plan.losses)
     assert {2379, 6443} <= set(share.clients.ports)
     rules = format_acts(share.clients.close(read_sample("running"), 0.0))
-    assert 'oifname != "lo" tcp dport { 6443, 443 } reject' in rules
+    assert 'oifname != "lo" tcp dport { 6443, 443 } tcp flags & (syn|ack) == syn reject' in rules
     assert share.peers
     assert (share.peers.ports, share.peers.metrics_port) == ((2380,), 2381)
 

@@ -136,7 +136,9 @@ def format_source(plan: Plan) -> str:
     if source is None:
         return format_snapshot(plan)
     if source.scratch is None:
-        return f"from {source.member}: it answers, and its snapshot is taken after the control plane was stopped"
+        runs_on = any(share.etcd.runs_control_plane for share in plan.chosen.shares)
+        when = "before the servers are stopped" if runs_on else "after the control plane was stopped"
+        return f"from {source.member}: it answers, and its snapshot is taken {when}"
     state = f"data kept by {source.operation}" if source.operation else "it does not run"
     return (
         f"from {source.member}: {state}; a temporary {source.scratch.binary} replays a copy of "
