@@ -1,9 +1,10 @@
 """Create clients of Azure Blob Storage, with exactly the credential that the inventory names."""
 
 import base64
+import io
 import os
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qs
 
 import requests
@@ -45,13 +46,25 @@ class AzureStores:
         return AzureStore(known[1], settings)
 
 
+class PiecewiseAdapter(HTTPAdapter):
+    """Sends a body in small pieces.
+
+    urllib3 gives each write the time limit of a connection. A whole block in one write would fail on a slow link.
+    """
+
+    def send(self, request: requests.PreparedRequest, *arguments: Any, **options: Any) -> requests.Response:
+        if isinstance(request.body, bytes):
+            request.body = io.BytesIO(request.body)
+        return super().send(request, *arguments, **options)
+
+
 def build_client(settings: Azure, secret: str) -> ContainerClient:
     restrict_library_logs()
     if settings.ca and not os.access(settings.ca, os.R_OK):
         raise Denied(f"{settings.url}: the certificate authority {settings.ca} cannot be read")
     session = requests.Session()
     for scheme in ("http://", "https://"):
-        session.mount(scheme, HTTPAdapter(pool_maxsize=CONNECTIONS))
+        session.mount(scheme, PiecewiseAdapter(pool_maxsize=CONNECTIONS))
     with map_azure_errors(settings.url):
         return ContainerClient(
             settings.account_url,

@@ -13,6 +13,7 @@ from urllib.parse import parse_qs, quote
 import pytest
 from azure.core.exceptions import AzureError
 
+from activities.adapters.azure_clients import CONNECT_TIMEOUT_S
 from activities.adapters.azure_errors import map_azure_errors
 from activities.adapters.azure_store import BLOCK_BYTES, AzureStore
 from activities.adapters.local_secrets import LocalSecrets
@@ -62,6 +63,17 @@ def open_stand_in(answer_request: Callable[[Request], Answer]) -> Iterator[Azure
 
 def format_with_causes(error: BaseException) -> str:
     return "".join(traceback.format_exception(error))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("size_bytes", [BLOCK_BYTES - 1, BLOCK_BYTES])
+def test_put_works_on_a_link_that_needs_longer_for_a_block_than_a_connection_may_take(size_bytes: int) -> None:
+    def accept_puts(request: Request) -> Answer:
+        return Answer(201) if request.method == "PUT" else build_refusal(404, "BlobNotFound")
+
+    with serve_answers(accept_puts, bytes_per_s=BLOCK_BYTES // (CONNECT_TIMEOUT_S * 2 + 2)) as (url, requests):
+        open_store_at(url).put("a", [bytes(size_bytes)], ignore)
+    assert str(size_bytes) in {each.headers["Content-Length"] for each in requests}
 
 
 class TestCredentials:

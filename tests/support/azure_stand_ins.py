@@ -5,6 +5,7 @@ They answer as Microsoft's reference of the REST API says. They were never compa
 
 import base64
 import json
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +14,8 @@ from dataclasses import dataclass, field
 from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, urlsplit
+
+PIECE_BYTES = 64 << 10
 
 
 @dataclass(frozen=True)
@@ -32,13 +35,21 @@ class Answer:
 
 
 @contextmanager
-def serve_answers(answer_request: Callable[[Request], Answer]) -> Iterator[tuple[str, list[Request]]]:
-    """Yield the URL of a server, and the requests that it has received."""
+def serve_answers(
+    answer_request: Callable[[Request], Answer], *, bytes_per_s: int = 0
+) -> Iterator[tuple[str, list[Request]]]:
+    """Yield the URL of a server, and the requests that it has received. `bytes_per_s` makes the link to it slow."""
     requests: list[Request] = []
 
     class Handler(BaseHTTPRequestHandler):
         def answer(self) -> None:
-            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            left_bytes = int(self.headers.get("Content-Length", 0))
+            while piece := self.rfile.read(min(left_bytes, PIECE_BYTES)):
+                left_bytes -= len(piece)
+                if bytes_per_s:
+                    time.sleep(len(piece) / bytes_per_s)
+            if left_bytes:  # the client has given up
+                return
             url = urlsplit(self.path)
             requests.append(Request(self.command, url.path, dict(parse_qsl(url.query)), self.headers, self.path))
             answer = answer_request(requests[-1])
@@ -59,6 +70,9 @@ def serve_answers(answer_request: Callable[[Request], Answer]) -> Iterator[tuple
             return
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if bytes_per_s:  # else the buffers of loopback take megabytes at once
+            server.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)
+            server.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, PIECE_BYTES)
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}", requests
