@@ -12,8 +12,8 @@ from tests.support.e2e.backup_policy import temporary_backup_policy
 from tests.support.e2e.k3s_lab import K3S_MARKS, create_secret, read_secret
 from tests.support.e2e.pods import run_on_all_nodes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
-from tests.support.e2e.running_operations import wait_for_operation, wait_for_result
-from tests.support.e2e.undone_restore import list_acts_of_step, slow_command
+from tests.support.e2e.running_operations import wait_for_result
+from tests.support.e2e.undone_restore import slow_command
 from tests.support.waiting import wait_until
 
 pytestmark = K3S_MARKS
@@ -46,6 +46,11 @@ def list_readable(lab: Lab, *names: str) -> list[str]:
     return [name for name in names if all(read_secret(lab, node, name) == name for node in lab.nodes)]
 
 
+def list_swapping_operations(k3s: QuorateCli) -> set[str]:
+    """Return the newest restore if it has reached the step `swap`."""
+    return {each["operation"] for each in k3s.trail() if each.get("step") == "swap"}
+
+
 def test_lost_quorum_is_restored_and_the_kept_data_brought_back(k3s: QuorateCli) -> None:
     lab, name = k3s.lab, k3s.cluster
     older = add_secret(lab)
@@ -76,12 +81,11 @@ def test_lost_quorum_is_restored_and_the_kept_data_brought_back(k3s: QuorateCli)
 
 def test_cancel_during_swap_puts_the_previous_data_back(k3s: QuorateCli) -> None:
     lab, node = k3s.lab, k3s.lab.nodes[0]
-    younger = add_secret(lab)
+    younger, earlier = add_secret(lab), list_swapping_operations(k3s)
     with expect_same_pods_and_no_traces(lab), k3s.begin_restore(*HEALTHY) as waiting:
         with slow_command(k3s, node, "mv", f"-T {DATA_DIR} *"):
-            operation = wait_for_operation(k3s, waiting)
-            wait_until(lambda: bool(list_acts_of_step(k3s, operation, "swap", node)), 180)
-            k3s.json("cancel", operation)
+            wait_until(lambda: bool(list_swapping_operations(k3s) - earlier), 180, poll_s=0.5)
+            k3s.json("cancel", *(list_swapping_operations(k3s) - earlier))
         code, result = wait_for_result(waiting)
     assert (code, result["outcome"], list_readable(lab, younger)) == (9, "undone", [younger])
     assert {"swap", "undo-swap", "undo-fence"} <= {step["id"] for step in result["steps"] if step["state"] == "done"}
