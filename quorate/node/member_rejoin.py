@@ -7,6 +7,7 @@ written before anything else changes, and it is removed only when the server has
 from dataclasses import dataclass
 
 from quorate.converge import RemainingActs
+from quorate.errors import Refusal
 from quorate.node.data_directory import DataDir
 from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.probe import NodeState, Probe
@@ -36,12 +37,21 @@ class MemberRejoin:
         """The directory by which a server decides that it is a member already."""
         return f"{self.data.live}/wal" if self.data.mounted else f"{self.data.live}/member/wal"
 
+    @property
+    def tombstone(self) -> str:
+        """The file with which a removed server does not start, if a swap leaves it in place; else ""."""
+        return f"{get_parent(self.data.live)}/tombstone" if self.data.mounted else ""
+
     def look(self) -> Probe:
-        return self.data.look() | Probe(paths=(self.log_directory,), texts=(self.file.path,))
+        return self.data.look() | Probe(
+            paths=tuple(filter(None, (self.log_directory, self.tombstone))), texts=(self.file.path,)
+        )
 
     def prepare(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
         """Write the file, then create the empty directory."""
         path, data = self.file.path, self.data
+        if self.tombstone in seen.paths:
+            raise Refusal(f"the server would not start with {self.tombstone}: stop its unit, and remove that file")
         if seen.texts.get(path, "").split() != self.file.text.split():
             return Command(("mkdir", "-p", get_parent(path))), *build_write_commands(path, self.file.text)
         if any(seen.has(data.staged, data.kept)):

@@ -59,7 +59,7 @@ def test_server_that_cannot_reach_its_peer_is_never_stopped(k3s: QuorateCli) -> 
     finally:
         run_on_node(lab, "nft delete table inet cut", 2)
     assert "cannot connect to" in str(result)
-    assert run_on_node(lab, f"{pid}; ls -d {JOIN_FILE} {DATA_DIR}.quorate-replace* 2>/dev/null; true", 2) == before
+    assert run_on_node(lab, f"{pid}; ls -d {JOIN_FILE} {DATA_DIR}.quorate-replace* 2>/dev/null || true", 2) == before
 
 
 def test_server_that_does_not_start_is_held_and_joins_after_a_retry(k3s: QuorateCli) -> None:

@@ -23,7 +23,7 @@ from quorate.distributions.rejoin import (
 )
 from quorate.distributions.server_state import ServerState
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer
+from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import ListedMember
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.machines import Member
@@ -108,6 +108,15 @@ def test_undo_leaves_the_address_only_to_a_server_without_data(
     carry_out(rejoin, rejoin.undo)
     assert (Path(rejoin.file.path).exists(), Path(rejoin.data.staged).exists()) == (not has_data, False)
     assert build_rejoin(server, peer_state).file == rejoin.file
+
+
+def test_tombstone_in_a_mount_point_refuses_before_any_change(server: LocalServer, peer_state: ServerState) -> None:
+    server.write_file("data/server/db/etcd/tombstone", "")
+    rejoin = build_rejoin(server, peer_state)
+    mounted = replace(rejoin, data=replace(rejoin.data, live=f"{rejoin.data.live}/member", mounted=True))
+    with pytest.raises(Refusal, match="tombstone"):
+        carry_out(mounted, mounted.prepare)
+    assert not Path(rejoin.file.path).exists()
 
 
 def test_argument_of_the_unit_decides_the_address(server: LocalServer, peer_state: ServerState) -> None:
