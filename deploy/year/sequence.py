@@ -28,8 +28,7 @@ KINDS = (
     "moment",
     "deletion",
 )
-# Quorate leaves the other kinds to K3s.
-K3S_KINDS = ("backup", "maintain", "lose-member", "lose-quorum", "edit", "restart", "restore", "moment")
+LEFT_TO_K3S = ("certificates", "authority", "upgrade", "scale", "migrate")  # Quorate refuses them there
 LOG_KINDS = ("moment", "deletion")  # they need continuous backup
 CHOICES = {"edit": ("schedule", "recipient"), "restart": ("stop", "kill")}
 
@@ -90,7 +89,7 @@ class Situation:
 def list_kinds(lab: str) -> tuple[str, ...]:
     """List the kinds of a lab. A deletion is undone on a member's node, which needs an API server there."""
     if lab == "k3s":
-        return K3S_KINDS
+        return tuple(kind for kind in KINDS if kind not in LEFT_TO_K3S)
     has_api_server = LABS[lab][1] in ("static-pods", "systemd")
     return tuple(kind for kind in KINDS if kind != "deletion" or has_api_server)
 

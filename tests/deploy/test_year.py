@@ -35,7 +35,7 @@ SOUND = Observation(
 LEFT_OUT = {
     "cfssl": {"deletion"},
     "kubespray": {"deletion"},
-    "k3s": {"certificates", "authority", "upgrade", "scale", "migrate", "deletion"},
+    "k3s": {"certificates", "authority", "upgrade", "scale", "migrate"},
 }
 
 
