@@ -13,7 +13,7 @@ JOINING_RUNBOOKS = ("scale", "migrate", "replace-member", "update-member")  # by
 
 # The runbooks that Quorate runs on a distribution, of those that change nodes. All others are refused.
 K3S_RUNBOOKS: frozenset[str] = frozenset({"freeze", "maintain", "replace-member", "restore", "thaw", "undelete"})
-RKE2_RUNBOOKS: frozenset[str] = frozenset()
+RKE2_RUNBOOKS: frozenset[str] = frozenset({"restore", "freeze", "thaw", "tidy", "maintain"})
 K0S_RUNBOOKS: frozenset[str] = frozenset({"restore", "freeze", "thaw", "tidy", "maintain", "replace-member"})
 
 

@@ -126,7 +126,9 @@ class TestRke2:
         assert "Static pod cleanup in progress: kube-scheduler" in run_on_node(
             lab, f"journalctl -u {rke2_files.UNIT}"
         )
-        assert run_on_node(lab, f"ls {rke2_files.ROOT} {rke2_files.ROOT}/agent | grep -E 'quorate|force'; true") == ""
+        assert (
+            run_on_node(lab, f"ls {rke2_files.ROOT} {rke2_files.ROOT}/agent | grep -E 'quorate|force' || true") == ""
+        )
 
     def test_freeze_stops_everything_until_the_thaw(self, quorate: QuorateCli) -> None:
         check_freeze_and_thaw(quorate)
