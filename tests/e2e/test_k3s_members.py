@@ -70,7 +70,8 @@ def test_server_that_does_not_start_is_held_and_joins_after_a_retry(k3s: Quorate
         held = replace_member(k3s, lab.nodes[2].name, *HEALTHY, exit_code=10)
     finally:
         run_on_node(lab, f"rm {failing}; systemctl daemon-reload", 2)
-    assert k3s.json("retry", held["operation"])["outcome"] == "replaced"
+    k3s.json("retry", held["operation"])
+    assert k3s.json("watch", held["operation"])["outcome"] == "replaced"
 
 
 def test_every_member_is_defragmented(k3s: QuorateCli) -> None:
