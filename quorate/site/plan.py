@@ -29,7 +29,6 @@ from quorate.site.gates import SHARED_GATE_IDS, SOURCE_GATE_IDS, NewNode, SiteSu
 from quorate.site.node_files import SiteFiles
 
 SITE_PAGE = "restore-lost-site"
-TRIED_KINDS: tuple[str, ...] = ("unit",)
 HOSTNAME_FILE = "/proc/sys/kernel/hostname"
 
 _RESTORE_STEPS = {step.key: step for step in restore.RESTORE_STEPS}
@@ -78,8 +77,6 @@ def require_new_machines(request: OperationRequest[RestoreOptions], seen: Cluste
 
 
 def require_supported(settings: Cluster) -> None:
-    if not settings.distribution and get_etcd_process(settings).inventory_key not in TRIED_KINDS:
-        raise Refusal("Quorate does not restore this kind of cluster onto new machines; nothing was changed")
     if settings.distribution:
         raise Refusal(
             f"Quorate does not restore a cluster of the distribution {settings.distribution} onto new machines; "

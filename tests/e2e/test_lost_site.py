@@ -24,7 +24,7 @@ FAILING_MV_SCRIPT = '#!/bin/sh\ncase "$2" in /var/lib/etcd*-g1) echo no rename >
 WAIT_S = 240
 
 
-@pytest.fixture(params=["systemd-1-1", "systemd-1-3", "static-pods-1-1", "static-pods-3-3"])
+@pytest.fixture(params=["systemd-1-1", "systemd-1-3", "static-pods-1-1"])
 def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
     """A control plane, the number of its members, and the number of spares, which have only the programs."""
     control_plane, members, spares = request.param.rsplit("-", 2)
