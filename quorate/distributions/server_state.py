@@ -41,6 +41,7 @@ _CONFIG_SCRIPT = r"""files "$1" "$1.d"/* "$1.d"/.[!.]*"""
 _KEYS_SCRIPT = r"""d=$1
 files "$d/token" "$2"
 readlink -m -- "$d/db/etcd" | row fact etcd
+[ ! -e "$d/db/etcd/tombstone" ] || ! mountpoint -q -- "$d/db/etcd/" || echo | row fact tombstone
 shift 2
 for f; do [ ! -f "$d/$f" ] || sha256sum <"$d/$f" | cut -c 1-64 | row hash "$f"; done
 """
@@ -58,6 +59,7 @@ class ServerState:
     node_name: str = ""
     addresses: frozenset[str] = frozenset()  # empty if unknown
     has_rancher_agent: bool = False
+    keeps_tombstone: bool = False  # of a removed member, in a mount point, where a swap replaces only `member`
 
     @property
     def password(self) -> str:
@@ -92,6 +94,7 @@ def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
         file_hashes={path: text.strip() for path, text in key_rows["hash"].items()},
         node_name=(settings.get_value("node-name") or facts["host"].strip()).lower(),
         addresses=frozenset(f"{facts['addresses']} {settings.get_value('node-ip')}".replace(",", " ").split()),
+        keeps_tombstone="tombstone" in key_rows["fact"],
         has_rancher_agent=facts["rancher"].strip() in {"active", "activating", "reloading"},
     )
 

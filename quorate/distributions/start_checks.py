@@ -126,6 +126,12 @@ def check_etcd_only_servers(situation: StartSituation) -> Iterator[str]:
             yield f"{name} runs no API server (disable-apiserver), and Quorate restores only servers with both roles"
 
 
+def check_tombstones(situation: StartSituation) -> Iterator[str]:
+    for name, server in situation.servers.items():
+        if server.state.keeps_tombstone:
+            yield f"{name} has {server.state.etcd_dir}/tombstone in a mount point, and would not start with it"
+
+
 def check_rancher_agent(situation: StartSituation) -> Iterator[str]:
     if names := [name for name, server in situation.servers.items() if server.state.has_rancher_agent]:
         yield f"{RANCHER_AGENT_UNIT} runs on {', '.join(names)}, and may change or restart the server at any time"
@@ -135,6 +141,7 @@ def check_rancher_agent(situation: StartSituation) -> Iterator[str]:
 SERVER_GATES: tuple[tuple[str, Callable[[StartSituation], Iterator[str]], bool], ...] = (
     ("rancher-agent", check_rancher_agent, False),
     ("etcd-only-server", check_etcd_only_servers, False),
+    ("tombstone", check_tombstones, False),
     ("server-settings", check_server_settings, True),
     ("token-differs", check_tokens, False),
     ("authority-differs", check_authorities, True),

@@ -102,6 +102,7 @@ def test_plan_says_whom_an_older_authority_affects() -> None:
 @pytest.mark.parametrize(
     ("server", "gate"),
     [
+        (replace(SERVER, keeps_tombstone=True), "tombstone"),
         (replace(SERVER, has_rancher_agent=True), "rancher-agent"),
         (replace(SERVER, addresses=frozenset({"192.0.2.1"})), "node-address"),
         (replace(SERVER, etcd_dir="/data/server/db/etcd"), "server-settings"),

@@ -97,3 +97,10 @@ def test_no_text_of_a_state_has_the_token(server: LocalServer) -> None:
 def test_unit_that_starts_a_script_has_unknown_settings(server: LocalServer) -> None:
     server.write_unit(program="/opt/start.sh")
     assert "does not start k3s itself" in server.read_state().settings.problems[0]
+
+
+def test_tombstone_counts_only_in_a_mount_point(server: LocalServer) -> None:
+    server.write_file("data/server/db/etcd/tombstone", "")
+    assert not server.read_state().keeps_tombstone
+    server.write_file("bin/mountpoint", "#!/bin/sh\n").chmod(0o755)
+    assert server.read_state().keeps_tombstone
