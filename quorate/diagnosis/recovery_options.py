@@ -359,7 +359,7 @@ def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:
     )
     if newest.outcome != "verified":
         which = f"{which.replace('verified', 'usable')} ({newest.outcome})"
-    what = f"restore {newest.id}, {which}, {age} old"
+    what = f"restore {newest.id}, {which}, {age} old" + ", from another cluster id" * case.is_newest_unlinked
     by_name = ("--snapshot", newest.id) if case.is_newest_unlinked else ()
     return build_option(
         "backup",

@@ -1,6 +1,7 @@
 """After a restore by hand the cluster has another id, and no record links it with the id of its backups."""
 
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -37,7 +38,13 @@ def test_backup_from_before_a_restore_by_hand_is_shown_with_a_warning(tmp_path: 
     assert f"{BACKUP.id} has the cluster id c1, and the members have c2" in finding.evidence
     health = ClusterHealth(case, (finding,))
     assert format_newest_backup(health).endswith(" ago, other id")
-    assert cluster_json(health, ServerState(), str)["newest_backup"]["snapshot"] == BACKUP.id
+    shown = cluster_json(health, ServerState(), str)
+    assert (shown["newest_backup"]["snapshot"], shown["backup_has_other_id"]) == (BACKUP.id, True)
+
+
+def test_old_backup_with_another_id_is_a_failure(tmp_path: Path) -> None:
+    (finding,) = collect_findings(replace(restore_by_hand(tmp_path), now=BACKUP_TIME + timedelta(days=3)))
+    assert (finding.id, finding.level) == ("backup-other-id", "FAIL")
 
 
 def test_first_backup_after_a_restore_by_hand_ends_the_warning(tmp_path: Path) -> None:

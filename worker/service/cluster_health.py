@@ -77,6 +77,8 @@ class ClusterHealth:
     def uses_log(self) -> bool:
         """Tell whether the change log has a later moment than the newest backup."""
         follower, newest = self.follower, self.context.newest
+        if self.context.is_newest_unlinked:
+            return False
         if not follower and isinstance(self.stored_log, StoredLog):
             return bool(newest and self.stored_log.revision > newest.revision)
         return bool(follower and newest and follower.has_backup and follower.stored_revision > newest.revision)
@@ -242,7 +244,7 @@ def estimate_current_loss(
     wiring: Wiring, context: DiagnosisContext, log: FollowerState | StoredLog
 ) -> LossEstimate | None:
     """Estimate the loss with the change log and the revision clock, or else from the age of the backup."""
-    if (newest := context.newest) is None:
+    if (newest := context.newest) is None or context.is_newest_unlinked:
         return None
     try:
         ticks = wiring.revision_samples.since(context.name, newest.created_at.timestamp())

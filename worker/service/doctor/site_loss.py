@@ -37,7 +37,12 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
         return warn_of_doubt(f"the bundle of {newest.id} has no key beside {', '.join(keyless)}")
     condition = "the store and a key of `backup.identities` survive" if newest.encryption else "the store survives"
     contents = f"{newest.id} has the data and {site_loss.name_needed_files(cluster)}"
-    return DoctorCheck(CHECK_ID, name, True, f"this cluster would survive {EVENT} if {condition}: {contents}")
+    if cluster.etcd.authority:
+        contents += ". New machines also need the key of `etcd.authority`"
+    if own := cluster.own_distribution:
+        contents += f". Quorate does not restore {own.title} onto new machines, so that is work by hand"
+    message = f"this cluster would survive {EVENT} if {condition}: {contents}"
+    return DoctorCheck(CHECK_ID, name, True, message, is_note=own is not None)
 
 
 def list_bundle_lines(name: str, cluster: Cluster) -> tuple[InventoryLine, ...]:

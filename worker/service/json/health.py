@@ -31,6 +31,7 @@ def cluster_json(health: ClusterHealth, server: ServerState, format_advice: Advi
         "state": health.state,
         "quorum": quorum_json(health),
         "newest_backup": backup_json(health, health.context.newest) if health.context.newest else None,
+        "backup_has_other_id": health.context.is_newest_unlinked,
         "rpo_now": to_json_value(health.loss) if health.loss else None,
         "change_log": change_log_json(health),
         "restore_proof": restore_proof_json(health),
