@@ -98,7 +98,8 @@ class SiteSurveyor:
         ports = tuple(list_old_ports(entries, manifest, bundle, settings))
         answers = self._find_answers(ports, nodes, from_here=not is_relayed(entries[-1]))
         lost = tuple(reason for reference, reason in missing.items() if reference not in made)
-        return SiteSurvey(settings, seen, manifest, bundle, move, new_nodes, ports, answers, tuple(made), lost)
+        survey = SiteSurvey(settings, seen, manifest, bundle, move, new_nodes, ports, answers, tuple(made), lost)
+        return replace(survey, is_old_site_hidden=is_relayed(entries[-1]) or entries[-1].ssh.forward)
 
     def _survey_node(
         self, settings: Cluster, node: Node, seen: NodeState, bundle: BundleContents, move: SiteMove, files: SiteFiles

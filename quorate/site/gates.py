@@ -58,6 +58,7 @@ class SiteSurvey:
     answers: Mapping[str, str]  # for those that accept a connection, from where
     made_credentials: tuple[str, ...] = ()  # references of the inventory whose files the restore writes
     lost_credentials: tuple[str, ...] = ()  # why each of the others cannot be read
+    is_old_site_hidden: bool = False  # its ports are reached only through SSH, so their silence proves nothing
 
 
 def list_old_ports(
@@ -74,12 +75,16 @@ def list_old_ports(
             ports += [(member.host, api_flags.get("secure-port", DEFAULT_API_PORT)) for member in old.members]
     ports += [(url.hostname or "", url.port) for url in map(urlsplit, urls)]
     taken = {host for member in new.members for host in member.hosts}
-    taken |= {urlsplit(url).hostname or "" for url in (new.kubernetes.api_urls if new.kubernetes else ())}
     return sorted({f"{host}:{port}" for host, port in ports if port and host not in taken and not is_loopback(host)})
 
 
 def check_old_site(survey: SiteSurvey) -> str:
     answers = "; ".join(f"{port} from {where}" for port, where in sorted(survey.answers.items()))
+    if survey.is_old_site_hidden and not answers:
+        return (
+            f"it is unknown whether {survey.manifest.cluster} still runs: its ports are reached only through SSH, "
+            "and Quorate does not log in to the old machines"
+        )
     return answers and (
         f"{survey.manifest.cluster} still accepts connections, and two copies of one cluster would act on the same "
         f"cloud accounts and volumes: {answers}"
@@ -130,7 +135,20 @@ def check_site_settings(survey: SiteSurvey) -> str:
     }
     found = [f"{key} is {now}, but it was {then} at the backup" for key, (then, now) in pairs.items() if then != now]
     found = found or [f"{node.name}: {each}" for node in survey.nodes for each in list_misfits(new, node)]
-    return "; ".join(found)
+    return "; ".join((*found, *list_foreign_api_servers(survey)))
+
+
+def list_foreign_api_servers(survey: SiteSurvey) -> Iterator[str]:
+    """List API servers that may be the old ones. The old kubeconfig is valid there, and a restore deletes Nodes."""
+    old, new = survey.bundle.settings, survey.settings
+    own_hosts = {host for member in new.members for host in member.hosts} | {each.host for each in new.api_servers}
+    own_addresses = {address for node in survey.nodes for address in node.state.signs.addresses}
+    for url in new.kubernetes.api_urls if new.kubernetes and new.control_plane else ():
+        host = urlsplit(url).hostname or ""
+        if host not in own_hosts and normalize_address(host) not in own_addresses:
+            yield f"kubernetes.api_urls has {url}, which is no address of a new machine"
+    for host in sorted({each.host for each in new.api_servers} & {each.host for each in old.api_servers}):
+        yield f"kubernetes.api_servers has {host}, which is a machine of the old cluster"
 
 
 def list_misfits(settings: Cluster, node: NewNode) -> Iterator[str]:

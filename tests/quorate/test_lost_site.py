@@ -322,3 +322,18 @@ def test_lost_client_certificate_is_made_only_together_with_its_key(
     assert made[target.ca] == AUTHORITY.pair.cert
     assert read_certificate(made[target.cert].decode()).subject == "CN=quorate"
     assert make_credentials({target.cert}, *sources) == {}
+
+
+@pytest.mark.parametrize("url", ["https://10.0.0.1:6443", "https://lb.example.org:6443"])
+def test_api_url_of_no_new_machine_refuses_despite_overrides(survey: SiteSurvey, url: str) -> None:
+    entry = build_entry(NEW)
+    entry["kubernetes"]["api_urls"].insert(0, url)
+    copied = replace(survey, settings=Cluster.model_validate(entry))
+    assert url in list_refusals(copied, "site-differs", "old-site-answers")["site-differs"]
+    assert "10.0.0.1:2379" in list_old_ports((survey.bundle.settings,), MANIFEST, survey.bundle, copied.settings)
+
+
+def test_silence_of_an_old_site_behind_a_jump_host_needs_an_override(survey: SiteSurvey) -> None:
+    hidden = replace(survey, is_old_site_hidden=True)
+    assert "unknown" in list_refusals(hidden)["old-site-answers"]
+    assert list_refusals(hidden, "old-site-answers") == {}
