@@ -12,7 +12,9 @@ API_PORT = 6443
 JOINING_RUNBOOKS = ("scale", "migrate", "replace-member", "update-member")  # by hand, each lets a server join
 
 # The runbooks that Quorate runs on a distribution, of those that change nodes. All others are refused.
-K3S_RUNBOOKS: frozenset[str] = frozenset({"freeze", "maintain", "replace-member", "restore", "thaw", "undelete"})
+K3S_RUNBOOKS: frozenset[str] = frozenset(
+    {"freeze", "maintain", "replace-member", "restore", "thaw", "tidy", "undelete"}
+)
 RKE2_RUNBOOKS: frozenset[str] = frozenset({"restore", "freeze", "thaw", "tidy", "maintain"})
 K0S_RUNBOOKS: frozenset[str] = frozenset({"restore", "freeze", "thaw", "tidy", "maintain", "replace-member"})
 
