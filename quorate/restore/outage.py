@@ -77,11 +77,10 @@ def describe_phantom_pods(workers: str, agent_unit: str = "") -> Iterable[str]:
 
 def describe_retired_nodes(nodes: str, agent_unit: str = "") -> Iterable[str]:
     """Report the Nodes of former members. `kubeadm upgrade` refuses while one of them is not ready."""
-    warning = (
-        ". Keep the Node of a server that has joined again, or it loses its member" if agent_unit else ""
-    )
+    warning = ". Keep the Node of a server that has joined again, or it loses its member" if agent_unit else ""
     yield (
-        f"the restored data has Nodes of machines that are no members any more: `kubectl delete node {nodes}`{warning}"
+        "the restored data has Nodes of machines that are no members any more: "
+        f"`kubectl delete node {nodes}`{warning}"
     )
 
 
