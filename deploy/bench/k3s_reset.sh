@@ -25,7 +25,7 @@ stage() { echo "$(date +%s.%N) $1"; }
 
 stage snapshot
 on_each true "$first" "$@"
-on "$first" "rm -rf /var/lib/bench; k3s etcd-snapshot save --dir /var/lib/bench" >&2
+on "$first" "rm -rf /var/lib/bench; mkdir -m 700 /var/lib/bench; k3s etcd-snapshot save --dir /var/lib/bench" >&2
 stage stop
 on_each "systemctl stop k3s" "$first" "$@"
 stage reset
