@@ -220,7 +220,9 @@ class Member(StrictModel):
 
     @property
     def remote_client_urls(self) -> tuple[str, ...]:
-        """The client URLs that other machines can use. Only these tell the member from the others."""
+        """The client URLs that the other members can use. Only these tell the member from the others."""
+        if all(map(is_loopback_url, self.peer_urls)):  # all members are on one machine
+            return self.client_urls
         return tuple(url for url in self.client_urls if not is_loopback_url(url))
 
     @property
