@@ -76,7 +76,7 @@ def find_server_fault(binary: Path, version: str, directory: Path, database: Pat
 async def try_schedules(server: temporal_server.TemporalServer, directory: Path) -> None:
     """List schedules and create one. Version 1.9.1 can do neither in a database of 1.5.1."""
     proxy = HttpConnectProxyConfig(f"unix:{temporal_server.get_socket_path(directory)}") if server.private else None
-    client = await Client.connect(server.address, http_connect_proxy_config=proxy, runtime=get_silent_runtime())
+    runtime = get_silent_runtime()
     paused_schedule = Schedule(
         action=ScheduleActionStartWorkflow("trial", id="trial", task_queue="trial"),
         spec=ScheduleSpec(intervals=[ScheduleIntervalSpec(every=timedelta(days=1))]),
@@ -85,10 +85,11 @@ async def try_schedules(server: temporal_server.TemporalServer, directory: Path)
     deadline = time.monotonic() + TRIAL_S
     while True:
         try:
+            client = await Client.connect(server.address, http_connect_proxy_config=proxy, runtime=runtime)
             async for _ in await client.list_schedules():
                 break
             await client.create_schedule("quorate-trial", paused_schedule, rpc_timeout=timedelta(seconds=TRIAL_S))
-        except RPCError:
+        except (RPCError, RuntimeError):  # a server listens before it is healthy, and then refuses a client
             if time.monotonic() > deadline:
                 raise
             await asyncio.sleep(0.5)
