@@ -171,7 +171,7 @@ def test_backup_is_found_by_id_or_as_latest() -> None:
 def test_unknown_backup_lists_newest_existing_ones() -> None:
     with pytest.raises(BadInput, match="the newest are: prod/20261121T104500Z-100"):
         find_backup((prod_manifest(0),), "prod/20261121T104500Z-99", "prod", {CLUSTER})
-    with pytest.raises(BadInput, match=r"latest with the cluster ids c1; the newest are: prod/20261121"):
+    with pytest.raises(BadInput, match=r"`latest` chooses none. The newest is prod/20261121.* the cluster has c1"):
         find_backup((prod_manifest(0),), "latest", "prod", {"c1"})
 
 

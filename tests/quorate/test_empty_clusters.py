@@ -246,6 +246,7 @@ def test_backups_of_previous_cluster_id_count_during_restore(settings: Cluster) 
     seen = replace(
         FROZEN, nodes=dict.fromkeys("abc", claimed), etcd=fresh, disks={}, reads=dict.fromkeys("abc", 2 * FAR)
     )
-    assert DiagnosisContext("demo", settings, seen, BACKUP_TIME).newest == BACKUP
+    during = DiagnosisContext("demo", settings, seen, BACKUP_TIME)
+    assert (during.newest, during.is_newest_unlinked) == (BACKUP, False)
     over = replace(seen, nodes=dict.fromkeys("abc", node()))
-    assert DiagnosisContext("demo", settings, over, BACKUP_TIME).newest is None
+    assert DiagnosisContext("demo", settings, over, BACKUP_TIME).is_newest_unlinked
