@@ -21,4 +21,8 @@ def list_lone_founders(settings: Cluster, seen: ClusterState) -> tuple[str, ...]
     others = {name: each for name, each in seen.answering.items() if name not in founders}
     followers = Counter((each.cluster_id, each.leader) for each in others.values() if each.leader)
     has_majority = max(followers.values(), default=0) >= compute_quorum(len(settings.members))
-    return founders if has_majority and not find_impostor_evidence(replace(seen, etcd=dict(others))) else ()
+    if not has_majority or find_impostor_evidence(replace(seen, etcd=dict(others))):
+        return ()
+    # `--cluster-reset` leaves a lone member too. One that is ahead of the majority has writes that they lack.
+    majority_revision = max(each.revision for each in others.values())
+    return tuple(name for name in founders if seen.answering[name].revision < majority_revision)

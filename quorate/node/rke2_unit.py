@@ -71,6 +71,10 @@ class Rke2Unit(K3sUnit):
     def start(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         return self._return_manifests(seen) or K3sUnit.start(self, seen, waited_s)
 
+    def resume(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        returned = self._return_manifests(seen) if self.before == "active" else ()
+        return returned or K3sUnit.resume(self, seen, waited_s)
+
     def free(self, seen: NodeState) -> RemainingActs[Command]:
         return () if self.before == FROZEN_STATE else self._return_manifests(seen) or K3sUnit.free(self, seen)
 

@@ -202,6 +202,11 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
             "its data; start etcd there, then its data can be streamed even without a quorum"
         )
     flags = unit.host_flags
+    if settings.distribution and not list_client_tls_flags(flags):
+        raise BadInput(
+            f"the certificates of etcd on {member.name} are unknown, so a copy of its data would be served without "
+            f"TLS; start {settings.etcd.process} there, or restore a backup"
+        )
     return TemporaryEtcd(
         process=unit.unit,
         binary=binary or IMAGE_ETCD,

@@ -74,6 +74,8 @@ REPLACE_STEPS = (
 )
 REJOIN_STEPS = (
     CLAIM_STEP,
+    # The bar comes first: a server that restarts in a loop would join as soon as it has the address.
+    replace(BAR_STEP, title="Keep the server from starting", place="member"),
     Step(
         "prepare",
         "Give the server an address to join",
@@ -82,7 +84,6 @@ REJOIN_STEPS = (
         undo="nodes.undo_rejoin",
         expected_s=2,
     ),
-    replace(BAR_STEP, title="Keep the server from starting", place="member"),
     replace(FENCE_STEP, title="Stop the server; its pods keep running", place="member"),
     *(step for step in REPLACE_STEPS if step.key in {"weigh", "remove"}),
     Step("swap", "Keep the data, and put an empty directory in its place", "nodes.swap", "member", patience_s=30),

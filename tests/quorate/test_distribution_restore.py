@@ -186,9 +186,17 @@ def test_servers_without_etcd_are_refused() -> None:
 
 def test_replay_needs_etcd_from_the_daemons_machine() -> None:
     settings, node = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, "), read_sample("frozen")
+    unit = replace(node.units["k3s.service"], told={"client-transport-security.cert-file": "/tls/server.crt"})
+    node = replace(node, units={"k3s.service": unit})
     assert build_temporary_etcd(settings, settings.members[0], node).release == "/opt/etcd"
     with pytest.raises(BadInput, match=r"set etcd\.programs"):
         build_temporary_etcd(parse_cluster(), settings.members[0], node)
+
+
+def test_replay_is_refused_if_the_copy_would_be_served_without_tls() -> None:
+    settings = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, ")
+    with pytest.raises(BadInput, match="without TLS"):
+        build_temporary_etcd(settings, settings.members[0], read_sample("frozen"))
 
 
 def test_thaw_passes_by_a_server_without_data() -> None:

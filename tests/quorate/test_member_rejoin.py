@@ -166,7 +166,7 @@ def plan_rejoin(root: Path, own: ServerState | NoAnswer, peer_state: ServerState
 def test_plan_gives_the_address_before_it_stops_and_adds_no_member(tmp_path: Path, peer_state: ServerState) -> None:
     plan = plan_rejoin(tmp_path, replace(peer_state, etcd_dir=LIVE), peer_state)
     keys = [step.key for step in plan.chosen.steps]
-    assert keys[:9] == ["claim", "prepare", "bar", "fence", "weigh", "remove", "swap", "start", "vote"]
+    assert keys[:9] == ["claim", "bar", "prepare", "fence", "weigh", "remove", "swap", "start", "vote"]
     assert not {"add", "promote"} & set(keys)
     assert not {"no-program", "keys-differ"} & {gate.id for gate in plan.refusals}
     assert "founds a new cluster" in plan.afterwards[-1]
@@ -193,6 +193,8 @@ def test_server_that_has_founded_its_own_cluster_is_replaced(tmp_path: Path, clu
     refusals = plan_replace_member(replace(request, settings=settings), seen, {}).refusals
     assert not {"member-healthy", "impostor", "mixed-ids"} & {gate.id for gate in refusals}
     assert list_lone_founders(settings, replace(seen, etcd={**seen.etcd, "c": NoAnswer("is down")})) == ()
+    reset = replace(founder, revision=seen.answering["b"].revision + 1)
+    assert list_lone_founders(settings, replace(seen, etcd={**seen.etcd, "a": reset})) == ()
 
 
 def test_digest_of_other_replacements_has_no_join_file() -> None:

@@ -74,6 +74,10 @@ class TestFence:
         acts = list_words(RKE2.start(build_barred_node(RKE2, path=get_parked_path(ETCD_MANIFEST)), 0))
         assert [words[-1] for words in acts] == [FORCE_RESTART_FILE, ETCD_MANIFEST]
 
+    def test_undo_of_rke2_returns_the_manifests_and_forces_new_pods(self) -> None:
+        acts = list_words(RKE2.resume(build_barred_node(RKE2, path=get_parked_path(ETCD_MANIFEST)), 0))
+        assert [words[-1] for words in acts] == [FORCE_RESTART_FILE, ETCD_MANIFEST]
+
     def test_undo_leaves_a_frozen_rke2_as_it_is(self) -> None:
         node = build_barred_node(RKE2, path=get_parked_path(ETCD_MANIFEST))
         assert replace(RKE2, before=FROZEN_STATE).resume(node, 0) == ()
