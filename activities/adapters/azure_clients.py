@@ -40,10 +40,11 @@ class AzureStores:
         """Return the store. Two threads may create two clients at the same time, of which one is kept."""
         reference = settings.account_key or settings.sas
         secret = self.secrets.resolve(reference).decode(errors="replace").strip() if reference else ""
-        known = self.clients.get(settings)
-        if not known or known[0] != secret:
-            known = self.clients[settings] = (secret, build_client(settings, secret))
-        return AzureStore(known[1], settings)
+        used_secret, client = self.clients.get(settings, ("", None))
+        if client is None or used_secret != secret:
+            client = build_client(settings, secret)
+            self.clients[settings] = (secret, client)
+        return AzureStore(client, settings)
 
 
 class PiecewiseAdapter(HTTPAdapter):

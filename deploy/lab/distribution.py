@@ -1,4 +1,4 @@
-"""What the lab has to know of a distribution: one unit that runs etcd and the control plane."""
+"""A distribution in the lab: one unit runs etcd and the control plane."""
 
 from __future__ import annotations
 

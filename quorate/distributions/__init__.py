@@ -1,1 +1,1 @@
-"""What K3s and RKE2 check at the start of a server: its settings, its token, and the keys in its data."""
+"""The checks of K3s and RKE2 at the start of a server: its settings, its token, and the keys in its data."""

@@ -1,4 +1,4 @@
-"""What a server of K3s or RKE2 finds in the data of etcd: its bootstrap data, and the Nodes.
+"""Read the bootstrap data and the Nodes that a server of K3s or RKE2 finds in the data of etcd.
 
 The bootstrap data is one value with all authorities and the key of the Secrets, encrypted with the token.
 """

@@ -1,4 +1,4 @@
-"""Where K3s, RKE2 and k0s keep their files on a server, also if their `data-dir` was moved."""
+"""Locate the files of K3s, RKE2 and k0s on a server, also if their `data-dir` was moved."""
 
 from dataclasses import dataclass, replace
 

@@ -37,11 +37,11 @@ class Authorities:
         )
 
     def _find_signer(self, pem: str) -> tuple[str, bytes] | None:
-        known = dict.fromkeys(each for text in self.texts for each in find_certificates(text))
-        public_key = self.reader.find_issuer(pem, known)
+        certificates = dict.fromkeys(each for text in self.texts for each in find_certificates(text))
+        public_key = self.reader.find_issuer(pem, certificates)
         if public_key and public_key not in self.signers:
             own = "\n".join(
-                each for each in known if (got := self.reader.read(each)) and got.public_key == public_key
+                each for each in certificates if (got := self.reader.read(each)) and got.public_key == public_key
             )
             keys = (text for text in self.texts if self.reader.signs(text, (own.encode(),)))
             self.signers[public_key] = next(((own, key) for key in keys), None)

@@ -156,9 +156,9 @@ def list_misfits(settings: Cluster, node: NewNode) -> Iterator[str]:
         if process not in node.template.units and process not in node.files.files:
             yield f"the backup has no {process} of {node.addresses.own.template}"
     wanted = node.addresses.own.peer_urls
-    told = node.get_flags(ETCD_PROGRAM).get("initial-advertise-peer-urls", ",".join(wanted))
-    if set(told.split(",")) != set(wanted):
-        yield f"--initial-advertise-peer-urls would be {told}, the inventory says {','.join(wanted)}"
+    peer_urls = node.get_flags(ETCD_PROGRAM).get("initial-advertise-peer-urls", ",".join(wanted))
+    if set(peer_urls.split(",")) != set(wanted):
+        yield f"--initial-advertise-peer-urls would be {peer_urls}, the inventory says {','.join(wanted)}"
 
 
 def check_own_addresses(survey: SiteSurvey) -> str:

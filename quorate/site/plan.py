@@ -264,11 +264,11 @@ def list_followups(cluster: str, survey: SiteSurvey) -> Iterator[str]:
             "workers: join new ones, and delete the Node of each lost one with `kubectl delete node NAME`; a worker "
             "that has survived needs the new address in its kubelet's kubeconfig, unless that names the load balancer"
         )
-    known = {*restore.list_processes(settings), KUBELET_UNIT}
+    handled_units = {*restore.list_processes(settings), KUBELET_UNIT}
     manifests = list_pod_manifests(settings)
     others = {name for node in survey.nodes for name in node.template.units}
     others |= {path for node in survey.nodes for path in node.files.paths if get_lay_path(path, manifests) != path}
-    if others := others - known:
+    if others := others - handled_units:
         yield f"other processes: {', '.join(sorted(others))} get their files, but no data, and are not started"
     if survey.made_credentials:
         yield f"credentials: the restore writes {', '.join(survey.made_credentials)}; keep a copy in another place"
