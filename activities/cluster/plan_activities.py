@@ -20,7 +20,6 @@ from quorate.converge import Clock
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
-from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions, TidyOptions
 from quorate.engine.plan import Plan
@@ -172,7 +171,7 @@ class PlanActivities:
     def _kept(self, name: str, cluster: Cluster, seen: ClusterState) -> tuple[Leftover, ...]:
         """Return the data, certificates and keys that are kept on every node that answers."""
         lives = list_live_paths(cluster.etcd.data_dir)
-        keys = list_bootstrap_paths(cluster.etcd.data_dir) if cluster.distribution in BOOTSTRAP_PROGRAMS else ()
+        keys = list_bootstrap_paths(cluster.etcd.data_dir) if cluster.has_server_token else ()
         pairs = {member: (*list_replaced_files(cluster, node), *keys) for member, node in seen.reachable.items()}
         with ThreadPoolExecutor(PARALLEL) as pool:
             asked = {

@@ -1,9 +1,8 @@
-"""Read what a server of a distribution needs to join its cluster again."""
+"""Read the settings and tokens of a distribution's servers, for the plan of a replacement or a restore."""
 
 from activities.cluster.queries import ask_all
 from quorate.cluster.state import ClusterState
 from quorate.distributions.server_state import ServerState, read_server_state
-from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
 from quorate.engine.operation import OperationRequest
 from quorate.errors import NoAnswer
 from quorate.ports import RemoteNodes
@@ -14,8 +13,8 @@ def read_servers(
     hosts: RemoteNodes, request: OperationRequest, seen: ClusterState
 ) -> dict[str, ServerState | NoAnswer]:
     """Read the settings of every server that answers; none on a cluster whose servers have no token."""
-    settings = request.settings
-    if (program := settings.distribution or "") not in BOOTSTRAP_PROGRAMS:
+    settings, program = request.settings, request.settings.distribution or ""
+    if not settings.has_server_token:
         return {}
 
     def read_server(name: str) -> ServerState:

@@ -13,7 +13,7 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from activities.cluster.queries import ask_all
+from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.survey import ClusterSurveyor, ignore_message
 from activities.continuous.fold_file import open_database_copy
 from activities.continuous.moment_snapshot import open_snapshot
@@ -27,8 +27,8 @@ from quorate.distributions.bootstrap_data import (
     parse_stored_data,
     read_last_values,
 )
-from quorate.distributions.server_state import ServerState, read_server_state
-from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS, compute_bootstrap_key
+from quorate.distributions.server_state import ServerState
+from quorate.distributions.server_token import compute_bootstrap_key
 from quorate.distributions.start_checks import ExaminedServer, StartFindings, StartSituation, judge_start
 from quorate.errors import NoAnswer, QuorateError, Refusal
 from quorate.etcd.members import build_etcd_target
@@ -41,19 +41,12 @@ PLAN_READ_BYTES_MAX = 256 << 20  # a plan has to be ready within a minute
 CHECKED_LATER = "the step `bootstrap` checks it before anything is stopped"
 
 
-def survey_start(surveyor: ClusterSurveyor, aim: RestoreContext, directory: Path) -> StartFindings | None:
+def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: Path) -> StartFindings | None:
     """Examine the servers and the data for a plan; None for other clusters. What cannot be read is named."""
-    settings, nodes = aim.settings, aim.seen.reachable
-    if (program := settings.distribution or "") not in BOOTSTRAP_PROGRAMS:
+    settings, nodes = context.settings, context.seen.reachable
+    if not settings.has_server_token:
         return None
-
-    def read_server(name: str) -> ServerState:
-        node = build_node(aim.request.cluster, settings, settings.member(name, aim.request.cluster))
-        return read_server_state(
-            lambda each: b"".join(surveyor.hosts.read(node, each)), settings.etcd.process, program
-        )
-
-    answers = ask_all(nodes, read_server)
+    answers = read_servers(surveyor.hosts, context.request, context.seen)
     unknown = [
         f"the token of {name} is unknown ({answer}); {CHECKED_LATER}"
         for name, answer in answers.items()
@@ -61,27 +54,27 @@ def survey_start(surveyor: ClusterSurveyor, aim: RestoreContext, directory: Path
     ]
     data = None
     try:
-        with open_planned_database(surveyor, aim, directory) as chunks:
+        with open_planned_database(surveyor, context, directory) as chunks:
             data = parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, directory, ignore_message))
     except QuorateError as error:
         unknown.append(f"the token that the data needs is unknown ({error}); {CHECKED_LATER}")
     states = {name: answer for name, answer in answers.items() if isinstance(answer, ServerState)}
     etcd_dirs = {name: node.lies(settings.etcd.data_dir).real for name, node in nodes.items()}
-    findings = examine_start(program, states, etcd_dirs, data)
+    findings = examine_start(settings.distribution or "", states, etcd_dirs, data)
     return replace(findings, unknown=(*unknown, *findings.unknown))
 
 
 @contextmanager
 def open_planned_database(
-    surveyor: ClusterSurveyor, aim: RestoreContext, directory: Path
+    surveyor: ClusterSurveyor, context: RestoreContext, directory: Path
 ) -> Iterator[Iterable[bytes]]:
     """Open the database that a plan restores. That of a stopped member lacks the last writes of its log."""
-    request, settings, source = aim.request, aim.settings, aim.source
-    if aim.origin.size_bytes > PLAN_READ_BYTES_MAX:
+    request, settings, source = context.request, context.settings, context.source
+    if context.origin.size_bytes > PLAN_READ_BYTES_MAX:
         raise Refusal(f"a plan reads no data above {format_size(PLAN_READ_BYTES_MAX)}")
     if source is None:
-        survey = aim.seen.moment_survey
-        backup = survey.backup if survey else aim.origin
+        survey = context.seen.moment_survey
+        backup = survey.backup if survey else context.origin
         assert isinstance(backup, Manifest), "what is no member's is a backup"
         with open_snapshot(
             surveyor.stores.at(request.store),

@@ -6,7 +6,6 @@ Sources in K3s: `parseToken` in pkg/clientaccess/token.go, and `storageKey` in p
 import hashlib
 import re
 
-BOOTSTRAP_PROGRAMS = frozenset({"k3s", "rke2"})  # the ids of the distributions that have a token
 BOOTSTRAP_PREFIX = b"/bootstrap"
 FULL_TOKEN_PREFIX = "K10"  # noqa: S105 - only the beginning of every full token
 CA_HASH_LENGTH, KEY_HASH_LENGTH = 64, 12

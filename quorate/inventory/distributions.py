@@ -32,6 +32,7 @@ class Distribution:
     unit: str = ""  # the usual unit of a server, which runs etcd and the control plane
     unit_pattern: str = ""  # all names of that unit, if its installer can give it others
     agent_unit: str = ""  # the unit of a node that is no server
+    has_token: bool = False  # a server joins with a token, which also encrypts its keys in etcd
     api_ports: tuple[int, ...] = (API_PORT,)  # on which a server answers clients, agents and other servers
     metrics_url: str = ""  # of its etcd, unless the configuration has another
     runbooks: frozenset[str] = frozenset()
@@ -68,6 +69,7 @@ def build_rancher_distribution(
         unit=f"{unit}.service",
         unit_pattern=unit_pattern,
         agent_unit=f"{name}-agent.service",
+        has_token=True,
         api_ports=api_ports,
         metrics_url="http://127.0.0.1:2381",
         runbooks=runbooks,

@@ -125,6 +125,11 @@ class Cluster(StrictModel):
     def own_distribution(self) -> Distribution | None:
         return DISTRIBUTION_BY_ID[self.distribution] if self.distribution else None
 
+    @property
+    def has_server_token(self) -> bool:
+        """Tell whether the cluster is a distribution whose servers have a token."""
+        return bool(self.own_distribution and self.own_distribution.has_token)
+
     def is_managed(self, runbook: str) -> bool:
         """Tell whether Quorate runs a runbook that changes nodes on this cluster."""
         own = self.own_distribution

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 
 from quorate.cluster.data_source import MemberHoldings, RestoreOrigin
 from quorate.cluster.state import ClusterState
-from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
 from quorate.inventory.models import Cluster
 from quorate.node.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
 from quorate.node.probe import NodeState
@@ -58,7 +57,7 @@ def list_extra_space(
     tries = trial is not None and trial.member == name
     if tries:
         yield ExtraSpace(cluster.etcd.data_dir, origin.size_bytes, "the copy on which the login is tested")
-    if cluster.distribution in BOOTSTRAP_PROGRAMS:
+    if cluster.has_server_token:
         # At its start a server copies its data directory, and defragments. One of these has the snapshot's room.
         yield ExtraSpace(cluster.etcd.data_dir, origin.size_bytes, "the copies that the server makes at its start")
     runs_a_copy = tries or (

@@ -12,7 +12,6 @@ from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.distributions.rejoin import RejoinSituation, describe_differing_keys, list_join_problems
 from quorate.distributions.server_state import ServerState
-from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate
 from quorate.errors import BadInput, NoAnswer
@@ -52,7 +51,7 @@ class ReplaceContext:
     @property
     def joins_itself(self) -> bool:
         """A server with a token adds its member and gets its vote without Quorate."""
-        return self.settings.distribution in BOOTSTRAP_PROGRAMS
+        return self.settings.has_server_token
 
     @property
     def rejoin(self) -> RejoinSituation | None:

@@ -22,7 +22,6 @@ from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
 from quorate.continuous.moment_text import describe_moment_in_utc
-from quorate.distributions.server_token import BOOTSTRAP_PROGRAMS
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
@@ -313,7 +312,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
     steps = select_restore_steps(settings, aim.source, aim.gone, shares, trial, lifts=has_earlier_block(aim))
     if seen.moment_survey:
         steps = insert_after("claim", moments.FOLD_STEP, insert_after("compare", moments.DISCARD_FOLD_STEP, steps))
-    if settings.distribution in BOOTSTRAP_PROGRAMS:
+    if settings.has_server_token:
         steps = add_bootstrap_steps(steps, request.overrides)
     for step in list_correction_steps(aim):
         steps = insert_before("differ", step, steps)
