@@ -12,12 +12,12 @@ from quorate.restore.untried_distributions import add_gates
 from quorate.runbooks.restore import RestoreContext
 
 
-def add_leave_gate(plan: Plan, surveyor: ClusterSurveyor, aim: RestoreContext, directory: Path) -> Plan:
+def add_leave_gate(plan: Plan, surveyor: ClusterSurveyor, context: RestoreContext, directory: Path) -> Plan:
     """Add the gate to the plan of a k0s cluster. If the data cannot be read, the plan says what to check."""
-    if aim.settings.distribution != "k0s":
+    if context.settings.distribution != "k0s":
         return plan
     try:
-        with open_planned_database(surveyor, aim, directory) as chunks:
+        with open_planned_database(surveyor, context, directory) as chunks:
             objects = read_database_keys(chunks, (MEMBER_OBJECT_PREFIX,), directory, ignore_message)
     except QuorateError as error:
         warning = (
@@ -25,4 +25,4 @@ def add_leave_gate(plan: Plan, surveyor: ClusterSurveyor, aim: RestoreContext, d
             "check that every member is listed: `k0s etcd member-list`"
         )
         return replace(plan, losses=(*plan.losses, warning))
-    return add_gates(plan, list_leave_gates(objects, aim.staying), aim.request.overrides)
+    return add_gates(plan, list_leave_gates(objects, context.staying), context.request.overrides)

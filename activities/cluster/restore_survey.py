@@ -121,12 +121,13 @@ class RestoreSurveyor(ClusterSurveyor):
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
                 why = self.why_no_rights(request.cluster, request.settings)
             seen = replace(seen, kubeconfig=why)
-        seen = replace(seen, bootstrap=survey_start(self, build_restore_context(request, seen), self.fold_directory))
+        context = build_restore_context(request, seen)
+        seen = replace(seen, bootstrap=survey_start(self, context, self.fold_directory))
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         ways = find_recovery_options(exclude_left_out_nodes(case))
         ways = offer_moment_before_shrink(request.cluster, seen.moment_survey, ways)
         plan = replace(plan_restore(request, seen), ways=ways)
-        return add_leave_gate(plan, self, build_restore_context(request, seen), self.fold_directory)
+        return add_leave_gate(plan, self, context, self.fold_directory)
 
     def _add_moment_survey(
         self, request: OperationRequest[RestoreOptions], choice: MomentChoice, seen: ClusterState
