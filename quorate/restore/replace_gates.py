@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from quorate.cluster import history
 from quorate.cluster.control_plane import describe_duplicate_manifests, find_duplicate_manifests
@@ -38,7 +39,7 @@ HashesByMember = Mapping[str, HashKV | NoAnswer]
 ADDS_WITH_ONE_DOWN = ((3, 5, 30), (3, 6, 11))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ReplaceContext:
     """The member to replace and the observed cluster; `rows` are the members as the others list them."""
 
@@ -53,7 +54,7 @@ class ReplaceContext:
         """A server with a token adds its member and gets its vote without Quorate."""
         return self.settings.has_server_token
 
-    @property
+    @cached_property
     def rejoin(self) -> RejoinSituation | None:
         """The server and the first other one that serves; None if one of them was not read."""
         states = {name: each for name, each in self.servers.items() if isinstance(each, ServerState)}
@@ -120,27 +121,33 @@ class ReplaceContext:
         return "" if same or there is None else ", ".join(there.peer_urls)
 
 
-def build_replacement_etcd(aim: ReplaceContext) -> JoiningEtcd:
+def build_replacement_etcd(context: ReplaceContext) -> JoiningEtcd:
     """Build the etcd that joins. Its binary is "" if no program is known, which a gate reports."""
-    if aim.joins_itself:
-        return JoiningEtcd(aim.settings.etcd.process, "", "", ())
-    names = {m.peer_urls: m.name for m in aim.settings.members}
-    others = {row.name or names.get(row.peer_urls, row.id): row.peer_urls for row in aim.rows if row.id != aim.former}
+    if context.joins_itself:
+        return JoiningEtcd(context.settings.etcd.process, "", "", ())
+    names = {m.peer_urls: m.name for m in context.settings.members}
+    others = {
+        row.name or names.get(row.peer_urls, row.id): row.peer_urls
+        for row in context.rows
+        if row.id != context.former
+    }
     try:
-        return build_joining_etcd(aim.settings, aim.member, complete_etcd_flags(aim), dict(sorted(others.items())))
+        return build_joining_etcd(
+            context.settings, context.member, complete_etcd_flags(context), dict(sorted(others.items()))
+        )
     except BadInput:
-        return JoiningEtcd(aim.settings.etcd.process, "", "", ())
+        return JoiningEtcd(context.settings.etcd.process, "", "", ())
 
 
-def complete_etcd_flags(aim: ReplaceContext) -> NodeState:
+def complete_etcd_flags(context: ReplaceContext) -> NodeState:
     """Return the member's node. If its distribution runs no etcd now, take program and flags from another member.
 
     k0s keeps etcd's flags in no file, and gives the same paths to all members.
     """
-    node, process = aim.node or NodeState(), aim.settings.etcd.process
-    if not aim.settings.distribution or find_etcd_program(aim.settings, node):
+    node, process = context.node or NodeState(), context.settings.etcd.process
+    if not context.settings.distribution or find_etcd_program(context.settings, node):
         return node
-    others = (each for _, each in sorted(aim.seen.reachable.items()) if find_etcd_program(aim.settings, each))
+    others = (each for _, each in sorted(context.seen.reachable.items()) if find_etcd_program(context.settings, each))
     if (other := next(others, None)) is None:
         return node
     model = other.units[process]
@@ -148,51 +155,57 @@ def complete_etcd_flags(aim: ReplaceContext) -> NodeState:
     return replace(node, units={**node.units, process: replace(model, told=flags)})
 
 
-def list_replace_gates(aim: ReplaceContext) -> Iterator[Gate]:
+def list_replace_gates(context: ReplaceContext) -> Iterator[Gate]:
     """List every gate that refuses, in the order of REPLACE_GATES."""
     for key, evidence, may in REPLACE_GATES:
-        if said := evidence(aim):
+        if said := evidence(context):
             yield Gate(key, said, may)
 
 
-def check_quorum(aim: ReplaceContext) -> str:
+def check_quorum(context: ReplaceContext) -> str:
     """Refuse without a quorum. Under the alarm CORRUPT no read works, so a majority with a known leader is enough."""
-    now, corrupt = count_votes(aim.rows, aim.others), any(kind == "CORRUPT" for _, kind in list_alarms(aim))
-    if any(name in aim.seen.reads for name in aim.others) or (corrupt and now.holds):
+    now, corrupt = (
+        count_votes(context.rows, context.others),
+        any(kind == "CORRUPT" for _, kind in list_alarms(context)),
+    )
+    if any(name in context.seen.reads for name in context.others) or (corrupt and now.holds):
         return ""
-    return explain_timed_out_reads(aim.settings, aim.seen) or (
+    return explain_timed_out_reads(context.settings, context.seen) or (
         "none of the other members serves a linearizable read: without a quorum no member can be removed or "
-        f"added; `quorate plan restore {aim.request.cluster}` shows the ways to recover"
+        f"added; `quorate plan restore {context.request.cluster}` shows the ways to recover"
     )
 
 
-def check_quorum_without_member(aim: ReplaceContext) -> str:
-    if not aim.left.holds:
-        return f"without {aim.name} the quorum would be lost: {aim.left}"
-    ending = find_ending_members(aim.settings, aim.seen) & aim.others.keys()
+def check_quorum_without_member(context: ReplaceContext) -> str:
+    if not context.left.holds:
+        return f"without {context.name} the quorum would be lost: {context.left}"
+    ending = find_ending_members(context.settings, context.seen) & context.others.keys()
     left = count_votes_without(
-        aim.rows, aim.former, {name: each for name, each in aim.others.items() if name not in ending}
+        context.rows, context.former, {name: each for name, each in context.others.items() if name not in ending}
     )
     if left.holds:
         return ""
     return f"the data of {', '.join(sorted(ending))} was deleted too: the quorum is lost as soon as its etcd ends"
 
 
-def check_other_members_up(aim: ReplaceContext) -> str:
+def check_other_members_up(context: ReplaceContext) -> str:
     """Refuse if etcd could not add the member while others are down.
 
     Versions before ADDS_WITH_ONE_DOWN add none then; later ones only if enough voters answer.
     """
-    down = aim.left.voters - aim.left.up
-    if not down or not aim.left.holds:
+    down = context.left.voters - context.left.up
+    if not down or not context.left.holds:
         return ""
-    versions = sorted({each.version for each in aim.others.values()})
-    able = all(can_add_with_one_down(each) for each in versions) and aim.left.up >= (aim.left.voters + 1) // 2 + 1
+    versions = sorted({each.version for each in context.others.values()})
+    able = (
+        all(can_add_with_one_down(each) for each in versions)
+        and context.left.up >= (context.left.voters + 1) // 2 + 1
+    )
     if able:
         return ""
     return (
         f"{down} of the other members do not answer: etcd {', '.join(versions)} may refuse to add a member "
-        f"until they do, and the cluster would run without {aim.name} until then"
+        f"until they do, and the cluster would run without {context.name} until then"
     )
 
 
@@ -201,148 +214,162 @@ def can_add_with_one_down(version: str) -> bool:
     return any(found >= least and found[:2] == least[:2] for least in ADDS_WITH_ONE_DOWN) or found[:2] >= (3, 7)
 
 
-def check_other_cluster_ids(aim: ReplaceContext) -> str:
+def check_other_cluster_ids(context: ReplaceContext) -> str:
     """Refuse if the other members are in different clusters. The replaced member may have a cluster of its own."""
-    found = {each.cluster_id for each in aim.others.values()}
+    found = {each.cluster_id for each in context.others.values()}
     return f"the other members are in different clusters: {', '.join(sorted(found))}" if len(found) > 1 else ""
 
 
-def check_other_impostor(aim: ReplaceContext) -> str:
-    return history.find_impostor_evidence(replace(aim.seen, etcd=dict(aim.others)))
+def check_other_impostor(context: ReplaceContext) -> str:
+    return history.find_impostor_evidence(replace(context.seen, etcd=dict(context.others)))
 
 
-def check_other_learner(aim: ReplaceContext) -> str:
+def check_other_learner(context: ReplaceContext) -> str:
     """Refuse if another member is a learner, since etcd allows one.
 
     A learner left by an aborted replacement is fine.
     """
-    found = sorted(row.name or row.id for row in aim.rows if row.learner and row.id != aim.former)
+    found = sorted(row.name or row.id for row in context.rows if row.learner and row.id != context.former)
     return f"{', '.join(found)} is already a learner, and etcd allows only one" if found else ""
 
 
-def check_other_data(aim: ReplaceContext) -> str:
+def check_other_data(context: ReplaceContext) -> str:
     """Refuse if the other members differ in their data, since the new member receives that of the leader."""
-    others = {name: each for name, each in aim.hashes.items() if name != aim.name}
+    others = {name: each for name, each in context.hashes.items() if name != context.name}
     return f"the other members hold different data: {describe_hashes(others)}" if has_hash_mismatch(others) else ""
 
 
-def check_other_corrupt_alarm(aim: ReplaceContext) -> str:
+def check_other_corrupt_alarm(context: ReplaceContext) -> str:
     """Refuse if CORRUPT names another member, or no member while the hashes do not point to this one."""
-    others = {row.id: row.name for row in aim.rows if row.id != aim.former}
-    sick = sorted(others[member] for member, kind in list_alarms(aim) if kind == "CORRUPT" and member in others)
+    others = {row.id: row.name for row in context.rows if row.id != context.former}
+    sick = sorted(others[member] for member, kind in list_alarms(context) if kind == "CORRUPT" and member in others)
     if sick:
         return f"{', '.join(sick)} has the alarm CORRUPT: replace that member first"
-    unnamed = any(kind == "CORRUPT" and member == UNKNOWN_MEMBER_ID for member, kind in list_alarms(aim))
-    if unnamed and find_differing_members(aim.hashes) != (aim.name,):
+    unnamed = any(kind == "CORRUPT" and member == UNKNOWN_MEMBER_ID for member, kind in list_alarms(context))
+    if unnamed and find_differing_members(context.hashes) != (context.name,):
         return (
-            f"the alarm CORRUPT names no member, and the hashes do not point to {aim.name}: "
-            f"{describe_hashes(aim.hashes)}"
+            f"the alarm CORRUPT names no member, and the hashes do not point to {context.name}: "
+            f"{describe_hashes(context.hashes)}"
         )
     return ""
 
 
-def list_alarms(aim: ReplaceContext) -> set[tuple[str, str]]:
-    return {alarm for each in aim.seen.answering.values() for alarm in each.alarms}
+def list_alarms(context: ReplaceContext) -> set[tuple[str, str]]:
+    return {alarm for each in context.seen.answering.values() for alarm in each.alarms}
 
 
-def check_member_broken(aim: ReplaceContext) -> str:
+def check_member_broken(context: ReplaceContext) -> str:
     """Refuse if the member works: it answers, belongs to the cluster, has its data, and no hash differs."""
-    mine = aim.seen.answering.get(aim.name)
+    mine = context.seen.answering.get(context.name)
     if (
         mine is None
         or not mine.leader
         or mine.learner
-        or mine.cluster_id not in {o.cluster_id for o in aim.others.values()}
+        or mine.cluster_id not in {o.cluster_id for o in context.others.values()}
     ):
         return ""
-    if is_data_deleted(aim.settings, aim.node) or aim.name in list_lone_founders(aim.settings, aim.seen):
+    if is_data_deleted(context.settings, context.node) or context.name in list_lone_founders(
+        context.settings, context.seen
+    ):
         return ""
-    if aim.name in find_differing_members(aim.hashes) or (mine.member_id, "CORRUPT") in mine.alarms:
+    if context.name in find_differing_members(context.hashes) or (mine.member_id, "CORRUPT") in mine.alarms:
         return ""
-    return f"{aim.name} answers, and no difference to the data of the others is known: {describe_hashes(aim.hashes)}"
+    return f"{context.name} answers, and no difference to the data of the others is known: {describe_hashes(context.hashes)}"
 
 
-def check_all_nodes_reachable(aim: ReplaceContext) -> str:
+def check_all_nodes_reachable(context: ReplaceContext) -> str:
     """Refuse if a node is unreachable: every node is claimed, and the member's node is fenced."""
-    silent = {name: each for name, each in aim.seen.unreachable.items() if name not in aim.left_out}
+    silent = {name: each for name, each in context.seen.unreachable.items() if name not in context.left_out}
     return "; ".join(each.reason for _, each in sorted(silent.items()))
 
 
-def check_member_causes_removed(aim: ReplaceContext) -> str:
-    mine = (each for each in find_outage_causes(aim.settings, aim.seen) if each.member == aim.name)
+def check_member_causes_removed(context: ReplaceContext) -> str:
+    mine = (each for each in find_outage_causes(context.settings, context.seen) if each.member == context.name)
     return "; ".join(f"{each} (`{each.advice}`)" for each in mine)
 
 
-def check_member_configuration(aim: ReplaceContext) -> str:
-    return "; ".join(list_configuration_differences(aim.settings, aim.member, aim.node, {})) if aim.node else ""
-
-
-def check_member_manifests(aim: ReplaceContext) -> str:
-    found = find_duplicate_manifests(aim.settings, aim.seen)
-    return describe_duplicate_manifests(
-        aim.settings, {name: paths for name, paths in found.items() if name == aim.name}
+def check_member_configuration(context: ReplaceContext) -> str:
+    return (
+        "; ".join(list_configuration_differences(context.settings, context.member, context.node, {}))
+        if context.node
+        else ""
     )
 
 
-def check_member_certificates(aim: ReplaceContext) -> str:
-    return "; ".join(find_certificate_problems(aim.settings, aim.member, aim.node, aim.seen)) if aim.node else ""
+def check_member_manifests(context: ReplaceContext) -> str:
+    found = find_duplicate_manifests(context.settings, context.seen)
+    return describe_duplicate_manifests(
+        context.settings, {name: paths for name, paths in found.items() if name == context.name}
+    )
 
 
-def check_member_quota(aim: ReplaceContext) -> str:
+def check_member_certificates(context: ReplaceContext) -> str:
+    return (
+        "; ".join(find_certificate_problems(context.settings, context.member, context.node, context.seen))
+        if context.node
+        else ""
+    )
+
+
+def check_member_quota(context: ReplaceContext) -> str:
     """Refuse a smaller quota that the database nearly fills. One member's NOSPACE stops the writes of all."""
 
     def get_quota(name: str) -> int:
-        return get_quota_bytes(aim.settings, aim.seen, name, aim.seen.reachable.get(name, NodeState()))
+        return get_quota_bytes(context.settings, context.seen, name, context.seen.reachable.get(name, NodeState()))
 
-    quota_bytes, others_bytes = get_quota(aim.name), min(filter(None, map(get_quota, aim.others)), default=0)
-    if not quota_bytes or 0 < others_bytes <= quota_bytes or aim.size_bytes <= QUOTA_PART_MAX * quota_bytes:
+    quota_bytes, others_bytes = get_quota(context.name), min(filter(None, map(get_quota, context.others)), default=0)
+    if not quota_bytes or 0 < others_bytes <= quota_bytes or context.size_bytes <= QUOTA_PART_MAX * quota_bytes:
         return ""
     return (
-        f"{aim.name} would have a quota of {format_mib(quota_bytes)} for a database of {format_mib(aim.size_bytes)}: "
+        f"{context.name} would have a quota of {format_mib(quota_bytes)} for a database of {format_mib(context.size_bytes)}: "
         "give it the --quota-backend-bytes of the others, or the whole cluster may refuse writes"
     )
 
 
-def check_member_layout(aim: ReplaceContext) -> str:
-    return find_mount_problem(aim.settings, aim.node) if aim.node else ""
+def check_member_layout(context: ReplaceContext) -> str:
+    return find_mount_problem(context.settings, context.node) if context.node else ""
 
 
-def check_etcd_program(aim: ReplaceContext) -> str:
-    if aim.node is None or aim.joins_itself or build_replacement_etcd(aim).binary:
+def check_etcd_program(context: ReplaceContext) -> str:
+    if context.node is None or context.joins_itself or build_replacement_etcd(context).binary:
         return ""
-    return f"the node of {aim.name} has no etcd program, neither installed nor in an image, so it could not join"
+    return f"the node of {context.name} has no etcd program, neither installed nor in an image, so it could not join"
 
 
-def check_server_can_join(aim: ReplaceContext) -> str:
+def check_server_can_join(context: ReplaceContext) -> str:
     """Refuse if a server of a distribution would not join, or would found a cluster of its own."""
-    if not aim.joins_itself or aim.node is None or not aim.others:
+    if not context.joins_itself or context.node is None or not context.others:
         return ""
-    if (rejoin := aim.rejoin) is None:
-        reasons = (each.reason for each in aim.servers.values() if isinstance(each, NoAnswer))
-        return "; ".join((f"the settings of {aim.name}, or of every other server that serves, are unknown", *reasons))
-    problems = "; ".join(list_join_problems(rejoin, aim.node.lies(aim.settings.etcd.data_dir).real))
-    return problems and f"{aim.name} could not join: {problems}"
+    if context.rejoin is None:
+        reasons = (each.reason for each in context.servers.values() if isinstance(each, NoAnswer))
+        return "; ".join(
+            (f"the settings of {context.name}, or of every other server that serves, are unknown", *reasons)
+        )
+    problems = "; ".join(list_join_problems(context.rejoin, context.node.lies(context.settings.etcd.data_dir).real))
+    return problems and f"{context.name} could not join: {problems}"
 
 
-def check_server_keys(aim: ReplaceContext) -> str:
-    return describe_differing_keys(rejoin) if (rejoin := aim.rejoin) else ""
+def check_server_keys(context: ReplaceContext) -> str:
+    return describe_differing_keys(context.rejoin) if context.rejoin else ""
 
 
-def check_rancher_agent(aim: ReplaceContext) -> str:
-    if (rejoin := aim.rejoin) and rejoin.state.has_rancher_agent:
-        return f"Rancher manages {aim.name}: its agent rewrites the settings and restarts the server"
+def check_rancher_agent(context: ReplaceContext) -> str:
+    if context.rejoin and context.rejoin.state.has_rancher_agent:
+        return f"Rancher manages {context.name}: its agent rewrites the settings and restarts the server"
     return ""
 
 
-def check_member_disk_space(aim: ReplaceContext) -> str:
+def check_member_disk_space(context: ReplaceContext) -> str:
     """Refuse if the disk has no room for a second copy of the database beside the kept one."""
-    etcd, found = aim.settings.etcd, []
-    needed = {etcd.data_dir: compute_staging_bytes(aim.size_bytes, arrived=True)}
+    etcd, found = context.settings.etcd, []
+    needed = {etcd.data_dir: compute_staging_bytes(context.size_bytes, arrived=True)}
     needed |= {etcd.wal_dir: WAL_BYTES + RESERVE_BYTES} if etcd.wal_dir else {}
-    for path, size_bytes in needed.items() if aim.node else ():
-        free = aim.node.spaces.get(path) if aim.node else None
+    for path, size_bytes in needed.items() if context.node else ():
+        free = context.node.spaces.get(path) if context.node else None
         if free is not None and free < size_bytes:
-            found.append(f"{format_mib(free)} are free at {path} on {aim.name}, {format_mib(size_bytes)} are needed")
+            found.append(
+                f"{format_mib(free)} are free at {path} on {context.name}, {format_mib(size_bytes)} are needed"
+            )
     return "; ".join(found)
 
 

@@ -121,22 +121,22 @@ def plan_replace_member(
 ) -> Plan:
     """Plan the steps, the nodes and the quorum during the replacement; Busy if an operation has claimed a node."""
     require_unclaimed(request.cluster, seen)
-    aim = ReplaceContext(request, seen, hashes, choose_replaced_member(request, hashes), servers or {})
-    refusals, overridden = split_gates(list_replace_gates(aim), request.overrides)
+    context = ReplaceContext(request, seen, hashes, choose_replaced_member(request, hashes), servers or {})
+    refusals, overridden = split_gates(list_replace_gates(context), request.overrides)
     return Plan(
         operation=request.operation,
-        chosen=approve_replace_plan(aim),
+        chosen=approve_replace_plan(context),
         refusals=refusals,
         overridden=overridden,
-        losses=tuple(describe_replace_costs(aim)),
-        changes=tuple(list_rejoin_changes(aim.rejoin)) if aim.rejoin else (),
+        losses=tuple(describe_replace_costs(context)),
+        changes=tuple(list_rejoin_changes(context.rejoin)) if context.rejoin else (),
         seen=tuple(describe_members(seen)),
         had_quorum=seen.has_quorum,
-        afterwards=tuple(list_replace_followups(aim)),
+        afterwards=tuple(list_replace_followups(context)),
         incident=request.incident,
         reason=request.reason,
-        quorum=tuple(describe_quorum_changes(aim)),
-        size_bytes=aim.size_bytes,
+        quorum=tuple(describe_quorum_changes(context)),
+        size_bytes=context.size_bytes,
     )
 
 
@@ -155,78 +155,84 @@ def choose_replaced_member(request: OperationRequest[ReplacementOptions], hashes
     return request.settings.member(name, request.cluster)
 
 
-def approve_replace_plan(aim: ReplaceContext) -> ApprovedPlan:
+def approve_replace_plan(context: ReplaceContext) -> ApprovedPlan:
     """Build the part of the plan that is approved."""
-    settings = aim.settings
-    joiner = build_replacement_etcd(aim)
-    shares = tuple(build_replace_node_plan(aim, member, joiner) for member in aim.members)
-    shut = get_remaining_block(aim)
-    kubernetes = settings.kubernetes if aim.joins_itself else None
-    if aim.joins_itself:
+    settings = context.settings
+    joiner = build_replacement_etcd(context)
+    shares = tuple(build_replace_node_plan(context, member, joiner) for member in context.members)
+    shut = get_remaining_block(context)
+    kubernetes = settings.kubernetes if context.joins_itself else None
+    if context.joins_itself:
         steps = select_rejoin_steps(lets_in=shut is not None, asks_api=kubernetes is not None)
     else:
-        steps = select_replace_steps(shares, lets_in=shut is not None, fences=aim.name in aim.seen.left_out_by)
+        steps = select_replace_steps(
+            shares, lets_in=shut is not None, fences=context.name in context.seen.left_out_by
+        )
     return ApprovedPlan(
         runbook="replace-member",
-        cluster=aim.request.cluster,
-        cluster_id=next(iter(sorted({each.cluster_id for each in aim.others.values()})), ""),
-        store=aim.request.store,
+        cluster=context.request.cluster,
+        cluster_id=next(iter(sorted({each.cluster_id for each in context.others.values()})), ""),
+        store=context.request.store,
         shares=shares,
         steps=steps,
-        overrides=tuple(sorted(set(aim.request.overrides))),
+        overrides=tuple(sorted(set(context.request.overrides))),
         people=settings.approval.people,
         approvers=settings.approval.names,
         signers=settings.approval.signers,
-        replaced=MemberReplacement(aim.name, aim.former, joiner, build_join_file(aim.rejoin) if aim.rejoin else None),
+        replaced=MemberReplacement(
+            context.name, context.former, joiner, build_join_file(context.rejoin) if context.rejoin else None
+        ),
         kubeconfig=kubernetes.kubeconfig if kubernetes else "",
-        api_urls=select_serving_apis(aim, kubernetes.api_urls) if kubernetes else (),
+        api_urls=select_serving_apis(context, kubernetes.api_urls) if kubernetes else (),
         absent=shut,
     )
 
 
-def get_remaining_block(aim: ReplaceContext) -> BlockedAddresses | None:
+def get_remaining_block(context: ReplaceContext) -> BlockedAddresses | None:
     """Return the addresses that stay blocked after this member returns; None if it is not blocked."""
-    nodes = [node for node in aim.seen.reachable.values() if has_block_rule(node)]
+    nodes = [node for node in context.seen.reachable.values() if has_block_rule(node)]
     shut, mine = (
         {address for node in nodes for address in list_blocked_addresses(node)},
-        set(list_member_addresses((aim.member,))),
+        set(list_member_addresses((context.member,))),
     )
     if not nodes or (shut and not shut & mine):
         return None
     return BlockedAddresses(
-        tuple(sorted(shut - mine)), list_etcd_ports(aim.settings), get_etcd_process(aim.settings).starting_unit
+        tuple(sorted(shut - mine)),
+        list_etcd_ports(context.settings),
+        get_etcd_process(context.settings).starting_unit,
     )
 
 
-def build_replace_node_plan(aim: ReplaceContext, member: Member, joiner: JoiningEtcd) -> NodePlan:
+def build_replace_node_plan(context: ReplaceContext, member: Member, joiner: JoiningEtcd) -> NodePlan:
     """Plan one node. On the member's node only etcd is touched, on the others nothing; control planes keep running.
 
     If a restore had left the member out, its control plane is stopped too and started on the new data. Components
     that do not run because etcd has no data, as after `quorate lay`, are started too.
     """
-    mine = member == aim.member
-    made = build_node_plan(aim.request, member, aim.seen)
+    mine = member == context.member
+    made = build_node_plan(context.request, member, context.seen)
     copied = mine and joiner.binary == IMAGE_ETCD
     return replace(
         made,
-        control=select_processes_to_start(aim, made.control) if mine else (),
+        control=select_processes_to_start(context, made.control) if mine else (),
         clients=replace(made.clients, firewall=False),
-        image=get_etcd_image(aim.settings.etcd, aim.node) if copied and aim.node else "",
+        image=get_etcd_image(context.settings.etcd, context.node) if copied and context.node else "",
         programs=(IMAGE_ETCD,) if copied else (),
         pushed=None,
-        peers=None if aim.joins_itself else made.peers,
+        peers=None if context.joins_itself else made.peers,
         inherits="",
     )
 
 
 def select_processes_to_start(
-    aim: ReplaceContext, control: tuple[SupervisedProcess, ...]
+    context: ReplaceContext, control: tuple[SupervisedProcess, ...]
 ) -> tuple[SupervisedProcess, ...]:
-    if aim.name in aim.seen.left_out_by:
+    if context.name in context.seen.left_out_by:
         return control
-    if aim.node is None or not has_no_data(aim.settings, aim.node):
+    if context.node is None or not has_no_data(context.settings, context.node):
         return ()
-    there = aim.node.units
+    there = context.node.units
     return tuple(
         each
         for each in control
@@ -255,47 +261,47 @@ def select_rejoin_steps(*, lets_in: bool, asks_api: bool) -> tuple[Step, ...]:
     return insert_before("remove", UNBLOCK_STEP, steps) if lets_in else steps
 
 
-def select_serving_apis(aim: ReplaceContext, api_urls: tuple[str, ...]) -> tuple[str, ...]:
+def select_serving_apis(context: ReplaceContext, api_urls: tuple[str, ...]) -> tuple[str, ...]:
     """Leave out the API servers of other servers that a restore has left out."""
-    gone = {host for each in aim.settings.members if each.name in aim.left_out for host in each.hosts}
+    gone = {host for each in context.settings.members if each.name in context.left_out for host in each.hosts}
     return tuple(url for url in api_urls if urlsplit(url).hostname not in gone)
 
 
-def describe_quorum_changes(aim: ReplaceContext) -> Iterator[str]:
+def describe_quorum_changes(context: ReplaceContext) -> Iterator[str]:
     """Describe the quorum before and after each step that changes it."""
-    after = VoteCount(aim.left.voters + 1, aim.left.up + 1)
-    yield f"now: {count_votes(aim.rows, aim.seen.answering)}"
-    yield f"after {aim.name} is stopped: {count_votes(aim.rows, aim.others)}"
-    yield f"after it is removed: {aim.left}"
+    after = VoteCount(context.left.voters + 1, context.left.up + 1)
+    yield f"now: {count_votes(context.rows, context.seen.answering)}"
+    yield f"after {context.name} is stopped: {count_votes(context.rows, context.others)}"
+    yield f"after it is removed: {context.left}"
     yield "after it is added and joins: the same, since a learner has no vote"
     yield f"after it is promoted: {after}"
 
 
-def describe_replace_costs(aim: ReplaceContext) -> Iterator[str]:
-    yield f"nothing that a majority has; data that only {aim.name} has is kept beside its data directory"
-    if aim.node is None or aim.seen.answering.get(aim.name):
-        yield f"{aim.name} does not serve until it has joined"
+def describe_replace_costs(context: ReplaceContext) -> Iterator[str]:
+    yield f"nothing that a majority has; data that only {context.name} has is kept beside its data directory"
+    if context.node is None or context.seen.answering.get(context.name):
+        yield f"{context.name} does not serve until it has joined"
 
 
-def list_replace_followups(aim: ReplaceContext) -> Iterator[str]:
+def list_replace_followups(context: ReplaceContext) -> Iterator[str]:
     """List what remains for a person: a disabled unit, an old machine that still runs, changed addresses."""
-    process = aim.settings.etcd.process
-    unit = aim.node.units.get(process) if aim.node else None
+    process = context.settings.etcd.process
+    unit = context.node.units.get(process) if context.node else None
     if unit and unit.file_state == "disabled":
-        enable = f"{format_root_shell(aim.settings, aim.name)} systemctl enable {process}"
-        yield f"{process} is not enabled on {aim.name}, so it does not start after a reboot: `{enable}`"
-    if aim.rejoin:
-        yield from list_rejoin_followups(aim.rejoin)
-    if not aim.moved:
+        enable = f"{format_root_shell(context.settings, context.name)} systemctl enable {process}"
+        yield f"{process} is not enabled on {context.name}, so it does not start after a reboot: `{enable}`"
+    if context.rejoin:
+        yield from list_rejoin_followups(context.rejoin)
+    if not context.moved:
         return
-    row = aim.row
+    row = context.row
     assert row, "what has moved was somewhere"
-    old, new = ", ".join(row.client_urls), ", ".join(aim.member.client_urls)
+    old, new = ", ".join(row.client_urls), ", ".join(context.member.client_urls)
     yield (
-        f"the machine that had {aim.moved} was not fenced: its etcd ends by itself, make sure that the machine is "
+        f"the machine that had {context.moved} was not fenced: its etcd ends by itself, make sure that the machine is "
         "switched off"
     )
-    if aim.settings.control_plane:
+    if context.settings.control_plane:
         yield f"replace {old} by {new} in --etcd-servers of every API server"
 
 
