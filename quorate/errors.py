@@ -164,7 +164,13 @@ class Detached(QuorateError):
 
 
 class Failed(QuorateError):
+    """`compacted` marks a request to etcd for a revision that it has compacted."""
+
     exit_code, kind, retryable = 10, "failed", True
+
+    def __init__(self, message: str, *, next: Advice = NO_ADVICE, compacted: bool = False) -> None:  # noqa: A002
+        super().__init__(message, next=next)
+        self.compacted = compacted
 
 
 class DidNotConverge(Failed):

@@ -187,7 +187,7 @@ class GrpcEtcd:
         try:
             return self._hash_kv(revision)
         except Failed as error:
-            newest = self._hash_kv(0) if revision and "compacted" in str(error) else None
+            newest = self._hash_kv(0) if revision and error.compacted else None
             if newest and newest.revision == revision:
                 return newest
             raise
@@ -361,7 +361,7 @@ class GrpcEtcd:
         try:
             self._call("KV/Compact", request, rpc.CompactionResponse, SCAN_S)
         except Failed as error:
-            if "has been compacted" not in str(error):
+            if not error.compacted:
                 raise
 
     def defragment(self) -> None:

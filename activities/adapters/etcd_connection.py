@@ -73,6 +73,8 @@ def map_grpc_error(error: Exception, what: str) -> QuorateError:
         return Unreachable(f"{what}: it did not answer in time", late=True)
     if ERROR_KINDS.get(code) is Unreachable and TIMEOUT_ERROR.search(said):
         return Unreachable(f"{what}: {said}", late=True)
+    if ERROR_KINDS.get(code) is Failed:
+        return Failed(f"{what}: {said}", compacted="has been compacted" in said)
     return ERROR_KINDS.get(code, Unreachable)(f"{what}: {said}")
 
 

@@ -157,7 +157,7 @@ class ClusterVerification:
         try:
             keys = {prefix: self._count(prefix, restored) for prefix in self.task.snapshot.keys}
         except Failed as error:
-            if self.has_writers and "has been compacted" in str(error):
+            if self.has_writers and error.compacted:
                 return f"the API server had compacted revision {restored} by then"
             raise
         require_condition("keys are missing", find_missing_keys(self.task.snapshot.keys, keys))
