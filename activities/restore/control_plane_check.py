@@ -77,9 +77,9 @@ class ControlPlaneActivities:
         others = list_other_nodes(task, nodes)
         retired = [each.name for each in others if {each.name, *each.addresses} & set(task.former_hosts)]
         workers = [each.name for each in others if each.name not in retired]
-        own = task.shares[0].etcd.distribution
-        first |= {"agent_unit": own.agent_unit} if own else {}
-        return first | {"workers": ", ".join(workers), "retired": " ".join(retired), "secrets": secrets}
+        facts = first | {"workers": ", ".join(workers), "retired": " ".join(retired), "secrets": secrets}
+        distribution = task.shares[0].etcd.distribution
+        return facts | ({"distribution": distribution.id} if distribution else {})
 
     def _serving(
         self, task: ClusterStepInput, apis: dict[str, ApiServerClient], deadline: float
@@ -121,8 +121,8 @@ class ControlPlaneActivities:
 
     def _complaint(self, task: ClusterStepInput, role: str, host: str) -> str:
         share = next((each for each in task.shares if each.node.host == host), task.shares[0])
-        whole = share.etcd if share.etcd.runs_control_plane else None
-        unit = next((each for each in share.control if each.role == role), whole)
+        shared_unit = share.etcd if share.etcd.runs_control_plane else None
+        unit = next((each for each in share.control if each.role == role), shared_unit)
         if unit is None:
             return ""
         try:

@@ -7,6 +7,7 @@ from pydantic import TypeAdapter
 
 from quorate.converge import ActRun, Receipt
 from quorate.etcd.key_differences import KeyDifference
+from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
 from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.node.supervised_processes import is_stop_command
 from quorate.text.age import format_age
@@ -36,22 +37,23 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
     api_stop = find_first_stop_time(receipts.get("fence-api", ()), program=API_SERVER_PROGRAM)
     facts = merge_facts(receipts.get("verify", ()))
     api = merge_facts(receipts.get("verify-api", ()))
-    disarmed, uncounted, agent_unit = facts.get("disarmed", ""), facts.get("uncounted", ""), api.get("agent_unit", "")
+    disarmed, uncounted = facts.get("disarmed", ""), facts.get("uncounted", "")
+    distribution = next((each for each in DISTRIBUTIONS if each.id == api.get("distribution")), None)
     released = (*receipts.get("undo-claim", ()), *receipts.get("release", ()))
     corrections = (*receipts.get("record", ()), *receipts.get("roles", ()))
     listed, differs = merge_facts(receipts.get("list", ())), merge_facts(receipts.get("differ", ()))
     down = "; ".join(receipt.facts["down"] for receipt in released if "down" in receipt.facts)
     return RestoreMeasurements(
         outage_s=compute_outage_s(etcd_stop, facts.get("first_write")),
-        api_outage_s=compute_outage_s(etcd_stop if agent_unit else api_stop, api.get("first_write")),
+        api_outage_s=compute_outage_s(etcd_stop if distribution else api_stop, api.get("first_write")),
         served_revision=int(facts["served_revision"]) if "served_revision" in facts else None,
         cluster_id=facts.get("cluster_id", ""),
         findings=(
             *((f"the snapshot contained alarms, which were disarmed: {disarmed}",) if disarmed else ()),
             *((f"the keys were not counted: {uncounted}",) if uncounted else ()),
             *(describe_unreadable_secrets(said) if (said := api.get("secrets", "")) else ()),
-            *(describe_phantom_pods(workers, agent_unit) if (workers := api.get("workers", "")) else ()),
-            *(describe_retired_nodes(retired, agent_unit) if (retired := api.get("retired", "")) else ()),
+            *(describe_phantom_pods(workers, distribution) if (workers := api.get("workers", "")) else ()),
+            *(describe_retired_nodes(retired, distribution) if (retired := api.get("retired", "")) else ()),
             *(line for each in corrections for line in each.facts.get("left", "").splitlines()),
             *((f"ran before the restore and does not run now: {down}",) if down else ()),
         ),
@@ -68,16 +70,16 @@ def describe_unreadable_secrets(said: str) -> Iterable[str]:
     )
 
 
-def describe_phantom_pods(workers: str, agent_unit: str = "") -> Iterable[str]:
+def describe_phantom_pods(workers: str, distribution: Distribution | None) -> Iterable[str]:
     """Report nodes whose kubelets keep pods that are younger than the snapshot, until the kubelets restart."""
-    nodes = f"{workers}, and on agents that have joined since" if agent_unit else workers
-    restart = f"systemctl restart {agent_unit or 'kubelet'}"
+    nodes = f"{workers}, and on agents that have joined since" if distribution else workers
+    restart = f"systemctl restart {distribution.agent_unit if distribution else 'kubelet'}"
     yield f"pods that are younger than the snapshot may still run; on each of {nodes}: `{restart}`"
 
 
-def describe_retired_nodes(nodes: str, agent_unit: str = "") -> Iterable[str]:
+def describe_retired_nodes(nodes: str, distribution: Distribution | None) -> Iterable[str]:
     """Report the Nodes of former members. `kubeadm upgrade` refuses while one of them is not ready."""
-    warning = ". Keep the Node of a server that has joined again, or it loses its member" if agent_unit else ""
+    warning = ". Keep the Node of a server that has joined again, or it loses its member" if distribution else ""
     yield (
         "the restored data has Nodes of machines that are no members any more: "
         f"`kubectl delete node {nodes}`{warning}"

@@ -207,7 +207,7 @@ def test_thaw_passes_by_a_server_without_data() -> None:
 
 
 def test_result_names_the_agents_unit_and_warns_of_deleting_a_living_server() -> None:
-    facts = {"workers": "w1", "retired": "c", "agent_unit": "k3s-agent.service"}
+    facts = {"workers": "w1", "retired": "c", "distribution": "k3s"}
     restart, deletion = measure_restore({"verify-api": [Receipt(facts=facts)]}).findings
     assert "`systemctl restart k3s-agent.service`" in restart
     assert "Keep the Node of a server that has joined again" in deletion
