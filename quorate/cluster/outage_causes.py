@@ -134,10 +134,15 @@ def find_missing_addresses(suspect: SuspectMember) -> Iterator[OutageCause]:
         return
     for url in list_listen_urls(suspect):
         address = normalize_address(urlsplit(url).hostname or "")
-        if address and address not in addresses and address not in WILDCARD_ADDRESSES and not is_loopback(address):
+        if (
+            address
+            and address not in addresses
+            and address not in WILDCARD_ADDRESSES
+            and not is_automatic_address(address)
+        ):
             gone.add(address)
     if gone:
-        has = ", ".join(sorted(each for each in addresses if not is_loopback(each)))
+        has = ", ".join(sorted(each for each in addresses if not is_automatic_address(each)))
         what = (
             f"no interface has the address {', '.join(sorted(gone))}; the node has "
             f"{has or 'only the loopback address'}"
@@ -162,7 +167,8 @@ def find_stopped_kubelet_cause(suspect: SuspectMember) -> Iterator[OutageCause]:
         yield suspect.cause("kubelet", f"{stopped}, which starts etcd", Advice(f"systemctl start {KUBELET_UNIT}"))
 
 
-def is_loopback(address: str) -> bool:
+def is_automatic_address(address: str) -> bool:
+    """Tell whether the kernel assigns an address by itself: a loopback address, or a link-local one of IPv6."""
     return address.startswith(("127.", "fe80:")) or address == "::1"
 
 

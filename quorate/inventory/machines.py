@@ -24,11 +24,18 @@ from quorate.inventory.fields import (
 from quorate.inventory.proxy_command import ProxyCommand
 
 
+def is_loopback_host(host: str) -> bool:
+    """Tell whether a host is `localhost` or a loopback address."""
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 def is_loopback_url(url: str) -> bool:
     """Tell whether a URL means, on each machine, that machine itself. An invalid URL does not."""
     try:
-        host = urlsplit(url).hostname or ""
-        return host == "localhost" or ip_address(host).is_loopback
+        return is_loopback_host(urlsplit(url).hostname or "")
     except ValueError:
         return False
 

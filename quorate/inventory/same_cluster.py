@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
+from quorate.inventory.machines import is_loopback_host
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.people import Approval
 from quorate.inventory.remedy_policy import FaultKind, Remedies
@@ -45,10 +46,11 @@ def list_member_addresses(cluster: Cluster) -> Iterator[tuple[object, ...]]:
 
 
 def is_loopback(host: str) -> bool:
+    """Tell whether a connection to this host stays on the machine. That includes `0.0.0.0` and `::`."""
     try:
-        return ip_address(host).is_loopback or ip_address(host).is_unspecified
+        return is_loopback_host(host) or ip_address(host).is_unspecified
     except ValueError:
-        return host == "localhost"
+        return False
 
 
 def apply_stricter_rules(inventory: Inventory) -> Inventory:
