@@ -101,8 +101,8 @@ class AzureStore:
 
     def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
         rows = self._list_rows(prefix, skip=skip)
-        found = (StoredObject(self._parse_key(row.name), row.size, row.etag or "") for row in rows)
-        return tuple(sorted(found, key=lambda stored: stored.key))
+        objects = (StoredObject(self._parse_key(row.name), row.size, row.etag or "") for row in rows)
+        return tuple(sorted(objects, key=lambda stored: stored.key))
 
     def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
         """List names that have only uncommitted blocks. Azure lists such a name as an empty object."""

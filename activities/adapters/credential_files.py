@@ -48,17 +48,17 @@ class LocalCredentialFiles:
             raise Denied(f"{error.filename}: {error.strerror}") from error
 
     def create(self, files: Mapping[str, bytes]) -> None:
-        made: list[Path] = []
+        created_paths: list[Path] = []
         try:
             for name, data in files.items():
                 Path(name).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
                 with os.fdopen(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-                    made.append(Path(name))
+                    created_paths.append(Path(name))
                     file.write(data)
                     file.flush()
                     os.fsync(file.fileno())
         except OSError as error:
-            for path in made:
+            for path in created_paths:
                 remove_if_present(path)
             raise Denied(f"{error.filename or ', '.join(files)}: {error.strerror}") from error
 

@@ -60,10 +60,10 @@ class X509Issuer:
                     builder = builder.add_extension(extension.value, extension.critical)
             if alternative_names := [*map(build_general_name, names), *list_other_names(leaf)]:
                 builder = builder.add_extension(x509.SubjectAlternativeName(alternative_names), critical=False)
-            made = sign_with(builder, serialization.load_pem_private_key(key, None))  # type: ignore[arg-type]
+            certificate = sign_with(builder, serialization.load_pem_private_key(key, None))  # type: ignore[arg-type]
         except UNREADABLE_ERRORS as error:
             raise Refusal(f"no certificate like {leaf.subject.rfc4514_string()} can be issued: {error}") from error
-        return made.public_bytes(serialization.Encoding.PEM).decode()
+        return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 
 def replace_common_name(subject: x509.Name, common_name: str) -> x509.Name:

@@ -84,8 +84,8 @@ class RestoreToolUpload:
             read = partial(self.services.hosts.read, node, Command(("cat", "--", offer.path)))
             upload = ProgramUpload(read, store, self.services.clock, limit, drop_progress)
             self._store(upload, offer, find_undescribed_tool(sizes, offer), task, ticket)
-        if task.request.programs and not on_nodes and (found := self._try_release(task, signed, ticket)):
-            offer, read_release = found
+        if task.request.programs and not on_nodes and (release_tool := self._try_release(task, signed, ticket)):
+            offer, read_release = release_tool
             upload = ProgramUpload(read_release, store, self.services.clock, limit, drop_progress)
             self._store(upload, offer, find_undescribed_tool(sizes, offer), task, ticket)
 
@@ -107,13 +107,13 @@ class RestoreToolUpload:
         return NodeTool(node.name, source, check_release_tool(source, output, version), architecture), read
 
     def _store(
-        self, passage: "ProgramUpload", offer: NodeTool, left: str, task: BackupStepInput, ticket: Ticket
+        self, upload: "ProgramUpload", offer: NodeTool, left: str, task: BackupStepInput, ticket: Ticket
     ) -> None:
         """Store and sign a tool.
 
         Every attempt has its own key, unless the store has this very program already.
         """
-        laid = passage.finished(left) or passage.put(f"{offer.name}.{ticket.operation}-{ticket.attempt}.zst")
+        laid = upload.finished(left) or upload.put(f"{offer.name}.{ticket.operation}-{ticket.attempt}.zst")
         made = ToolManifest(
             key=laid.key,
             program=offer.program,
@@ -132,7 +132,7 @@ class RestoreToolUpload:
         signed = made.sign(self.services.load_key())
         for key, content in ((made.manifest_key, made.encode()), (made.signed_key, signed)):
             with suppress(AlreadyThere):
-                passage.store.put(key, (content,), drop_progress)
+                upload.store.put(key, (content,), drop_progress)
 
 
 @dataclass(frozen=True, slots=True)

@@ -364,10 +364,10 @@ def resume_distribution(task: NodeStepInput, seen: NodeState, waited_s: float) -
     etcd = task.share.etcd
     if admission := task.share.clients.admit(replace(seen, tables=seen.tables - {PEER_TABLE}), waited_s):
         return admission
-    left = task.step_services.resume(seen, waited_s)
+    remaining = task.step_services.resume(seen, waited_s)
     if etcd.before != "active":
-        return left
-    return (open_peers(task, seen) if etcd.answers(seen) else ()) or close_peers_first(task, seen, left)
+        return remaining
+    return (open_peers(task, seen) if etcd.answers(seen) else ()) or close_peers_first(task, seen, remaining)
 
 
 def open_peers(task: NodeStepInput, seen: NodeState) -> tuple[Command, ...]:

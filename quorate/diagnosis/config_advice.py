@@ -73,8 +73,10 @@ def get_etcd_units(case: DiagnosisContext) -> dict[str, UnitState]:
 
 def advise_flag_removal(case: DiagnosisContext, name: str, flag: str) -> Advice:
     """Advise the command that removes a flag from etcd's settings on a member's node."""
-    if own := case.settings.own_distribution:
-        return advise("page", "distributions", comment=f"remove {flag} from the configuration of {own.title}")
+    if distribution := case.settings.own_distribution:
+        return advise(
+            "page", "distributions", comment=f"remove {flag} from the configuration of {distribution.title}"
+        )
     removal = case.process.advise_flag_removal(flag)
     return case.advise_on_node(name, removal.command, comment=removal.comment, terminal=True)
 

@@ -39,8 +39,8 @@ class DiagnosisContext:
         Without one, it is the newest under the cluster's name: a restore by hand changes the id and leaves no link.
         """
         ids = self.seen.related()
-        mine = [each for each in self.seen.counting if each.cluster_id in ids]
-        return max(mine or self.seen.counting, key=lambda each: each.created_at, default=None)
+        manifests = [each for each in self.seen.counting if each.cluster_id in ids]
+        return max(manifests or self.seen.counting, key=lambda each: each.created_at, default=None)
 
     @property
     def is_newest_unlinked(self) -> bool:

@@ -19,11 +19,15 @@ def find_refused_runbook(settings: Cluster, advice: Advice) -> str:
 
 def replace_refused_advice(settings: Cluster, advice: Advice) -> Advice:
     """Advise the guide and the distribution's own command instead of a runbook that is refused."""
-    own = settings.own_distribution
-    if own is None or not (runbook := find_refused_runbook(settings, advice)):
+    distribution = settings.own_distribution
+    if distribution is None or not (runbook := find_refused_runbook(settings, advice)):
         return advice
-    command = own.get_own_command(runbook)
-    comment = f"{own.title} does this itself: {command}" if command else f"on {own.title}, this is done by hand"
+    command = distribution.get_own_command(runbook)
+    comment = (
+        f"{distribution.title} does this itself: {command}"
+        if command
+        else f"on {distribution.title}, this is done by hand"
+    )
     return advise("page", "distributions", comment=comment)
 
 

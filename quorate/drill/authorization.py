@@ -74,15 +74,15 @@ def build_drill_restore_request(
         others = tuple(each for each in settings.approval.approvers if each.name != actor)
         approval = settings.approval.model_copy(update={"approvers": others, "people": 1})
         settings = settings.model_copy(update={"approval": approval})
-    asked = replace(
+    request = replace(
         build_operation_request(inventory, cluster, RestoreOptions(), operation="", actor=actor), settings=settings
     )
     if overrides := list_drill_overrides(settings):
-        asked = replace(asked, overrides=overrides, reason=f"{operation}: the drill tries this distribution")
+        request = replace(request, overrides=overrides, reason=f"{operation}: the drill tries this distribution")
     if not any(stage.mistake for stage in scenario.stages):
-        return asked
+        return request
     return replace(
-        asked, overrides=(*overrides, "quorum-healthy"), reason=f"{operation}: keys were deleted on purpose"
+        request, overrides=(*overrides, "quorum-healthy"), reason=f"{operation}: keys were deleted on purpose"
     )
 
 

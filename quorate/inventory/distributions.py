@@ -135,17 +135,17 @@ def find_unit_distribution(unit: str) -> Distribution | None:
     return next((each for each in DISTRIBUTIONS if each.has_unit(unit)), None)
 
 
-def describe_distribution_support(found: Distribution, runbook: str = "restore") -> str:
+def describe_distribution_support(distribution: Distribution, runbook: str = "restore") -> str:
     """Say what Quorate can do on such a cluster, and which command does the work of a runbook that it refuses."""
-    working = "".join(f", `{each}`" for each in sorted(found.runbooks))
+    working = "".join(f", `{each}`" for each in sorted(distribution.runbooks))
     work = "a restore" if runbook == "restore" else f"`{runbook}`"
-    if runbook in found.runbooks:
+    if runbook in distribution.runbooks:
         rest = "upgrades and certificates stay its own work"
-    elif command := found.get_own_command(runbook):
+    elif command := distribution.get_own_command(runbook):
         rest = f"for {work}, use its own command: `{command}`"
     else:
         rest = f"Quorate does not run {work} there"
     return (
-        f"{found.title} starts and stops etcd itself. Backups{working}, proofs in a sandbox and `snapshots import` "
+        f"{distribution.title} starts and stops etcd itself. Backups{working}, proofs in a sandbox and `snapshots import` "
         f"work; {rest} (`quorate page distributions`)"
     )

@@ -54,17 +54,15 @@ def parse_trusted_key(text: str) -> str:
     return parse_public_key(text)
 
 
-def explain_unknown_layout(own: Distribution, etcd: EtcdSettings) -> str:
+def explain_unknown_layout(distribution: Distribution, etcd: EtcdSettings) -> str:
     """Say why Quorate cannot stop the servers of a distribution with these settings; "" if it can."""
-    if not own.has_unit(etcd.process):
+    if not distribution.has_unit(etcd.process):
         return (
-            f"the inventory says that etcd runs in {etcd.process}, which is no unit of a server of {own.title}; "
-            f"set etcd.unit to that unit, such as {own.unit}"
+            f"the inventory says that etcd runs in {etcd.process}, which is no unit of a server of {distribution.title}; "
+            f"set etcd.unit to that unit, such as {distribution.unit}"
         )
-    if etcd.data_dir != own.data_dir and not own.may_be_moved:
-        return (
-            f"Quorate stops {own.title} only if its data is in {own.data_dir}, but etcd.data_dir is {etcd.data_dir}"
-        )
+    if etcd.data_dir != distribution.data_dir and not distribution.may_be_moved:
+        return f"Quorate stops {distribution.title} only if its data is in {distribution.data_dir}, but etcd.data_dir is {etcd.data_dir}"
     return ""
 
 
@@ -132,26 +130,26 @@ class Cluster(StrictModel):
 
     def is_managed(self, runbook: str) -> bool:
         """Tell whether Quorate runs a runbook that changes nodes on this cluster."""
-        own = self.own_distribution
-        if own is None:
+        distribution = self.own_distribution
+        if distribution is None:
             return find_unit_distribution(self.etcd.process) is None
-        return runbook in own.runbooks and not explain_unknown_layout(own, self.etcd)
+        return runbook in distribution.runbooks and not explain_unknown_layout(distribution, self.etcd)
 
     def check_managed(self, cluster: str, runbook: str) -> None:
         """Raise Refusal if the cluster is a distribution that would undo the changes of this runbook."""
-        own = self.own_distribution
-        if own is None and (found := find_unit_distribution(self.etcd.process)):
+        distribution = self.own_distribution
+        if distribution is None and (unit_owner := find_unit_distribution(self.etcd.process)):
             raise Refusal(
-                f"{cluster}: {self.etcd.process} is the unit of {found.title}, but the inventory does not say so; "
-                f"write `distribution: {found.id}` there; nothing was done",
+                f"{cluster}: {self.etcd.process} is the unit of {unit_owner.title}, but the inventory does not say so; "
+                f"write `distribution: {unit_owner.id}` there; nothing was done",
                 next=advise("page", "distributions"),
             )
-        if own is None or self.is_managed(runbook):
+        if distribution is None or self.is_managed(runbook):
             return
         reason = (
-            explain_unknown_layout(own, self.etcd)
-            if runbook in own.runbooks
-            else describe_distribution_support(own, runbook)
+            explain_unknown_layout(distribution, self.etcd)
+            if runbook in distribution.runbooks
+            else describe_distribution_support(distribution, runbook)
         )
         raise Refusal(f"{cluster}: {reason}; nothing was done", next=advise("page", "distributions"))
 
@@ -159,9 +157,13 @@ class Cluster(StrictModel):
     @classmethod
     def add_distribution_unit(cls, etcd: EtcdSettings, info: ValidationInfo) -> EtcdSettings:
         """Fill in the usual unit of a distribution, if the inventory names no process."""
-        own = DISTRIBUTION_BY_ID.get(info.data.get("distribution", ""))
+        distribution = DISTRIBUTION_BY_ID.get(info.data.get("distribution", ""))
         is_missing = not (etcd.unit or etcd.manifest)
-        return etcd.model_copy(update={"unit": own.unit}) if own and own.unit and is_missing else etcd
+        return (
+            etcd.model_copy(update={"unit": distribution.unit})
+            if distribution and distribution.unit and is_missing
+            else etcd
+        )
 
     def member(self, name: str, cluster: str) -> Member:
         """Return a member; BadInput lists the known names."""

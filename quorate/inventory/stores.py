@@ -115,7 +115,7 @@ class Azure(StrictModel):
 
 
 class Store(StrictModel):
-    """Where backups lie: one of `s3`, `azure` and `directory`."""
+    """The place of the backups: one of `s3`, `azure` and `directory`."""
 
     s3: S3 | None = None
     azure: Azure | None = Field(default=None, exclude_if=is_unset)

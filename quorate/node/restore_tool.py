@@ -138,11 +138,11 @@ def describe_tool_source(settings: EtcdSettings) -> str:
 
 def check_release_tool(source: str, output: str, etcd_version: str) -> str:
     """Return the version that the tool of a release has printed; Refusal unless it has etcd's minor version."""
-    found = re.search(r"version: (\d+\.\d+\.\d+)", output)
-    if not found or get_minor_version(found[1]) != get_minor_version(etcd_version):
-        version_text = f"has version {found[1]}" if found else "reports no version"
+    match = re.search(r"version: (\d+\.\d+\.\d+)", output)
+    if not match or get_minor_version(match[1]) != get_minor_version(etcd_version):
+        version_text = f"has version {match[1]}" if match else "reports no version"
         raise Refusal(f"the tool in {source} {version_text}, but the cluster runs etcd {etcd_version}")
-    return found[1]
+    return match[1]
 
 
 @dataclass(frozen=True, slots=True)

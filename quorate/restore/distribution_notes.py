@@ -1,4 +1,4 @@
-"""What the plan of a restore says where one unit runs etcd, the control plane and the kubelet, as on K3s."""
+"""The notes in a restore's plan if one unit runs etcd, the control plane and the kubelet, as on K3s."""
 
 from collections.abc import Iterator
 
@@ -12,28 +12,30 @@ from quorate.node.supervised_processes import get_etcd_process
 
 def require_no_other_servers(settings: Cluster) -> None:
     """Raise Refusal if a distribution has servers without etcd: they would keep their keys and caches."""
-    own = get_etcd_process(settings).distribution
-    if own and settings.api_servers:
+    distribution = get_etcd_process(settings).distribution
+    if distribution and settings.api_servers:
         names = ", ".join(each.name for each in settings.api_servers)
         raise Refusal(
-            f"{own.title} has servers without etcd ({names}), which Quorate does not stop; nothing was changed. Stop "
-            f"{own.unit} there, remove `kubernetes.api_servers` from the inventory, and start them after the restore"
+            f"{distribution.title} has servers without etcd ({names}), which Quorate does not stop; nothing was changed. Stop "
+            f"{distribution.unit} there, remove `kubernetes.api_servers` from the inventory, and start them after the restore"
         )
 
 
 def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: ClusterState) -> Iterator[str]:
     """Describe what follows from a control plane that stops and starts together with etcd."""
-    own = get_etcd_process(settings).distribution
-    if own is None:
+    distribution = get_etcd_process(settings).distribution
+    if distribution is None:
         return
     if source and source.how == STREAM and seen.has_quorum:
-        yield f"every write between the snapshot of {source.member} and the stop, because {own.title} runs until then"
+        yield f"every write between the snapshot of {source.member} and the stop, because {distribution.title} runs until then"
     yield (
-        f"pods that the restored data does not have; all others keep running. The controllers of {own.title} start "
+        f"pods that the restored data does not have; all others keep running. The controllers of {distribution.title} start "
         "together with etcd: a rollback brings the previous data back, but does not undo what they did outside it"
     )
     if ports := [
-        str(each) for each in (seen.bootstrap.join_ports if seen.bootstrap else ()) if each not in own.api_ports
+        str(each)
+        for each in (seen.bootstrap.join_ports if seen.bootstrap else ())
+        if each not in distribution.api_ports
     ]:
         yield (
             f"until etcd is verified, no program on a server can open a connection to port {', '.join(ports)} of "
@@ -43,13 +45,13 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
 
 def list_unit_followups(settings: Cluster, gone: tuple[Member, ...]) -> Iterator[str]:
     """List what remains for a person to do on a distribution."""
-    own = get_etcd_process(settings).distribution
-    if own is None:
+    distribution = get_etcd_process(settings).distribution
+    if distribution is None:
         return
     if settings.kubernetes is None:
         yield (
             "Kubernetes is not verified, because the inventory has no `kubernetes`. Check that the API servers "
-            f"answer and that Secrets can be read, then run `systemctl restart {own.agent_unit}` on every agent"
+            f"answer and that Secrets can be read, then run `systemctl restart {distribution.agent_unit}` on every agent"
         )
     for member in gone:
         yield (

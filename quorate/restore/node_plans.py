@@ -159,20 +159,20 @@ def build_client_firewall(
 
 def list_api_ports(settings: Cluster, member: Member) -> tuple[int, ...]:
     """List the ports of an API server that starts together with etcd, so that only a firewall keeps clients out."""
-    own = get_etcd_process(settings).distribution
-    if own is None:
+    distribution = get_etcd_process(settings).distribution
+    if distribution is None:
         return ()
     urls = settings.kubernetes.api_urls if settings.kubernetes else ()
-    named = list_url_ports(tuple(url for url in urls if urlsplit(url).hostname in member.hosts))
-    return tuple(dict.fromkeys((*own.api_ports, *named)))
+    configured_ports = list_url_ports(tuple(url for url in urls if urlsplit(url).hostname in member.hosts))
+    return tuple(dict.fromkeys((*distribution.api_ports, *configured_ports)))
 
 
-def list_join_ports(settings: Cluster, member: Member, whole: ClusterState) -> tuple[int, ...]:
+def list_join_ports(settings: Cluster, member: Member, seen: ClusterState) -> tuple[int, ...]:
     """List the ports at which a starting server may ask another one for the cluster's keys.
 
     That may be a server with the previous data, also behind a load balancer. Without an answer it reads its own data.
     """
-    configured = whole.bootstrap.join_ports if whole.bootstrap else ()
+    configured = seen.bootstrap.join_ports if seen.bootstrap else ()
     return tuple(dict.fromkeys((*list_api_ports(settings, member), *configured)))
 
 

@@ -163,7 +163,7 @@ def check_restore_options(options: RestoreOptions, cluster: str, entry: Cluster)
 
 
 def check_site_options(options: RestoreOptions, cluster: str, other_cluster: str) -> None:
-    """BadInput for options that a restore of another cluster's backup does not have."""
+    """Raise BadInput for options that a restore of another cluster's backup does not have."""
     if not re.fullmatch(r"\w[\w.-]*", other_cluster, re.ASCII):
         raise BadInput(f"{cluster} has no snapshot {options.snapshot}", next=advise("snapshots ls", cluster))
     if options.moment:

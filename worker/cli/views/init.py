@@ -16,9 +16,9 @@ from worker.service.setup.protection import ProtectionPlan
 def render_init_result(options: InitOptions, result: InitResult, operation: str) -> str:
     name, plan = options.cluster.value, options.plan
     cluster = result.content.inventory.clusters[name]
-    own = cluster.own_distribution
+    distribution = cluster.own_distribution
     roles = ", ".join(each.role for each in cluster.control_plane) or "no control plane on these nodes"
-    control_plane = f"servers of {own.title}" if own else roles
+    control_plane = f"servers of {distribution.title}" if distribution else roles
     rows = [
         (
             "cluster",
