@@ -1,4 +1,4 @@
-"""`python -m deploy.robustness`: restores with a fault or two each; exit 1 when one of them ends as none may."""
+"""`python -m deploy.robustness`: restores with a fault or two each; exit 1 unless all of them pass."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import signal
 import sys
 import time
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
@@ -21,7 +22,14 @@ from deploy.robustness.moments import COUNTED, OF_SHAPE
 from deploy.robustness.product import Product, remove_lab
 from deploy.robustness.restore import World
 from deploy.robustness.run import run_case
-from deploy.robustness.run_report import append_entries, build_entry, format_run, format_summary, list_errors
+from deploy.robustness.run_report import (
+    append_entries,
+    build_entry,
+    format_run,
+    format_summary,
+    judge_series,
+    list_errors,
+)
 from deploy.robustness.seeded_cases import COUNT, at_each, list_cases
 from deploy.robustness.writers import load_base_keys
 
@@ -37,16 +45,15 @@ MINUTES_PER_RUN = 3
 
 
 def main() -> int:
-    """0 when every run ended in one of the three ways that are allowed."""
+    """0 when the fault struck in as many runs as were asked for, and every run ended in a permitted way."""
     signal.signal(signal.SIGTERM, raise_interrupt)
     asked = parse_arguments(build_parser())
-    drawn = [
-        replace(each, lost=asked.lost)
-        for each in list_cases(asked.seed, asked.runs, asked.only, asked.at, asked.faults, asked.control_plane)
-    ]
+    drawn = list(draw_cases(asked, asked.seed))
+    substitutes = iter(()) if asked.at else draw_cases(asked, asked.seed + asked.runs)
+    minutes = asked.minutes or MINUTES_PER_RUN * len(drawn)
     done: list[Ran] = []
     try:
-        for ran in run_cases(asked.lab, drawn, asked.minutes or MINUTES_PER_RUN * len(drawn), keep=asked.keep):
+        for ran in run_cases(asked.lab, drawn, substitutes, minutes, keep=asked.keep):
             done.append(ran)
             say("\n".join([format_run(ran), *list_errors(ran)]))
     except (LabError, NoAnswerError, DockerException) as error:
@@ -57,9 +64,14 @@ def main() -> int:
         return 130
     finally:
         print_summary(done, asked.record)
-        if len(done) < len(drawn):
-            say(f"robustness: only {len(done)} of {len(drawn)} runs were carried out")
-    return 1 if any(ran.wrong for ran in done) else 0
+        has_passed, verdict = judge_series(done, len(drawn))
+        say(f"robustness: {verdict}")
+    return 0 if has_passed else 1
+
+
+def draw_cases(asked: argparse.Namespace, first_seed: int) -> Iterator[Case]:
+    for case in list_cases(first_seed, asked.runs, asked.only, asked.at, asked.faults, asked.control_plane):
+        yield replace(case, lost=asked.lost)
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -107,14 +119,18 @@ def parse_arguments(top: argparse.ArgumentParser) -> argparse.Namespace:
     return asked
 
 
-def run_cases(name: str, cases: Iterable[Case], minutes: float, *, keep: bool = False) -> Iterator[Ran]:
-    """Run the cases, and replace the lab whenever it is no longer usable."""
+def run_cases(
+    name: str, cases: Iterable[Case], substitutes: Iterator[Case], minutes: float, *, keep: bool = False
+) -> Iterator[Ran]:
+    """Run the cases, and a substitute for each that does not count. Replace the lab when it is no longer usable."""
     left, limit = sorted(cases, key=lambda each: each.bounded), time.monotonic() + minutes * 60
     while left and time.monotonic() < limit:
         kept_up = False
         try:
             world = prepare_lab(name, left[0])
             for ran in in_one_lab(world, left, limit):
+                if not ran.is_counted:
+                    left += islice(substitutes, 1)
                 kept_up = keep and bool(ran.wrong)
                 yield ran
                 if kept_up:

@@ -79,7 +79,11 @@ def list_leftovers(name: str, node: NodeReading, seen: Evidence) -> Iterator[str
         yield f"{name} still has {path}"
     if (node.unit, node.processes) != ("active", 1):
         yield f"{name}: etcd.service is {node.unit}, {node.processes} processes of etcd"
-    if ended := sorted(set(seen.before.nodes[name].pods) - set(node.pods)):
+    yield from list_ended_pods(name, seen.before.nodes[name], node)
+
+
+def list_ended_pods(name: str, before: NodeReading, after: NodeReading) -> Iterator[str]:
+    if ended := sorted(set(before.pods) - set(after.pods)):
         yield f"{name}: processes of running pods have ended: {', '.join(ended)}"
 
 

@@ -15,7 +15,9 @@ if TYPE_CHECKING:
 
 NAMESPACE = "quorate-robustness"
 MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
-ANSWER_S = 2.0
+ANSWER_S = 2.0  # for one write
+LIST_S = 15.0
+DELETE_S = 120.0  # the API server deletes hundreds of objects one after another
 OTHERS = "kube-root-ca.crt"  # that Kubernetes puts into every namespace
 
 
@@ -47,7 +49,7 @@ def build_client(lab: Lab, node: Node, run: str) -> Client:
 
 def prepare_namespace(lab: Lab) -> None:
     """Make sure that the namespace exists and is empty."""
-    api = Caller(lab.nodes[0].api_url, api_identity(lab))
+    api = Caller(lab.nodes[0].api_url, api_identity(lab), DELETE_S)
     api.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}, (200, 201, 409))
     api.call("DELETE", MAPS)
 
@@ -55,7 +57,7 @@ def prepare_namespace(lab: Lab) -> None:
 def read_config_maps(lab: Lab, node: Node) -> dict[str, Stored] | str:
     """Return all ConfigMaps of this API server, or why it does not answer."""
     try:
-        items = Caller(node.api_url, api_identity(lab), ANSWER_S).call("GET", MAPS)["items"]
+        items = Caller(node.api_url, api_identity(lab), LIST_S).call("GET", MAPS)["items"]
     except NoAnswerError as error:
         return str(error)
     return {

@@ -33,10 +33,12 @@ class Blow:
     healed: bool = False
 
     def turn(self, trail: Trail, now: float) -> None:
-        """Whatever is due."""
+        """Do whatever is due. An operation that has ended is not struck."""
         if self.reached is None and self._reached(trail):
             self.reached = now
         if self.struck is None and self.reached is not None and now - self.reached >= self.strike.moment.later_s:
+            if trail.has_ended():
+                return
             self.struck = now
             self.strike.fault.inject(self.place)
             if self.trap:

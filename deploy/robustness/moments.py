@@ -15,9 +15,13 @@ STEPS = ("claim", "stage", "compare", "bar", "fence", "swap", "start", "verify",
 OF_SHAPE = {  # of a lab, by its control plane
     "none": STEPS,
     "systemd": (*STEPS[:4], "fence-api", *STEPS[4:9], "start-api", "verify-api", *STEPS[9:]),
-    "k3s": (STEPS[0], "bootstrap", *STEPS[1:9], "verify-api", *STEPS[9:]),
+    "k3s": (
+        *("claim", "equip", "bootstrap", "stage", "compare", "bar", "fence", "swap", "set-aside"),
+        *("start", "verify", "admit", "verify-api", "unequip", "unbar", "release"),
+    ),
 }
 NOTING = ("list", "differ")  # came later; to draw from them too would change what older seeds mean
+ONLY_LOOKING = ("compare",)  # these steps have no other record than their looks
 ONE_PLACE = ("bootstrap", "compare", "verify", "verify-api", *NOTING)
 
 
@@ -72,10 +76,14 @@ class Trail:
             return bool(self.operation)
         intents = [each for each in self.records if each["event"] == "intent" and each["step"] == moment.step]
         if moment.when == "in":
-            return any(each["argv"] != ["look"] for each in intents)
+            return any(each["argv"] != ["look"] or moment.step in ONLY_LOOKING for each in intents)
         places = {each["place"] for each in intents}
         enough = 1 if moment.step in ONE_PLACE else nodes
         return len(places) >= enough and all(self.over(each) for each in intents)
+
+    def has_ended(self) -> bool:
+        """Tell whether the operation has its outcome. Its command runs a moment longer."""
+        return bool(self.operation) and any((self.operations / self.operation).glob("outcome*.json"))
 
     def over(self, intent: dict[str, Any]) -> bool:
         return any(

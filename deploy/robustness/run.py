@@ -42,6 +42,11 @@ class Ran:
     said: str = ""
     spent: bool = False  # the lab is of no more use
 
+    @property
+    def is_counted(self) -> bool:
+        """A run whose fault did not strike shows nothing, unless it failed all the same."""
+        return self.struck or bool(self.wrong)
+
 
 def run_case(world: World, case: Case) -> Ran:
     """Run one case. The cluster serves before and after it."""

@@ -10,7 +10,7 @@ from deploy.bench.rows import format_table
 from deploy.robustness.checker import BEFORE, FAILED, HELD, NEW
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
     from deploy.robustness.run import Ran
@@ -32,8 +32,18 @@ HEAD = (
 
 def format_run(ran: Ran) -> str:
     struck = " and ".join(describe_strike(strike) for strike in ran.case.strikes)
-    late = "" if ran.struck else " (over before it struck)"
+    late = "" if ran.struck else " (it did not strike)"
     return f"seed {ran.case.seed}  {struck}{late}  {', then '.join(ran.ends)}  {ran.seconds:.1f} s"
+
+
+def judge_series(done: Sequence[Ran], wanted: int) -> tuple[bool, str]:
+    """Tell whether as many runs as were wanted have passed and none has failed, and say so in a line."""
+    passed = sum(ran.struck and not ran.wrong for ran in done)
+    failed, uncounted = sum(bool(ran.wrong) for ran in done), sum(not ran.is_counted for ran in done)
+    line = f"{passed} of {wanted} runs passed, {failed} failed"
+    if uncounted:
+        line += f"; {uncounted} more do not count, because their fault did not strike"
+    return passed >= wanted and not failed, line
 
 
 def describe_strike(strike: Strike) -> str:
@@ -89,8 +99,10 @@ def build_row(name: str, entries: list[dict[str, Any]]) -> tuple[str, ...]:
 
 
 def classify_entry(each: dict[str, Any]) -> str:
-    """Return the column in which a run is counted."""
+    """Return the column in which a run is counted; "" if its fault did not strike and it did not fail."""
     if each["failed"]:
         return FAILED
+    if not each["struck"]:
+        return ""
     last = str(each["ends"][-1])
     return {NEW: "held, then new", BEFORE: "held, then before"}.get(last, last) if HELD in each["ends"] else last

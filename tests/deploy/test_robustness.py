@@ -29,7 +29,7 @@ from deploy.robustness.readings import (
     Write,
 )
 from deploy.robustness.run import Ran
-from deploy.robustness.run_report import HEAD, build_entry, format_run, format_summary, list_errors
+from deploy.robustness.run_report import HEAD, build_entry, format_run, format_summary, judge_series, list_errors
 from deploy.robustness.seeded_cases import Strike, draw_case, list_cases
 
 OP = "restore-01M"
@@ -360,7 +360,7 @@ def test_robustness_fault_at_command_strikes_while_command_waits():
     fault = Fault("x", "", lambda _: did.append("struck"), lambda _: did.append("healed"))
     trap = SimpleNamespace(caught=lambda: bool(did), let_go=lambda: did.append("let go"))
     blow = Blow(Strike(fault, Moment("called", "", 0.0, 3), 0, 5.0), SimpleNamespace(), trap)
-    trail = SimpleNamespace(follow=lambda: None)
+    trail = SimpleNamespace(follow=lambda: None, has_ended=lambda: False)
     blow.turn(trail, 1)
     assert did == []
     did.append("came")
@@ -390,6 +390,22 @@ def test_robustness_fault_moment_is_found_in_growing_audit_trail(tmp_path):
     assert not Trail(tmp_path, frozenset({OP})).reached(seen[0], 3)
 
 
+@pytest.mark.parametrize(("has_outcome", "expected"), [(False, ["struck"]), (True, [])])
+def test_robustness_fault_strikes_in_a_step_that_only_looks_unless_the_operation_has_ended(
+    tmp_path, has_outcome, expected
+):
+    audit = tmp_path / OP / "audit"
+    audit.mkdir(parents=True)
+    (audit / "1.jsonl").write_text('{"event":"intent","step":"compare","argv":["look"],"place":"a","seq":1}\n')
+    if has_outcome:
+        (tmp_path / OP / "outcome.json").write_text("{}")
+    did = []
+    fault = Fault("x", "", lambda _: did.append("struck"), lambda _: None)
+    place = SimpleNamespace(lab=SimpleNamespace(nodes=NAMES))
+    Blow(Strike(fault, Moment("in", "compare", 0.0), 0, 5.0), place).turn(Trail(tmp_path, frozenset()), 1)
+    assert did == expected
+
+
 def test_robustness_check_counts_commands_without_looks(tmp_path):
     audit = tmp_path / "drill-1" / "audit"
     audit.mkdir(parents=True)
@@ -411,7 +427,7 @@ def test_robustness_fault_is_applied_and_repaired_once():
     blow = Blow(Strike(fault, Moment("in", "swap", 1.0), 0, 5.0), place)
     seen = []
     for now, reached in ((0, False), (1, True), (1.5, True), (2, True), (6.9, True), (7, True), (8, True)):
-        blow.turn(SimpleNamespace(reached=lambda *_, there=reached: there), now)
+        blow.turn(SimpleNamespace(reached=lambda *_, there=reached: there, has_ended=lambda: False), now)
         seen.append(list(did))
     assert seen == [[], [], [], ["struck"], ["struck"], ["struck", "healed"], ["struck", "healed"]]
     blow.heal()
@@ -528,6 +544,25 @@ def test_robustness_table_counts_runs_by_fault_and_ending():
         "`python -m deploy.robustness --seed 6 --runs 1 --only cut`",
     ]
     assert len(cells) == len(HEAD)
+
+
+def test_robustness_run_whose_fault_did_not_strike_is_no_pass():
+    passed = Ran(draw_case(1, "cut"), True, (NEW,), (), 1.0)
+    unstruck = replace(passed, struck=False)
+    assert judge_series([passed, unstruck], 2) == (
+        False,
+        "1 of 2 runs passed, 0 failed; 1 more do not count, because their fault did not strike",
+    )
+    assert judge_series([passed, unstruck, passed], 2)[0]
+    row = format_summary([build_entry(passed), build_entry(unstruck)]).splitlines()[-1]
+    cells = dict(zip(HEAD, (cell.strip() for cell in row.strip("|").split("|")), strict=True))
+    assert (cells["runs"], cells["struck"], cells[NEW]) == ("2", "1", "1")
+
+
+def test_robustness_run_that_fails_without_its_fault_fails_the_series():
+    passed = Ran(draw_case(1, "cut"), True, (NEW,), (), 1.0)
+    failed = replace(passed, struck=False, ends=(FAILED,), wrong=("x",))
+    assert judge_series([failed, passed], 1) == (False, "1 of 1 runs passed, 1 failed")
 
 
 def test_robustness_faults_cover_every_restore_step():
