@@ -6,7 +6,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from deploy.robustness.acknowledged import describe_keys
-from deploy.robustness.cluster_checks import list_disagreements
+from deploy.robustness.cluster_checks import list_disagreements, list_ended_pods
 from deploy.robustness.writers import LOAD
 from deploy.year.client_data import PREFIX
 
@@ -68,7 +68,7 @@ def check_members(expected: Expected, after: Observation) -> Iterator[str]:
 
 
 def check_continuity(expected: Expected, before: Observation, after: Observation) -> Iterator[str]:
-    """Only a restore changes the cluster id, and nothing lowers the revision."""
+    """Only a restore changes the cluster id, and nothing lowers the revision or ends a pod of K3s."""
     old_ids = {member.cluster_id for member in before.reading.members.values()}
     old_revision = max((member.revision for member in before.reading.members.values()), default=0)
     for name, member in after.reading.members.items():
@@ -76,6 +76,8 @@ def check_continuity(expected: Expected, before: Observation, after: Observation
             yield f"{name} has {'the same' if expected.new_cluster else 'another'} cluster id as before the step"
         if member.revision < old_revision:
             yield f"{name}: the revision went back from {old_revision} to {member.revision}"
+    for name in sorted(before.reading.nodes.keys() & after.reading.nodes.keys()):
+        yield from list_ended_pods(name, before.reading.nodes[name], after.reading.nodes[name])
 
 
 def check_nodes(expected: Expected, after: Observation) -> Iterator[str]:

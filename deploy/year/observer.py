@@ -39,7 +39,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 ANSWER_S = 15
-LEASE_AGE = timedelta(seconds=30)  # a leader renews its lease every 2 s
+LEASE_AGE = timedelta(seconds=30)  # a leader renews its lease every 2 s, and a kubelet every 10 s
+NODE_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"
 CERTIFICATE_DIRS = ("/etc/etcd", "/etc/ssl/etcd", "/etc/kubernetes/pki")
 CONTROL_PLANE_ROLE = "node-role.kubernetes.io/control-plane"
 ETCD_URL_ANNOTATION = "kubeadm.kubernetes.io/etcd.advertise-client-urls"
@@ -47,7 +48,7 @@ SERVICES = """
 units='etcd*.service k3s.service kube*.service containerd.service ssh.service'; set -f
 systemctl list-units --state=running --plain --no-legend $units | awk '{ print "running unit", $1 }'
 systemctl list-unit-files --state=enabled --no-legend $units | awk '{ print "enabled unit", $1 }'
-! command -v crictl >/dev/null || crictl ps -o yaml | awk '$1 == "io.kubernetes.container.name:" { print "running container", $2 }'
+! command -v crictl >/dev/null || crictl ps -o yaml 2>/dev/null | awk '$1 == "io.kubernetes.container.name:" { print "running container", $2 }'
 """  # noqa: E501
 
 
@@ -78,6 +79,7 @@ def observe_cluster(lab: Lab) -> Observation:
     servers = attempts.run_on(lab.nodes, "etcd takes no write", probe)
     secrets = attempts.run_on(api_nodes, "the API server does not serve", probe_api_server)
     attempts.run_on(api_nodes[:1], "a controller has no leader", probe_leaders)
+    attempts.run_on(lab.agents, "the agent does not report", probe_agent)
     attempts.run_on(lab.spares, "it is no member", require_no_etcd)
     if lab.spec.shape == "kubespray":
         attempts.run_on(lab.nodes, "the etcd for events takes no write", probe_events_member)
@@ -143,11 +145,18 @@ def probe_api_server(lab: Lab, node: Node) -> dict[str, str]:
 
 
 def probe_leaders(lab: Lab, node: Node) -> None:
-    api = Caller(node.api_url, api_identity(lab), ANSWER_S)
     for name in ("kube-controller-manager", "kube-scheduler"):
-        renewed = datetime.fromisoformat(api.call("GET", LEASES + name)["spec"]["renewTime"])
-        if datetime.now(UTC) - renewed > LEASE_AGE:
-            raise LabError(f"nobody renews the lease {name}")
+        require_renewed_lease(lab, node, LEASES, name)
+
+
+def probe_agent(lab: Lab, node: Node) -> None:
+    require_renewed_lease(lab, lab.nodes[0], NODE_LEASES, node.name)
+
+
+def require_renewed_lease(lab: Lab, api_node: Node, collection: str, name: str) -> None:
+    lease = Caller(api_node.api_url, api_identity(lab), ANSWER_S).call("GET", collection + name)
+    if datetime.now(UTC) - datetime.fromisoformat(lease["spec"]["renewTime"]) > LEASE_AGE:
+        raise LabError(f"nobody renews the lease {name}")
 
 
 def read_kubeadm_state(lab: Lab, node: Node) -> KubeadmState:

@@ -150,6 +150,14 @@ def test_checker_notices_an_operation_without_effect(effect: str, flaw: str) -> 
     assert judge_cluster(replace(EXPECTED, **{effect: True}), SOUND, SOUND) == [flaw]
 
 
+def test_checker_notices_a_pod_that_was_started_again() -> None:
+    before, after = (
+        replace(SOUND, reading=replace(SOUND.reading, nodes={"a": NodeReading({}, pods=(process,))}))
+        for process in ("70", "90")
+    )
+    assert judge_cluster(EXPECTED, before, after) == ["a: processes of running pods have ended: 70"]
+
+
 def test_checker_notices_the_old_authority_on_a_node() -> None:
     both = Certificate(ENDS, trusted=True, authorities=("successor\n", "authority\n"))
     after = replace(with_part("machines", certificates={CERT: both}), authority="successor")
