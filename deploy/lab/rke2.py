@@ -30,6 +30,7 @@ ROOT = "/var/lib/rancher/rke2"
 DATA_DIR = f"{ROOT}/server/db/etcd"
 TLS = f"{ROOT}/server/tls"
 CRED = f"{ROOT}/server/cred"
+ENCRYPTION_CONFIG = f"{CRED}/encryption-config.json"
 MANIFESTS = f"{ROOT}/agent/pod-manifests"
 TEMPLATES = "/usr/local/share/rke2-stand-in"
 SOCKET = "unix:///run/k3s/containerd/containerd.sock"
@@ -46,6 +47,7 @@ def list_files(lab: Lab, node: Node, trust: Trust) -> list[NodeFile]:
     if node != nodes[0]:
         config["server"] = f"https://{nodes[0].address}:9345"
     shared = list_bootstrap_files(trust)
+    founders = ",".join(f"{build_first_name(each)}={each.peer_url}" for each in nodes)
     return [
         NodeFile("/usr/local/bin/rke2", (HERE / "stand_ins" / "rke2").read_bytes(), 0o755),
         NodeFile(f"/usr/local/lib/systemd/system/{UNIT}", (HERE / "stand_ins" / UNIT).read_bytes()),
@@ -60,7 +62,8 @@ def list_files(lab: Lab, node: Node, trust: Trust) -> list[NodeFile]:
         *list_certificate_files(node, trust),
         *list_agent_files(),
         NodeFile(f"{TEMPLATES}/first-name", build_first_name(node).encode()),
-        NodeFile(f"{TEMPLATES}/etcd-config", yaml.safe_dump(build_etcd_config(node, nodes)).encode()),
+        NodeFile(f"{TEMPLATES}/first-cluster", founders.encode()),
+        NodeFile(f"{TEMPLATES}/etcd-config", yaml.safe_dump(build_etcd_config(node)).encode()),
         NodeFile(f"{TEMPLATES}/bootstrap", format_bootstrap_entry(password, shared).encode(), 0o600),
         *(
             NodeFile(f"{TEMPLATES}/{name}.yaml", yaml.safe_dump(build_pod(spec, name, flags)).encode())
@@ -71,7 +74,10 @@ def list_files(lab: Lab, node: Node, trust: Trust) -> list[NodeFile]:
 
 def list_bootstrap_files(trust: Trust) -> dict[str, NodeFile]:
     """List the files that all servers share, by their fields in k3s, pkg/daemons/config: ControlRuntimeBootstrap."""
-    files = {"ServiceKey": NodeFile(f"{TLS}/service.key", trust.service_accounts.key, 0o600)}
+    files = {
+        "ServiceKey": NodeFile(f"{TLS}/service.key", trust.service_accounts.key, 0o600),
+        "EncryptionConfig": NodeFile(ENCRYPTION_CONFIG, format_encryption_config(trust).encode(), 0o600),
+    }
     for name, stem, authority in (
         ("ETCDServerCA", "etcd/server-ca", trust.etcd),
         ("ETCDPeerCA", "etcd/peer-ca", trust.etcd),
@@ -80,6 +86,18 @@ def list_bootstrap_files(trust: Trust) -> dict[str, NodeFile]:
     ):
         files[name], files[f"{name}Key"] = pair_files(f"{TLS}/{stem}", authority.pair)
     return files
+
+
+def format_encryption_config(trust: Trust) -> str:
+    """Format the key of the Secrets, which RKE2 always encrypts (pkg/rke2/rke2.go: Server).
+
+    Follows k3s, control/deps/deps.go: genEncryptionConfigAndState.
+    """
+    key = {"name": "aescbckey", "secret": b64encode(hashlib.sha256(trust.etcd.pair.key).digest()).decode()}
+    resources = [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [key]}}, {"identity": {}}]}]
+    return json.dumps(
+        {"kind": "EncryptionConfiguration", "apiVersion": "apiserver.config.k8s.io/v1", "resources": resources}
+    )
 
 
 def format_bootstrap_entry(password: str, files: dict[str, NodeFile]) -> str:
@@ -138,8 +156,8 @@ def build_first_name(node: Node) -> str:
     return f"{node.name}-{hashlib.sha256(node.address.encode()).hexdigest()[:8]}"
 
 
-def build_etcd_config(node: Node, nodes: tuple[Node, ...]) -> dict[str, object]:
-    """Build etcd's settings, but for its name. Follows k3s, pkg/etcd/etcd.go: cluster."""
+def build_etcd_config(node: Node) -> dict[str, object]:
+    """Build etcd's settings, but for its name and its first members. Follows k3s, pkg/etcd/etcd.go: cluster."""
 
     def build_security(pair: str, authority: str) -> dict[str, object]:
         return {
@@ -157,8 +175,6 @@ def build_etcd_config(node: Node, nodes: tuple[Node, ...]) -> dict[str, object]:
         "listen-metrics-urls": "http://127.0.0.1:2381",
         "listen-peer-urls": f"https://127.0.0.1:2380,{node.peer_url}",
         "initial-advertise-peer-urls": node.peer_url,
-        "initial-cluster": ",".join(f"{build_first_name(each)}={each.peer_url}" for each in nodes),
-        "initial-cluster-state": "new",
         "experimental-initial-corrupt-check": True,
         "heartbeat-interval": 500,
         "election-timeout": 5000,
@@ -177,6 +193,7 @@ def build_component_flags(node: Node) -> dict[str, dict[str, str]]:
             "etcd-cafile": f"{TLS}/etcd/server-ca.crt",
             "etcd-certfile": f"{TLS}/etcd/client.crt",
             "etcd-keyfile": f"{TLS}/etcd/client.key",
+            "encryption-provider-config": ENCRYPTION_CONFIG,
             "authorization-mode": "Node,RBAC",
             "client-ca-file": f"{TLS}/client-ca.crt",
             "tls-cert-file": f"{TLS}/serving-kube-apiserver.crt",
