@@ -24,8 +24,10 @@ printf 'sandboxes\t'; crictl pods -o json 2>/dev/null | tr -d '\n\t'; echo
 """
 
 # Images in containerd's namespace for the kubelet's containers. Nothing without ctr, which is needed to copy programs
-# out.
-IMAGES_SCRIPT = r"ctr --namespace k8s.io images ls -q 2>/dev/null | sed 's/^/image\t/'"
+# out. ctr waits 10 s for a missing socket. It is still asked then, because it may be a wrapper with another address.
+IMAGES_SCRIPT = r"""w=; [ -S "${CONTAINERD_ADDRESS:-/run/containerd/containerd.sock}" ] || w=--connect-timeout=1s
+ctr $w --namespace k8s.io images ls -q 2>/dev/null | sed 's/^/image\t/'
+"""
 
 
 @dataclass(frozen=True, slots=True)
