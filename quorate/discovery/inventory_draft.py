@@ -149,11 +149,12 @@ def mark_default(entry: InventoryEntry, comment: str) -> InventoryEntry:
 
 
 def check_has_etcd(met: VisitedNode, own: Distribution) -> None:
-    """Raise Refusal if the distribution does not use etcd, or if its members cannot be read."""
-    if met.there and own.data_dir not in met.there.paths:
+    """Raise Refusal if the server has no data of etcd, or if its members cannot be read."""
+    if met.there and not met.members and own.data_dir not in met.there.paths:
         raise Refusal(
-            f"{met.host} runs {own.title} without etcd: its objects are in SQLite or another database, which Quorate "
-            "does not back up. If only this server has no etcd, name one that has",
+            f"{met.host} has {own.title}, but no data of etcd in {own.data_dir}. If this server has lost its data or "
+            f"runs no etcd, name another server. If {own.title} keeps its objects in SQLite or another database, "
+            "Quorate cannot back it up",
             next=advise("page", "distributions"),
         )
     if not met.members and not met.recorded:

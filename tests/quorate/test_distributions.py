@@ -67,9 +67,9 @@ def test_stopped_distribution_etcd_points_to_its_own_restore(own: Distribution) 
     assert ("--ca, --cert and --key" in str(refused.value)) is not bool(own.files)
 
 
-def test_k3s_with_sqlite_is_refused() -> None:
-    own = next(each for each in DISTRIBUTIONS if each.id == "k3s")
-    with pytest.raises(Refusal, match="K3s without etcd"):
+@pytest.mark.parametrize("own", DISTRIBUTIONS, ids=lambda own: own.id)
+def test_server_without_data_may_be_wiped_or_use_another_database(own: Distribution) -> None:
+    with pytest.raises(Refusal, match=r"has lost its data.*name another server.*SQLite"):
         drafted(node("a", own, SILENT, with_etcd=False))
 
 
