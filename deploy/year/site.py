@@ -8,6 +8,7 @@ import time
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from deploy.robustness.lab_reader import heard_from
 from deploy.robustness.product import parse_object
 from deploy.year.checker import judge_overview
 from deploy.year.client_data import mark_revision
@@ -113,10 +114,17 @@ class Site:
 
         def judge() -> list[str]:
             code, overview = self.ask()
-            members, names = len(self.expected.members), [each.name for each in lost]
+            members, names = len(self.expected.members), [each.name for each in self.add_ended_servers(lost)]
             return judge_overview(overview, code, members=members, lost=names, snapshot=snapshot)
 
         self.flaws += poll_flaws(judge, OVERVIEW_S, known)
+
+    def add_ended_servers(self, lost: Sequence[Node]) -> Sequence[Node]:
+        """Add the servers of K3s that have gone silent without a quorum: K3s ends when a controller loses its lease."""
+        members = self.expected.members
+        if self.lab.spec.shape != "k3s" or len(lost) <= len(members) // 2:
+            return lost
+        return [each for each in members if each in lost or isinstance(heard_from(self.lab, each), str)]
 
 
 def describe_answer(answer: dict[str, Any]) -> str:

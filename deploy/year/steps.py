@@ -121,6 +121,8 @@ def lose_quorum(site: Site, source: str) -> None:
     members = site.expected.members
     wipe_members(site, members[: len(members) // 2 + 1])
     if source == "member":
+        if site.lab.spec.shape == "k3s":  # its last server may end at any time, and then never answers again
+            site.require("freeze", site.cluster, "--confirm", site.cluster, outcome="frozen")
         run_restore(site, "--from-member", members[-1].name)
     else:
         run_restore(site)
