@@ -33,9 +33,9 @@ class ProcessGroup(Protocol):
 class ProcessKind(ABC):
     """The base of every kind of process. `supervised_processes.py` lists the kinds.
 
-    A kind is a frozen dataclass with the fields role, name, ports, grace_s and before, in this order. It travels in
-    payloads without its class, so each kind has a word of its own for the field that holds the name, or
-    refuses the names that it does not recognize.
+    A kind is a frozen dataclass with the fields role, name, ports, grace_s and before, in this order; further
+    fields have defaults. It travels in payloads without its class, so each kind has a word of its own for the field
+    that holds the name, or refuses the names that it does not recognize.
 
     Methods named `format_…` and `advise_…` return what a person types after `ssh NODE`. Methods named `build_…`
     return what Quorate runs on the node.
@@ -85,6 +85,10 @@ class ProcessKind(ABC):
     @abstractmethod
     def includes(self, user: FileUser, state: UnitState) -> bool:
         """Tell whether a process of the operating system belongs to this one."""
+
+    def locate_files(self, _data_dir: str, /) -> Self:
+        """Return the process for an etcd with this data directory. Some kinds are stopped through files near it."""
+        return self
 
     def seen(self, seen: NodeState) -> UnitState:
         return seen.units.get(self.name, UnitState(self.name))

@@ -4,11 +4,12 @@ A stop of the unit ends only the kubelet and containerd. So the pods are stopped
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Self
 
 from quorate.converge import RemainingActs, Wait
-from quorate.inventory.distributions import DISTRIBUTION_BY_ID, RANCHER_DIRECTORY
+from quorate.inventory.distribution_files import DEFAULT_FILES, locate_files
+from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.node.distribution_unit import K3sUnit
 from quorate.node.probe import NodeState, Probe
 from quorate.node.process_kind import FROZEN_STATE
@@ -18,17 +19,14 @@ from quorate.node.systemd import build_stop_command
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import get_parent
 
-ROOT = f"{RANCHER_DIRECTORY}/rke2"
-MANIFEST_DIRECTORY = f"{ROOT}/agent/pod-manifests"
-FORCE_RESTART_FILE = f"{ROOT}/force-restart"  # the next start removes the old pods, and then this file
-CRICTL = f"{ROOT}/bin/crictl --runtime-endpoint unix:///run/k3s/containerd/containerd.sock"
+USUAL_ROOT = DEFAULT_FILES["rke2"].root
+CRICTL = '"$crictl" --runtime-endpoint unix:///run/k3s/containerd/containerd.sock'  # the same with any `data-dir`
 # In the order of their stops. kube-proxy has a manifest there too, and keeps running.
 COMPONENTS = ("cloud-controller-manager", "kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
-MANIFESTS = tuple(f"{MANIFEST_DIRECTORY}/{name}.yaml" for name in COMPONENTS)
 STOP_POLL_S = 0.2
 
 # A failure is no error: containerd does not answer if the unit is down, and a probe finds what is left.
-_STOP_PODS = f"""grace=$1; shift
+_STOP_PODS = f"""crictl=$1 grace=$2; shift 2
 for c; do for p in $({CRICTL} pods -q --state ready --label tier=control-plane --label "component=$c"); do
   {CRICTL} ps -q --pod "$p" | xargs -r {CRICTL} stop --timeout "$grace"
 done; done; true"""
@@ -38,29 +36,45 @@ done; done; true"""
 class Rke2Unit(K3sUnit):
     """A server of RKE2. Its data directory is as that of K3s, with the member's name in it."""
 
+    moved_root: str = ""  # its `data-dir`, if that is not the usual one
+
     distribution = DISTRIBUTION_BY_ID["rke2"]
+
+    def locate_files(self, data_dir: str) -> Self:
+        root = locate_files(self.distribution.id, data_dir).root
+        return replace(self, moved_root="" if root == USUAL_ROOT else root)
+
+    @property
+    def root(self) -> str:
+        return self.moved_root or USUAL_ROOT
+
+    @property
+    def manifest_directory(self) -> str:
+        return f"{self.root}/agent/pod-manifests"
+
+    @property
+    def manifests(self) -> tuple[str, ...]:
+        return tuple(f"{self.manifest_directory}/{name}.yaml" for name in COMPONENTS)
 
     @property
     def folders(self) -> tuple[str, ...]:
-        return MANIFEST_DIRECTORY, get_parent(MANIFEST_DIRECTORY)
+        return self.manifest_directory, get_parent(self.manifest_directory)
 
     def look(self) -> Probe:
-        return K3sUnit.look(self) | Probe(paths=(*MANIFESTS, *map(get_parked_path, MANIFESTS)), running=True)
+        paths = (*self.manifests, *map(get_parked_path, self.manifests))
+        return K3sUnit.look(self) | Probe(paths=paths, running=True)
 
     def fence(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
         """Bar the unit, stop the pods and the unit, and prove that the unit cannot start."""
         if not self.barred(seen):
             return self.bar(seen, waited_s)
-        return self._stop_pods_and_unit(seen, self.grace_s) or K3sUnit.fence(self, seen, waited_s)
+        return self._stop_pods_and_unit(seen) or K3sUnit.fence(self, seen, waited_s)
 
     def interrupt(self, seen: NodeState, _waited_s: float, /, *, kill: bool) -> RemainingActs[Command]:
         """Stop the pods and the unit. The manifests stay: without the unit there is no kubelet that reads them."""
         if not self.seen(seen).gone:
-            return (
-                (build_stop_command((self,)),)
-                if kill
-                else (build_pod_stop(self.grace_s), build_stop_command((self,)))
-            )
+            stop = build_stop_command((self,))
+            return (stop,) if kill else (self._build_pod_stop(), stop)
         answering = Wait(f"{self.unit} still answers", STOP_POLL_S) if self.answers(seen) else ()
         return self._end_survivors(seen) or answering
 
@@ -78,33 +92,33 @@ class Rke2Unit(K3sUnit):
     def free(self, seen: NodeState) -> RemainingActs[Command]:
         return () if self.before == FROZEN_STATE else self._return_manifests(seen) or K3sUnit.free(self, seen)
 
-    def _stop_pods_and_unit(self, seen: NodeState, grace_s: float) -> tuple[Command, ...]:
+    def _stop_pods_and_unit(self, seen: NodeState) -> tuple[Command, ...]:
         """Move the manifests away, so that the kubelet starts no new container, and stop everything."""
         moves = tuple(
             Command(("mv", "-fT", manifest, get_parked_path(manifest)))
-            for manifest in MANIFESTS
+            for manifest in self.manifests
             if manifest in seen.paths
         )
         if self.seen(seen).gone:
             return *moves, *self._end_survivors(seen)
-        return *moves, build_pod_stop(grace_s), build_stop_command((self,))
+        return *moves, self._build_pod_stop(), build_stop_command((self,))
 
     def _end_survivors(self, seen: NodeState) -> tuple[Command, ...]:
         """Kill the processes of pods that use the server's files. Another etcd may run in a pod of this node."""
         return build_kill_commands(
             each
             for each in seen.programs.processes
-            if each.in_pod and any(f"{ROOT}/server/" in word for word in each.argv)
+            if each.in_pod and any(f"{self.root}/server/" in word for word in each.argv)
         )
 
     def _return_manifests(self, seen: NodeState) -> tuple[Command, ...]:
         """Leave `force-restart`, as RKE2's own restore does. RKE2 then removes each old pod that has a manifest."""
-        parked = [manifest for manifest in MANIFESTS if get_parked_path(manifest) in seen.paths]
+        parked = [manifest for manifest in self.manifests if get_parked_path(manifest) in seen.paths]
         if not parked or not self.seen(seen).gone:
             return ()
         moves = (Command(("mv", "-fT", get_parked_path(manifest), manifest)) for manifest in parked)
-        return Command(("install", "-m", "0600", "/dev/null", FORCE_RESTART_FILE)), *moves
+        return Command(("install", "-m", "0600", "/dev/null", f"{self.root}/force-restart")), *moves
 
-
-def build_pod_stop(grace_s: float) -> Command:
-    return Command(("sh", "-c", _STOP_PODS, "stop", f"{grace_s:.0f}", *COMPONENTS))
+    def _build_pod_stop(self) -> Command:
+        crictl = f"{self.root}/bin/crictl"
+        return Command(("sh", "-c", _STOP_PODS, "stop", crictl, f"{self.grace_s:.0f}", *COMPONENTS))

@@ -131,6 +131,8 @@ def build_supervised_process(
     if before == "active" and not quorum:
         before = "activating"
     process = get_process_kind(each.process)(role, each.process, listens, each.grace_s, before)
+    if isinstance(each, EtcdSettings):
+        process = process.locate_files(each.data_dir)
     return replace(process, before=FROZEN_STATE) if process.frozen(seen) else process
 
 

@@ -4,6 +4,7 @@ import json
 from dataclasses import replace
 
 import pytest
+from pydantic import TypeAdapter
 
 from quorate.cluster.state import ClusterState
 from quorate.converge import RemainingActs, Wait
@@ -14,10 +15,12 @@ from quorate.node.k0s_unit import K0sUnit
 from quorate.node.probe import NodeState, PathState, UnitState, parse_probe_output
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.processes import NodeProcess, NodePrograms
-from quorate.node.rke2_unit import FORCE_RESTART_FILE, MANIFEST_DIRECTORY, ROOT, Rke2Unit
+from quorate.node.rke2_unit import Rke2Unit
 from quorate.node.static_pod_state import get_parked_path
+from quorate.node.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command
 from quorate.restore.leaving_members import MEMBER_OBJECT_PREFIX, list_leave_gates
+from quorate.restore.node_plans import build_supervised_process
 from quorate.restore.replace_gates import ReplaceContext, build_replacement_etcd
 from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate, list_tried_distributions
 from tests.support import demo_plans
@@ -25,7 +28,8 @@ from tests.support.edited_inventory import build_inventory
 from tests.support.rolling_states import refused, request, settings, url
 
 K0S, RKE2 = K0sUnit("etcd", "k0scontroller.service", (2379,)), Rke2Unit("etcd", "rke2-server.service", (2379,))
-ETCD_MANIFEST = f"{MANIFEST_DIRECTORY}/etcd.yaml"
+ROOT = "/var/lib/rancher/rke2"
+ETCD_MANIFEST, FORCE_RESTART_FILE = f"{ROOT}/agent/pod-manifests/etcd.yaml", f"{ROOT}/force-restart"
 FILE = PathState("regular file", "root:root", "600", "1", 0, "1")
 
 
@@ -62,7 +66,8 @@ class TestFence:
     def test_rke2_stops_its_pods_while_containerd_still_runs(self) -> None:
         move, pods, unit = list_words(RKE2.fence(build_barred_node(RKE2, pid=5, path=ETCD_MANIFEST), 0))
         assert move[-2:] == (ETCD_MANIFEST, get_parked_path(ETCD_MANIFEST))
-        assert f"{ROOT}/bin/crictl --runtime-endpoint unix:///run/k3s/containerd/containerd.sock stop" in pods[2]
+        assert f"{ROOT}/bin/crictl" in pods
+        assert "--runtime-endpoint unix:///run/k3s/containerd/containerd.sock stop" in pods[2]
         assert f"systemctl stop {RKE2.unit}" in unit[2]
 
     def test_pod_that_has_outlived_rke2_is_killed(self) -> None:
@@ -82,9 +87,20 @@ class TestFence:
         node = build_barred_node(RKE2, path=get_parked_path(ETCD_MANIFEST))
         assert replace(RKE2, before=FROZEN_STATE).resume(node, 0) == ()
 
-    def test_rke2_in_another_directory_is_not_stopped(self) -> None:
+    def test_rke2_is_stopped_and_started_through_the_files_of_its_own_data_dir(self) -> None:
+        etcd = settings(distribution="rke2").etcd.model_copy(update={"data_dir": "/srv/rke2/server/db/etcd"})
+        adapter = TypeAdapter[SupervisedProcess](SupervisedProcess)
+        planned = build_supervised_process("etcd", etcd, (2379,), NodeState(), quorum=True)
+        unit, manifest = adapter.validate_json(adapter.dump_json(planned)), "/srv/rke2/agent/pod-manifests/etcd.yaml"
+        assert isinstance(unit, Rke2Unit)
+        move, pods, _ = list_words(unit.fence(build_barred_node(unit, pid=5, path=manifest), 0))
+        force, _ = list_words(unit.start(build_barred_node(unit, path=move[-1]), 0))
+        assert (move[-2], "/srv/rke2/bin/crictl" in pods, force[-1]) == (manifest, True, "/srv/rke2/force-restart")
+        assert explain_unknown_layout(RKE2.distribution, etcd) == ""
+
+    def test_rke2_with_an_unknown_data_dir_is_not_stopped(self) -> None:
         etcd = settings(distribution="rke2").etcd
-        assert f"only if its data is in {ROOT}/server/db/etcd" in explain_unknown_layout(RKE2.distribution, etcd)
+        assert "followed by /server/db/etcd" in explain_unknown_layout(RKE2.distribution, etcd)
 
 
 class TestStoppedK0s:
