@@ -18,6 +18,7 @@ from quorate.errors import CommandFailed, DidNotConverge
 from quorate.node.client_firewall import PEER_TABLE
 from quorate.node.data_directory import RestoreCommand
 from quorate.node.directory_swap import DirectoryOwnership
+from quorate.node.etcd_release import build_flag_trial
 from quorate.node.log_errors import find_exit_reason
 from quorate.node.member_join_trial import MemberJoinTrial
 from quorate.node.probe import NodeState, Probe
@@ -224,18 +225,21 @@ class NodeActivities:
     def replay(self, task: NodeStepInput) -> Receipt:
         """Start a temporary etcd on a copy. If it cannot replay the log, the error quotes its journal."""
         host = self._host(task, task.data_replay.look())
-        if release := task.data_replay.scratch.release:
-            program = self.services.releases.find_program(release, IMAGE_ETCD)
-            upload, chunks = (
-                program.get_upload(task.claim.home),
-                self.services.releases.read_program(release, program),
-            )
-            send_release_program(host, upload, chunks, build_node_ticket(task), self.services.tick)
+        if task.data_replay.scratch.release:
+            self._send_etcd(task, host)
         try:
             return self._loop(task, host, task.data_replay.start).receipt
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((task.data_replay.journal(),), self.services.tick).ran[0].tail
             raise DidNotConverge(f"{error}; its journal ends: {said}") from error
+
+    def _send_etcd(self, task: NodeStepInput, host: RemoteNode) -> None:
+        """Send the etcd of `etcd.programs` to the node, and check its version there."""
+        scratch, releases, tick = task.data_replay.scratch, self.services.releases, self.services.tick
+        program = releases.find_program(scratch.release, IMAGE_ETCD)
+        chunks = releases.read_program(scratch.release, program)
+        send_release_program(host, program.get_upload(task.claim.home), chunks, build_node_ticket(task), tick)
+        scratch.check_version(host.do((build_flag_trial(scratch.binary, ()),), tick).ran[0].tail)
 
     @define_activity("nodes.forget")
     def forget(self, task: NodeStepInput) -> Receipt:

@@ -48,7 +48,8 @@ ADDED_TO_CHOSEN = (
 )
 ADDED_TO_CLIENTS = ("outgoing",)
 ADDED_TO_SNAPSHOT = ("recipients", "identities")
-ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member", "release")
+ADDED_TO_REHEARSAL = ("release", "minor_version")
+ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member", *ADDED_TO_REHEARSAL)
 ADDED_TO_REPLACEMENT = ("join_file",)
 ADDED_TO_SHARE = (
     "mounted",
@@ -229,7 +230,7 @@ class ApprovedPlan:
             data["source"] = drop_empty_fields(data["source"], ADDED_TO_SOURCE)
             data["source"]["scratch"] = drop_empty_fields(data["source"]["scratch"] or {}, ADDED_TO_SCRATCH) or None
         if self.rehearsal and self.rehearsal.scratch:
-            data["rehearsal"]["scratch"] = drop_empty_fields(data["rehearsal"]["scratch"], ("release",))
+            data["rehearsal"]["scratch"] = drop_empty_fields(data["rehearsal"]["scratch"], ADDED_TO_REHEARSAL)
         if self.replaced:
             data["replaced"] = drop_empty_fields(data["replaced"], ADDED_TO_REPLACEMENT)
         if self.moment:  # times are measured: two daemons that store one revision note different ones

@@ -11,12 +11,14 @@ from pathlib import PurePosixPath
 
 from quorate.converge import RemainingActs, Wait
 from quorate.errors import BadInput, CommandFailed, Refusal
+from quorate.etcd.members import get_minor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.effective_flags import CONFIG_FILE_FLAG, UNREADABLE_FLAG_KEY
+from quorate.node.etcd_release import parse_program_version
 from quorate.node.free_space import build_copy_space_check
 from quorate.node.probe import DirectoryState, NodeState, Probe, UnitState
-from quorate.node.restore_tool import IMAGE_ETCD, find_local_image
+from quorate.node.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool
 from quorate.node.supervised_processes import build_process_probe, get_etcd_process
 from quorate.node.tls_files import get_tls_setting
 from quorate.remote.command import Command
@@ -48,6 +50,7 @@ class TemporaryEtcd:
     beside: str = ""  # path beside which the copy is made, if the data directory is a mount point or a link
     member: str = ""  # directory to copy, if it is not in the data directory: then no etcd runs on it
     release: str = ""  # if the node has no etcd: the directory or archive on the daemon's machine that has one
+    minor_version: str = ""  # that the etcd of `release` must have
 
     @property
     def source(self) -> str:
@@ -56,6 +59,20 @@ class TemporaryEtcd:
     @property
     def port(self) -> int:
         return CLIENT_PORT
+
+    def check_version(self, printed: str) -> None:
+        """Raise Refusal unless the etcd of the release has printed the minor version of the data.
+
+        An older one misreads the log. A newer one upgrades the copy, and the members would not start on it.
+        """
+        version = parse_program_version(printed)
+        if not version:
+            raise Refusal(f"the etcd in {self.release} does not run on {self.name}: {printed.strip()}")
+        if self.minor_version not in {"", get_minor_version(version)}:
+            raise Refusal(
+                f"the etcd in {self.release} has version {version}, but the data of {self.name} needs etcd "
+                f"{self.minor_version}; set etcd.programs to a release of that version"
+            )
 
     def copy(self, operation: str) -> str:
         return f"{self.beside or self.data_dir}.quorate-{operation}-copy"
@@ -207,6 +224,7 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
             f"the certificates of etcd on {member.name} are unknown, so a copy of its data would be served without "
             f"TLS; start {settings.etcd.process} there, or restore a backup"
         )
+    tool_version = find_restore_tool(settings.etcd, node).version  # a gate compares it with that of the cluster
     return TemporaryEtcd(
         process=unit.unit,
         binary=binary or IMAGE_ETCD,
@@ -217,6 +235,7 @@ def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> 
         tls=list_client_tls_flags(flags),
         beside=get_copy_location(settings.etcd.data_dir, node.directories.get(settings.etcd.data_dir)),
         release=release,
+        minor_version=get_minor_version(tool_version) if release and tool_version else "",
     )
 
 

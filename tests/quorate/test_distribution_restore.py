@@ -193,6 +193,24 @@ def test_replay_needs_etcd_from_the_daemons_machine() -> None:
         build_temporary_etcd(parse_cluster(), settings.members[0], node)
 
 
+@pytest.mark.parametrize(
+    ("printed", "reason"),
+    [
+        ("etcd Version: 3.5.21", "has version 3.5.21, but the data of a needs etcd 3.6"),
+        ("etcd Version: 3.7.0", "has version 3.7.0"),
+        ("sh: etcd: Exec format error", "does not run on a: sh: etcd: Exec format error"),
+    ],
+)
+def test_replay_takes_only_an_etcd_with_the_minor_version_of_the_data(printed: str, reason: str) -> None:
+    settings, node = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, "), read_sample("frozen")
+    unit = replace(node.units["k3s.service"], told={"client-transport-security.cert-file": "/tls/server.crt"})
+    node = replace(node, units={"k3s.service": unit}, tools={settings.etcd.restore_tool: "3.6.7"})
+    scratch = build_temporary_etcd(settings, settings.members[0], node)
+    scratch.check_version("etcd Version: 3.6.14\nGit SHA: none\n")
+    with pytest.raises(Refusal, match=reason):
+        scratch.check_version(printed)
+
+
 def test_replay_is_refused_if_the_copy_would_be_served_without_tls() -> None:
     settings = parse_cluster("etcd: {", "etcd: {programs: /opt/etcd, ")
     with pytest.raises(BadInput, match="without TLS"):
