@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from quorate.advice import advise
 from quorate.cluster import history, late_answers, unreadable_members
-from quorate.cluster.founders import list_lone_founders
+from quorate.cluster.founders import list_lone_servers
 from quorate.cluster.outage_causes import advise_rotation
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis import timeouts
@@ -41,11 +41,12 @@ def diagnose_outage_causes(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
-    if founders := list_lone_founders(case.settings, case.seen):
-        message = f"{', '.join(founders)} has founded a cluster of its own, and its clients get wrong data"
-        reason = "it lists no other member; a majority serves the original cluster, so no restore is needed"
-        advice = advise("replace-member", case.name, founders[0])
-        yield Finding("impostor", "FAIL", message, reason, advice, find_recovery_options(case))
+    if lone := list_lone_servers(case.settings, case.seen):
+        message = f"{', '.join(lone)} runs as a cluster of its own, and its clients get other data"
+        reason = "it lists no other member, as after a wipe or a reset; a majority serves the original cluster"
+        ways = find_recovery_options(case)
+        advice = ways[0].advice if ways else advise("page", "impostor", comment="says how to choose the data to keep")
+        yield Finding("impostor", "FAIL", message, reason, advice, ways)
     elif evidence := history.find_impostor_evidence(case.seen):
         message = "this is not the original cluster: the serving members are younger, or were replaced by a restore"
         meant = f"If you replaced the cluster on purpose: `quorate backup {case.name} --accept 'why'`"

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from quorate.advice import Advice, advise
 from quorate.cluster.data_source import MemberHoldings, MemberSource, describe_member_losses, find_member_source
-from quorate.cluster.founders import list_lone_founders
+from quorate.cluster.founders import describe_lone_loss, list_lone_founders, list_lone_servers
 from quorate.cluster.history import (
     ClusterHistory,
     MemberData,
@@ -48,8 +48,11 @@ def find_recovery_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
 
 def rank_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     seen = case.seen
-    if not case.claim and (founders := list_lone_founders(case.settings, seen)):
-        return tuple(offer_replacement(case, name, "which has founded a cluster of its own") for name in founders)
+    if not case.claim and list_lone_servers(case.settings, seen):
+        return tuple(
+            offer_replacement(case, name, "which runs as a cluster of its own", loses=describe_lone_loss(name))
+            for name in list_lone_founders(case.settings, seen)
+        )
     if case.claim or (len(seen.cluster_ids) > 1 and not find_majority_cluster_id(seen)):
         return ()
     foreign = find_impostor_evidence(seen)
@@ -195,9 +198,9 @@ def offer_waiting(case: DiagnosisContext, names: tuple[str, ...]) -> RecoveryOpt
     return build_option("wait", what, NO_LOSS, advise_waiting(case), names[0])
 
 
-def offer_replacement(case: DiagnosisContext, name: str, why: str) -> RecoveryOption:
+def offer_replacement(case: DiagnosisContext, name: str, why: str, *, loses: str = NO_LOSS) -> RecoveryOption:
     what = f"replace {name}, {why}: it rejoins with an empty directory while the others serve"
-    return build_option("replace-member", what, NO_LOSS, advise("replace-member", case.name, name), name)
+    return build_option("replace-member", what, loses, advise("replace-member", case.name, name), name)
 
 
 def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from quorate.advice import advise
+from quorate.cluster.founders import describe_lone_loss, list_lone_servers
 from quorate.cluster.state import ClusterState
 from quorate.distributions.rejoin import build_join_file, list_rejoin_changes, list_rejoin_followups
 from quorate.distributions.server_state import ServerState
@@ -278,6 +279,8 @@ def describe_quorum_changes(context: ReplaceContext) -> Iterator[str]:
 
 
 def describe_replace_costs(context: ReplaceContext) -> Iterator[str]:
+    if context.name in list_lone_servers(context.settings, context.seen):
+        yield describe_lone_loss(context.name)
     yield f"nothing that a majority has; data that only {context.name} has is kept beside its data directory"
     if context.node is None or context.seen.answering.get(context.name):
         yield f"{context.name} does not serve until it has joined"

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.founders import list_lone_founders
+from quorate.cluster.founders import list_lone_servers
 from quorate.converge import Decide, converge
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
 from quorate.distributions.rejoin import (
     RejoinSituation,
@@ -178,23 +179,37 @@ def test_unknown_settings_refuse_the_plan(tmp_path: Path, peer_state: ServerStat
     assert (gate.overridable, "a timed out" in gate.evidence) == (False, True)
 
 
-@pytest.mark.parametrize("cluster_id", ["c1", "another"])
-def test_server_that_has_founded_its_own_cluster_is_replaced(tmp_path: Path, cluster_id: str) -> None:
+def diagnose_lone_server(tmp_path: Path, *, revision: int, cluster_id: str) -> tuple[Finding, Plan]:
+    """Diagnose a cluster in which `a` knows no other member, and plan the replacement of `a`."""
     fakes = OperationsOnFakes(None, tmp_path)  # type: ignore[arg-type]
     request = fakes.request("replace-member")
     settings = request.settings.model_copy(update={"distribution": "k3s"})
     rows = tuple(ListedMember(each.name, each.name, each.peer_urls, ()) for each in settings.members)
-    majority = {name: etcd_status(name, members=rows, leader="b") for name in "bc"}
-    founder = etcd_status("a", members=rows[:1], leader="a", revision=2, cluster_id=cluster_id)
-    seen = replace(fakes.seen, etcd={"a": founder, **majority}, reads={"a": 2, "b": 41, "c": 41})
-
+    majority = {name: etcd_status(name, members=rows, leader="b", revision=41) for name in "bc"}
+    lone = etcd_status("a", members=rows[:1], leader="a", revision=revision, cluster_id=cluster_id)
+    seen = replace(fakes.seen, etcd={"a": lone, **majority}, reads={"a": revision, "b": 41, "c": 41})
+    assert list_lone_servers(settings, replace(seen, etcd={**seen.etcd, "c": NoAnswer("is down")})) == ()
     first, *_ = collect_findings(DiagnosisContext("demo", settings, seen, datetime.now(UTC)))
-    assert (first.id, [way.id for way in first.ways]) == ("impostor", ["replace-member"])
-    refusals = plan_replace_member(replace(request, settings=settings), seen, {}).refusals
-    assert not {"member-healthy", "impostor", "mixed-ids"} & {gate.id for gate in refusals}
-    assert list_lone_founders(settings, replace(seen, etcd={**seen.etcd, "c": NoAnswer("is down")})) == ()
-    reset = replace(founder, revision=seen.answering["b"].revision + 1)
-    assert list_lone_founders(settings, replace(seen, etcd={**seen.etcd, "a": reset})) == ()
+    request = replace(request, settings=settings, options=replace(request.options, member="a"))
+    return first, plan_replace_member(request, seen, {})
+
+
+@pytest.mark.parametrize(("revision", "cluster_id"), [(2, "c1"), (2, "another"), (40, "c1")])
+def test_lone_server_is_replaced_and_the_loss_of_its_writes_is_named(
+    tmp_path: Path, revision: int, cluster_id: str
+) -> None:
+    finding, plan = diagnose_lone_server(tmp_path, revision=revision, cluster_id=cluster_id)
+    (way,) = finding.ways
+    assert (finding.id, way.id, way.is_lossless) == ("impostor", "replace-member", False)
+    assert "the writes that a has accepted" in way.loses
+    assert way.loses in plan.losses
+    assert not {"member-healthy", "impostor", "mixed-ids"} & {gate.id for gate in plan.refusals}
+
+
+def test_lone_server_that_is_ahead_is_reported_but_not_offered_for_replacement(tmp_path: Path) -> None:
+    finding, plan = diagnose_lone_server(tmp_path, revision=42, cluster_id="c1")
+    assert (finding.id, finding.ways) == ("impostor", ())
+    assert "member-healthy" in {gate.id for gate in plan.refusals}
 
 
 def test_digest_of_other_replacements_has_no_join_file() -> None:
