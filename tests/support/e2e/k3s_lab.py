@@ -16,6 +16,7 @@ from tests.support.e2e.labs import run_lab
 
 # Like a lab of kubeadm, it takes the machine for itself.
 K3S_MARKS = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
+HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 SECRETS = "/api/v1/namespaces/default/secrets"
 
 
