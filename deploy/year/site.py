@@ -120,7 +120,7 @@ class Site:
         self.flaws += poll_flaws(judge, OVERVIEW_S, known)
 
     def add_ended_servers(self, lost: Sequence[Node]) -> Sequence[Node]:
-        """Add the servers of K3s that have gone silent without a quorum: K3s ends when a controller loses its lease."""
+        """Add the servers that are silent without a quorum: K3s ends when a controller loses its lease."""
         members = self.expected.members
         if self.lab.spec.shape != "k3s" or len(lost) <= len(members) // 2:
             return lost
