@@ -146,6 +146,6 @@ def describe_distribution_support(distribution: Distribution, runbook: str = "re
     else:
         rest = f"Quorate does not run {work} there"
     return (
-        f"{distribution.title} starts and stops etcd itself. Backups{working}, proofs in a sandbox and `snapshots import` "
-        f"work; {rest} (`quorate page distributions`)"
+        f"{distribution.title} starts and stops etcd itself. Backups{working}, proofs in a sandbox and "
+        f"`snapshots import` work; {rest} (`quorate page distributions`)"
     )

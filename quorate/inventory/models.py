@@ -59,8 +59,8 @@ def explain_unknown_layout(distribution: Distribution, etcd: EtcdSettings) -> st
     """Say why Quorate cannot stop the servers of a distribution with these settings; "" if it can."""
     if not distribution.has_unit(etcd.process):
         return (
-            f"the inventory says that etcd runs in {etcd.process}, which is no unit of a server of {distribution.title}; "
-            f"set etcd.unit to that unit, such as {distribution.unit}"
+            f"the inventory says that etcd runs in {etcd.process}, which is no unit of a server of "
+            f"{distribution.title}; set etcd.unit to that unit, such as {distribution.unit}"
         )
     files = locate_files(distribution.id, etcd.data_dir)
     if distribution.needs_root and files.data_dir != etcd.data_dir:
@@ -145,8 +145,8 @@ class Cluster(StrictModel):
         distribution = self.own_distribution
         if distribution is None and (unit_owner := find_unit_distribution(self.etcd.process)):
             raise Refusal(
-                f"{cluster}: {self.etcd.process} is the unit of {unit_owner.title}, but the inventory does not say so; "
-                f"write `distribution: {unit_owner.id}` there; nothing was done",
+                f"{cluster}: {self.etcd.process} is the unit of {unit_owner.title}, but the inventory does not "
+                f"say so; write `distribution: {unit_owner.id}` there; nothing was done",
                 next=advise("page", "distributions"),
             )
         if distribution is None or self.is_managed(runbook):

@@ -16,8 +16,9 @@ def require_no_other_servers(settings: Cluster) -> None:
     if distribution and settings.api_servers:
         names = ", ".join(each.name for each in settings.api_servers)
         raise Refusal(
-            f"{distribution.title} has servers without etcd ({names}), which Quorate does not stop; nothing was changed. Stop "
-            f"{distribution.unit} there, remove `kubernetes.api_servers` from the inventory, and start them after the restore"
+            f"{distribution.title} has servers without etcd ({names}), which Quorate does not stop; nothing was "
+            f"changed. Stop {distribution.unit} there, remove `kubernetes.api_servers` from the inventory, "
+            "and start them after the restore"
         )
 
 
@@ -27,16 +28,17 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
     if distribution is None:
         return
     if source and source.how == STREAM and seen.has_quorum:
-        yield f"every write between the snapshot of {source.member} and the stop, because {distribution.title} runs until then"
+        yield (
+            f"every write between the snapshot of {source.member} and the stop, "
+            f"because {distribution.title} runs until then"
+        )
     yield (
-        f"pods that the restored data does not have; all others keep running. The controllers of {distribution.title} start "
-        "together with etcd: a rollback brings the previous data back, but does not undo what they did outside it"
+        "pods that the restored data does not have; all others keep running. The controllers of "
+        f"{distribution.title} start together with etcd: a rollback brings the previous data back, "
+        "but does not undo what they did outside it"
     )
-    if ports := [
-        str(each)
-        for each in (seen.bootstrap.join_ports if seen.bootstrap else ())
-        if each not in distribution.api_ports
-    ]:
+    join_ports = seen.bootstrap.join_ports if seen.bootstrap else ()
+    if ports := [str(each) for each in join_ports if each not in distribution.api_ports]:
         yield (
             f"until etcd is verified, no program on a server can open a connection to port {', '.join(ports)} of "
             "another machine, because `server:` has that port"
@@ -51,7 +53,8 @@ def list_unit_followups(settings: Cluster, gone: tuple[Member, ...]) -> Iterator
     if settings.kubernetes is None:
         yield (
             "Kubernetes is not verified, because the inventory has no `kubernetes`. Check that the API servers "
-            f"answer and that Secrets can be read, then run `systemctl restart {distribution.agent_unit}` on every agent"
+            f"answer and that Secrets can be read, then run `systemctl restart {distribution.agent_unit}` "
+            "on every agent"
         )
     for member in gone:
         yield (

@@ -274,7 +274,8 @@ def check_member_broken(context: ReplaceContext) -> str:
         return ""
     if context.name in find_differing_members(context.hashes) or (mine.member_id, "CORRUPT") in mine.alarms:
         return ""
-    return f"{context.name} answers, and no difference to the data of the others is known: {describe_hashes(context.hashes)}"
+    hashes = describe_hashes(context.hashes)
+    return f"{context.name} answers, and no difference to the data of the others is known: {hashes}"
 
 
 def check_all_nodes_reachable(context: ReplaceContext) -> str:
@@ -321,8 +322,9 @@ def check_member_quota(context: ReplaceContext) -> str:
     if not quota_bytes or 0 < others_bytes <= quota_bytes or context.size_bytes <= QUOTA_PART_MAX * quota_bytes:
         return ""
     return (
-        f"{context.name} would have a quota of {format_mib(quota_bytes)} for a database of {format_mib(context.size_bytes)}: "
-        "give it the --quota-backend-bytes of the others, or the whole cluster may refuse writes"
+        f"{context.name} would have a quota of {format_mib(quota_bytes)} for a database of "
+        f"{format_mib(context.size_bytes)}: give it the --quota-backend-bytes of the others, "
+        "or the whole cluster may refuse writes"
     )
 
 

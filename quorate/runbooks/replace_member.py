@@ -301,8 +301,8 @@ def list_replace_followups(context: ReplaceContext) -> Iterator[str]:
     assert row, "what has moved was somewhere"
     old, new = ", ".join(row.client_urls), ", ".join(context.member.client_urls)
     yield (
-        f"the machine that had {context.moved} was not fenced: its etcd ends by itself, make sure that the machine is "
-        "switched off"
+        f"the machine that had {context.moved} was not fenced: its etcd ends by itself, make sure that the machine "
+        "is switched off"
     )
     if context.settings.control_plane:
         yield f"replace {old} by {new} in --etcd-servers of every API server"
