@@ -211,10 +211,11 @@ def test_repeated_compaction_is_no_error(etcd: EtcdClient) -> None:
     revision = etcd.put("five", b"55")
     etcd.compact(revision)
     etcd.compact(revision)
-    with pytest.raises(Failed, match="compacted"):
+    with pytest.raises(Failed, match="compacted") as past:
         etcd.count("", revision - 1)
-    with pytest.raises(Failed, match="future"):
+    with pytest.raises(Failed, match="future") as future:
         etcd.compact(revision + 100)
+    assert (past.value.compacted, future.value.compacted) == (True, False)
     assert examined(etcd).revision == revision
 
 

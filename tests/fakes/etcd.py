@@ -62,7 +62,7 @@ class FakeCluster:
 
     def keys(self, revision: int = 0) -> dict[str, bytes]:
         if revision and revision < self.compacted:
-            raise Failed("etcdserver: mvcc: required revision has been compacted")
+            raise Failed("etcdserver: mvcc: required revision has been compacted", compacted=True)
         if revision > self.revision:
             raise Failed("etcdserver: mvcc: required revision is a future revision")
         found: dict[str, bytes] = {}
