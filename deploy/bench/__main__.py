@@ -23,6 +23,7 @@ from deploy.bench import (
     follower,
     heartbeats,
     k3s,
+    lost_site,
     maintenance,
     member_sandbox,
     moment,
@@ -101,6 +102,7 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
         "moment": (f"a moment, {mib} MiB", partial(moment.measure_moment, sizes=sizes)),
         "undelete": (f"a deleted namespace, {small.mib} MiB", partial(undelete.measure_undelete, sizes=small)),
         "k3s": (f"K3s, three servers, {small.mib} MiB", partial(k3s.measure_k3s, sizes=small)),
+        "lost-site": (f"a lost site, {small.mib} MiB", partial(lost_site.measure_lost_site, sizes=small)),
     }
 
 

@@ -122,22 +122,39 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
             "Write `people: 2` if a second person has to approve a restore.",
         ),
     )
-    entries = (
+    entries = build_inventory_entries(
+        InventoryEntry(given.cluster.value, fields=settings, decide=given.cluster.decide),
+        inventory_id=given.id,
+        state_dir=given.state_dir,
+        protection=given.protection,
+        store_directory=given.store,
+    )
+    limits = (describe_distribution_support(own),) if own and "restore" not in own.runbooks else ()
+    return InventoryDraft(entries, (*limits, *list_draft_findings(met, who)))
+
+
+def build_inventory_entries(
+    cluster: InventoryEntry,
+    *,
+    inventory_id: str,
+    state_dir: str,
+    protection: Protection | None,
+    store_directory: str = "",
+) -> tuple[InventoryEntry, ...]:
+    """Build the whole file around the entry of its cluster."""
+    explain = explain_default if protection else mark_default
+    return (
         InventoryEntry("apiVersion", "quorate/v1"),
-        *((InventoryEntry("id", given.id),) if given.id else ()),
-        InventoryEntry("state_dir", given.state_dir),
+        *((InventoryEntry("id", inventory_id),) if inventory_id else ()),
+        InventoryEntry("state_dir", state_dir),
         InventoryEntry("records", fields=(InventoryEntry("keep_routine", "90d"),)),
         explain(
             InventoryEntry("temporal", fields=(InventoryEntry("namespace", "default"),)),
             "Add `address` to use your own Temporal server. Without it, `quorate up` starts one.",
         ),
-        InventoryEntry("stores", fields=(build_store_entry(given.protection, given.store),)),
-        InventoryEntry(
-            "clusters", fields=(InventoryEntry(given.cluster.value, fields=settings, decide=given.cluster.decide),)
-        ),
+        InventoryEntry("stores", fields=(build_store_entry(protection, store_directory),)),
+        InventoryEntry("clusters", fields=(cluster,)),
     )
-    limits = (describe_distribution_support(own),) if own and "restore" not in own.runbooks else ()
-    return InventoryDraft(entries, (*limits, *list_draft_findings(met, who)))
 
 
 def explain_default(entry: InventoryEntry, comment: str) -> InventoryEntry:

@@ -4,7 +4,7 @@ import re
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Never
 
 import yaml
 
@@ -12,6 +12,7 @@ from quorate.text.control_characters import show_on_one_line
 
 DECISION_MARK = "# DECIDE:"
 PLAIN_SCALAR = re.compile(r"[A-Za-z0-9/][A-Za-z0-9_./:@+-]*")
+Scalar = str | float | tuple[str, ...] | dict[str, Never]  # an empty mapping is a section with its defaults
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +20,7 @@ class InventoryEntry:
     """A key with a value, fields or items. `source` says where it was read; `decide` what a person must decide."""
 
     key: str
-    value: str | int | bool | float | tuple[str, ...] = ""
+    value: Scalar = ""
     source: str = ""
     decide: str = ""
     fields: tuple["InventoryEntry", ...] = ()
@@ -38,7 +39,7 @@ class OpenDecision:
 
 def build_entry(name: str, value: Any) -> InventoryEntry:
     """Build an entry without comments from the dump of a model."""
-    if isinstance(value, dict):
+    if isinstance(value, dict) and value:
         return InventoryEntry(name, fields=tuple(build_entry(*each) for each in value.items()))
     if isinstance(value, tuple | list) and value and isinstance(value[0], dict):
         return InventoryEntry(name, items=tuple(build_entry(name, each).fields for each in value))
@@ -71,7 +72,7 @@ def format_inventory_lines(entries: tuple[InventoryEntry, ...], pad: str, step: 
             yield f"{pad}{entry.key}: {format_scalar(entry.value)}{comment}"
 
 
-def format_scalar(value: str | float | tuple[str, ...]) -> str:
+def format_scalar(value: Scalar) -> str:
     """Format a scalar so that YAML reads it back unchanged; ambiguous values are quoted."""
     if isinstance(value, tuple):
         return f"[{', '.join(map(quote_scalar, value))}]"

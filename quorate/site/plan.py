@@ -66,7 +66,7 @@ def require_new_machines(request: OperationRequest[RestoreOptions], seen: Cluste
         raise BadInput(
             f"{manifest.id} is a backup of {manifest.cluster}, and {request.cluster} has data of its own on "
             f"{', '.join(used)}: a backup of another cluster is restored only onto blank machines",
-            next=advise("snapshots ls", request.cluster),
+            next=advise("page", SITE_PAGE),
         )
     require_supported(request.settings)
     if manifest.bundle is None:

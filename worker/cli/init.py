@@ -2,7 +2,7 @@
 
 import sys
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -16,6 +16,10 @@ from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.setup.dialog import REPEAT
+
+if TYPE_CHECKING:
+    from worker.service.setup.destinations import SshFlags
+    from worker.service.setup.options import InitFlags
 
 AGENT_IDENTITY = "agent"
 PARAMETER_BY_WORD = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "address"}
@@ -61,6 +65,15 @@ AzureIdentityOption = Annotated[
     ),
 ]
 AddOption = Annotated[bool, typer.Option("--add", help="Add the cluster to the inventory that exists.")]
+LostClusterOption = Annotated[
+    str,
+    typer.Option(
+        "--from",
+        metavar="CLUSTER",
+        help="Describe blank machines that take the place of this lost cluster. The settings come from its newest"
+        " backup.",
+    ),
+]
 AgeKeyOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -163,7 +176,8 @@ HostOption = Annotated[
     typer.Option(
         "--host",
         metavar="MEMBER=ADDRESS",
-        help="Reach this member at this SSH address instead of the host of its peer URL.",
+        help="Reach this member at this SSH address instead of the host of its peer URL. With --from, name each"
+        " further machine so; without MEMBER=, the member gets the host name of the machine.",
     ),
 ]
 FetchPkiOption = Annotated[
@@ -210,6 +224,7 @@ def init(
     store: StoreOption = "",
     cluster: ClusterNameOption = "",
     add: AddOption = False,
+    lost_cluster: LostClusterOption = "",
     s3_endpoint: EndpointOption = "",
     s3_region: RegionOption = "",
     azure_endpoint: AzureEndpointOption = "",
@@ -241,43 +256,41 @@ def init(
     With --store, backups are scheduled, encrypted, signed and pruned as soon as the daemon runs. Nothing is changed
     on the nodes. The exit code is 0, or 3 with findings.
     """
-    from worker.cli.views.init import render_init_result
-    from worker.service.json.init import init_result_json
-    from worker.service.setup.cluster_setup import set_up_cluster
-    from worker.service.setup.destinations import SshFlags
-    from worker.service.setup.findings import list_findings
     from worker.service.setup.options import InitFlags
     from worker.service.setup.store import StoreFlags
 
-    cli, operation, actor = get_cli_context(ctx), make_operation_id("init"), get_actor(actor_option)
-    if not 0 < port < 65536:
-        raise BadInput(f"--port {port} is not a port: expected 1 to 65535")
-    ssh = SshFlags(
-        destination=address,
-        port=port if is_given(ctx, "port") else 0,
-        jump=jump,
-        identity=build_identity_reference(identity),
-        certificate=build_file_reference(certificate) if certificate else "",
-        config_file=Path(build_file_reference(ssh_config).removeprefix("file:")) if ssh_config else None,
-    )
+    ssh = build_ssh_flags(ctx, address, port, ssh_config, jump=jump, identity=identity, certificate=certificate)
     flags = InitFlags(
         store=StoreFlags(store, s3_endpoint, s3_region, azure_endpoint, azure_identity),
         cluster=cluster,
         add=add,
         age_keys=tuple(age_key or ()),
         trust=tuple(trust or ()),
-        config=cli.config,
+        config=get_cli_context(ctx).config,
         out=out if is_given(ctx, "out") else None,
         state_dir=state_dir,
         known_hosts=known_hosts,
         fetch_pki=fetch_pki,
         fingerprints=frozenset(fingerprint or ()),
-        addresses_by_member=dict(parse_host_option(each) for each in host or ()),
+        addresses_by_member=dict(parse_host_option(each) for each in host or () if "=" in each),
+        unnamed_addresses=tuple(each for each in host or () if "=" not in each),
         own_tls=check_own_tls(ca, cert, key),
         own_kubeconfig=build_file_reference(kubeconfig) if kubeconfig else "",
         etcd=etcd,
         ca_keys=ca_keys,
+        lost_cluster=lost_cluster,
     )
+    return run_setup(get_cli_context(ctx), flags, ssh, get_actor(actor_option), output)
+
+
+def run_setup(cli: CliContext, flags: "InitFlags", ssh: "SshFlags", actor: str, output: OutputForm) -> int:
+    """Write the inventory, print the result, and return the exit code."""
+    from worker.cli.views.init import render_init_result
+    from worker.service.json.init import init_result_json
+    from worker.service.setup.cluster_setup import set_up_cluster
+    from worker.service.setup.findings import list_findings
+
+    operation = make_operation_id("init")
     # The questions go to stderr. If that is a file, nobody sees them.
     dialog = TerminalDialog(may_ask=sys.stdin.isatty() and sys.stderr.isatty() and output is OutputForm.TABLE)
     try:
@@ -290,6 +303,30 @@ def init(
     else:
         print_text(render_init_result(options, result, operation))
     return FINDINGS if any(list_findings(options, result)) else 0
+
+
+def build_ssh_flags(
+    ctx: typer.Context,
+    address: str,
+    port: int,
+    config_file: Path | None,
+    *,
+    jump: str,
+    identity: str,
+    certificate: Path | None,
+) -> "SshFlags":
+    from worker.service.setup.destinations import SshFlags
+
+    if not 0 < port < 65536:
+        raise BadInput(f"--port {port} is not a port: expected 1 to 65535")
+    return SshFlags(
+        destination=address,
+        port=port if is_given(ctx, "port") else 0,
+        jump=jump,
+        identity=build_identity_reference(identity),
+        certificate=build_file_reference(certificate) if certificate else "",
+        config_file=Path(build_file_reference(config_file).removeprefix("file:")) if config_file else None,
+    )
 
 
 def complete_repeat(advice: Advice, cli: CliContext) -> Advice:

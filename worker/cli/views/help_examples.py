@@ -270,6 +270,10 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
             "quorate init root@10.0.0.1 --store s3://backups/etcd",
         ),
         ("Add a second cluster to the inventory.", "quorate init root@10.0.1.1 --add --cluster stage"),
+        (
+            "Describe a blank machine that takes the place of the lost cluster prod.",
+            "quorate init root@10.9.0.1 --from prod --store s3://backups/etcd",
+        ),
     ),
     "up": (("Start the daemon in the background.", "quorate up --detach"),),
     "down": (("Stop the daemon.", "quorate down"),),

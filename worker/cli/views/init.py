@@ -19,12 +19,13 @@ def render_init_result(options: InitOptions, result: InitResult, operation: str)
     distribution = cluster.own_distribution
     roles = ", ".join(each.role for each in cluster.control_plane) or "no control plane on these nodes"
     control_plane = f"servers of {distribution.title}" if distribution else roles
+    describe_backups = describe_lost_cluster if options.is_lost_site else describe_protection
     rows = [
         (
             "cluster",
             f"{name}: {', '.join(each.name for each in cluster.members)}; {control_plane}",
         ),
-        *(describe_protection(plan, result.protection) if plan and result.protection else ()),
+        *(describe_backups(plan, result.protection) if plan and result.protection else ()),
         *(("CA keys", each) for each in describe_ca_keys(cluster) if plan),
         *describe_copies(options, result),
         *(("finding", each) for each in list_findings(options, result)),
@@ -51,14 +52,25 @@ def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterato
     yield "backups", ("not scheduled" if protection.why_unscheduled else "every hour") + ", encrypted and signed"
     if not protection.why_unscheduled:
         yield "continuous", "on: every write is stored within 1 s, and kept for 7 days"
-    if protection.checks_signatures:
-        yield "trust", ", ".join(("this machine", *map(format_fingerprint, protection.trust[1:])))
-    else:
-        yield "trust", "no signature is checked, so that the unsigned backups count"
+    yield "trust", describe_trust(protection)
     if plan.has_backups:
         yield "retention", "none, because the store has backups; to remove old ones, turn on `retention` in the file"
     else:
         yield "retention", RETENTION_TEXT
+
+
+def describe_lost_cluster(plan: ProtectionPlan, protection: Protection) -> Iterator[tuple[str, str]]:
+    assert plan.newest
+    yield "store", plan.store.settings.url
+    yield "backup", f"{plan.newest.id} of {plan.newest.created_at:%Y-%m-%d %H:%M}Z is the newest that counts"
+    yield "settings", f"those of {plan.cluster} at that time, with the new machines"
+    yield "trust", describe_trust(protection)
+
+
+def describe_trust(protection: Protection) -> str:
+    if not protection.checks_signatures:
+        return "no signature is checked, so that the unsigned backups count"
+    return ", ".join(("this machine", *map(format_fingerprint, protection.trust[1:])))
 
 
 def describe_copies(options: InitOptions, result: InitResult) -> Iterator[tuple[str, str]]:

@@ -7,6 +7,7 @@ from quorate.remote.ssh_destination import SshDestination
 from worker.service.setup.destinations import Destinations, SshFlags
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.discovery import InitOptions, InitResult, create_inventory
+from worker.service.setup.lost_site import create_site_inventory
 from worker.service.setup.options import InitFlags, settle_options
 
 
@@ -17,8 +18,9 @@ def set_up_cluster(
     destinations = Destinations(ssh)
     destinations.check_first()
     options = settle_options(flags, dialog)
+    create = create_site_inventory if options.is_lost_site else create_inventory
     try:
-        return options, create_inventory(options, destinations, dialog, operation, actor)
+        return options, create(options, destinations, dialog, operation, actor)
     except QuorateError as error:
         error.advice = advise_on_node_error(error, destinations.first, options)
         raise
@@ -29,6 +31,6 @@ def advise_on_node_error(error: QuorateError, first: SshDestination, options: In
         name = first.host_key_alias or format_known_host_name(first.host_name, first.port)
         arguments = ("-R", name, "-f", str(options.known_hosts))
         return Advice("ssh-keygen", arguments, "if the console of the host shows the new key too")
-    if type(error) is Unreachable and not error.advice:
+    if type(error) is Unreachable and not error.advice and not options.is_lost_site:
         return advise_repeat(f"{first.user}@HOST", comment="another member")
     return error.advice

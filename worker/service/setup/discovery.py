@@ -63,6 +63,8 @@ class InitOptions:
     existing: bytes | None = None  # the inventory to which the cluster is added
     plan: ProtectionPlan | None = None  # None without a store
     ca_keys: bool | None = None  # None if no flag has answered the question
+    is_lost_site: bool = False  # the machines are blank, and `plan` is about the backups of the lost cluster
+    unnamed_addresses: tuple[str, ...] = ()  # of further blank machines, which are named after their host names
 
     @property
     def kubeconfig_copy(self) -> Path:
@@ -75,7 +77,7 @@ class InitResult:
     nodes: tuple[VisitedNode, ...]
     copied_paths: tuple[Path, ...]  # from a node
     findings: tuple[str, ...]
-    ssh_notes: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
     protection: Protection | None = None
     lacks_kubeconfig: bool = False
     key_advice: str = ""  # what to do so that the copy of the age key names the signer of this machine
@@ -99,14 +101,7 @@ def create_inventory(
     options: InitOptions, destinations: Destinations, dialog: SetupDialog, operation: str, actor: str
 ) -> InitResult:
     """Write the inventory. After an error there are at most pinned host keys, a record and the signing key."""
-
-    def build_node(host: str) -> Node:
-        return access.build_node(host)
-
-    wiring = InitWiring(options.state_dir / "operations", operation, actor, build_node, options.own_tls)
-    access: NodeAccess = NodeAccess(
-        destinations, HostKeyPins(wiring, options.known_hosts, options.fingerprints, dialog), options.cluster.value
-    )
+    wiring, access = open_node_access(options, destinations, dialog, operation, actor)
     with record_init(wiring, options), write_secret_files() as files:
         hosts_by_member = access.locate_named_hosts(options.addresses_by_member)
         nodes = wiring.discovery.walk(access.first_host, hosts_by_member, access.open_hosts, options.etcd)
@@ -134,17 +129,38 @@ def create_inventory(
             if options.plan.store.settings.directory:
                 options.plan.store.objects.check()  # creates it
         copied_paths = copy_node_files(options, wiring, nodes, files) if options.copies_from_node else ()
-        files.keep_with(options.inventory_path, content.data)
-        if options.existing is None:
-            create_file(options.inventory_path, content.data, 0o644)
-        else:
-            replace_inventory(options.inventory_path, options.existing, content.data)
+        save_inventory(options, content, files)
     result = InitResult(
         content, nodes, copied_paths, draft.findings, access.list_notes(), draft_input.protection, is_lacking
     )
     if options.plan and draft_input.protection:  # last, so that an init that fails leaves the key file as it was
         return replace(result, key_advice=record_signer(options.plan.keys[0], draft_input.protection.trust[0]))
     return result
+
+
+def open_node_access(
+    options: InitOptions, destinations: Destinations, dialog: SetupDialog, operation: str, actor: str
+) -> tuple[InitWiring, NodeAccess]:
+    def build_node(host: str) -> Node:
+        return access.build_node(host)
+
+    wiring = InitWiring(options.state_dir / "operations", operation, actor, build_node, options.own_tls)
+    access: NodeAccess = NodeAccess(
+        destinations, HostKeyPins(wiring, options.known_hosts, options.fingerprints, dialog), options.cluster.value
+    )
+    return wiring, access
+
+
+def save_inventory(options: InitOptions, content: InventoryContent, files: SecretFiles) -> None:
+    files.keep_with(options.inventory_path, content.data)
+    if options.existing is None:
+        create_file(options.inventory_path, content.data, 0o644)
+    else:
+        replace_inventory(options.inventory_path, options.existing, content.data)
+
+
+def make_inventory_id(options: InitOptions) -> str:
+    return f"{options.cluster.value[:50]}-{secrets.token_hex(3)}"
 
 
 @contextmanager
@@ -181,7 +197,7 @@ def build_draft_input(options: InitOptions, ssh: Ssh, nodes: tuple[VisitedNode, 
         if own
         else build_tls_values(nodes, folder, fetched=options.copies_from_node),
         kubeconfig=DraftValue(options.own_kubeconfig) if options.own_kubeconfig else kubeconfig,
-        id=f"{options.cluster.value[:50]}-{secrets.token_hex(3)}",
+        id=make_inventory_id(options),
         protection=build_protection(options.plan, options.pki, nodes) if options.plan else None,
     )
 

@@ -31,14 +31,15 @@ def list_findings(options: InitOptions, result: InitResult) -> Iterator[str]:
 
 def list_notes(options: InitOptions, result: InitResult) -> Iterator[str]:
     if plan := options.plan:
-        yield from filter(None, (*describe_earlier_backups(plan), plan.store.note))
+        earlier = () if options.is_lost_site else describe_earlier_backups(plan)
+        yield from filter(None, (*earlier, plan.store.note))
         yield from describe_newer_backups(plan, result.protection.trust if result.protection else ())
         for key in plan.keys:
             if problem := describe_readable_key(key.path):
                 yield f"Run `{advise_chmod(key.path)}`: {problem}."
     elif result.lacks_kubeconfig:  # a draft is not meant to be complete, so this is no finding there
         yield describe_missing_kubeconfig(options)
-    yield from result.ssh_notes
+    yield from result.notes
 
 
 def describe_missing_kubeconfig(options: InitOptions) -> str:
@@ -79,7 +80,7 @@ def advise_after_init(options: InitOptions, result: InitResult) -> Advice:
 
     is_running = is_daemon_running(Settings(path, result.content.inventory))
     start = advise_on_inventory("reload") if is_running else advise_on_inventory("up", "--detach")
-    if plan.newest and result.protection.why_unscheduled:
+    if plan.newest and (result.protection.why_unscheduled or options.is_lost_site):
         restore = advise_on_inventory("restore", name, "--snapshot", plan.newest.id)
         return start.with_comment("then, to bring the data back", restore)
     if plan.newest and not has_leader(result.nodes):

@@ -7,18 +7,26 @@ from pathlib import Path
 from activities.user_files import read_user_file
 from quorate.discovery.credential_files import DraftValue
 from quorate.discovery.inventory_addition import check_extensible
-from quorate.errors import BadInput
+from quorate.errors import BadInput, QuorateError
 from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
 from quorate.text.encoding import decode_file_text
 from worker.inventory_file import find_inventory_path
-from worker.service.setup.dialog import SetupDialog
+from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.discovery import InitOptions, check_new_files
 from worker.service.setup.files import map_file_errors
-from worker.service.setup.protection import DEFAULT_NAME, ProtectionQuestions, check_cluster_name
-from worker.service.setup.store import StoreFlags, choose_store
+from worker.service.setup.protection import (
+    DEFAULT_NAME,
+    SIGNER_PLACEHOLDER,
+    ProtectionPlan,
+    ProtectionQuestions,
+    check_cluster_name,
+    is_decryptable,
+)
+from worker.service.setup.store import ChosenStore, StoreFlags, choose_store
 from worker.state.state_directory import enter_state_directory
 
+NEW_NAME_SUFFIX = "-new"  # of the cluster on new machines, if no flag names it
 NAME_DECISION = "Name the cluster. You type the name to confirm a restore, and it is part of every backup's name."
 
 
@@ -42,28 +50,36 @@ class InitFlags:
     own_kubeconfig: str
     etcd: str
     ca_keys: bool | None = None
+    lost_cluster: str = ""  # `--from`
+    unnamed_addresses: tuple[str, ...] = ()  # `--host` without the name of a member
 
 
 def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
     """Check the flags, ask for what is missing, and try the store."""
+    check_lost_site_flags(flags)
     inventory_path = find_target(flags)
     check_new_files(None if flags.add else inventory_path, flags.fetch_pki)
     existing, inventory = read_existing_inventory(inventory_path) if flags.add else (None, None)
     taken_names = tuple(inventory.clusters) if inventory else ()
-    if flags.cluster:
-        check_cluster_name(flags.cluster, taken_names)
+    name = flags.cluster or (flags.lost_cluster and f"{flags.lost_cluster}{NEW_NAME_SUFFIX}")
+    if name:
+        check_cluster_name(name, taken_names)
     state_dir = choose_state_dir(flags, inventory_path, inventory)
     store = choose_store(flags.store, inventory.stores if inventory else {}, dialog)
     if store is None and (flags.age_keys or flags.trust):
         raise BadInput("--age-key and --trust need --store; nothing was done")
+    if flags.lost_cluster:
+        check_lost_cluster(store, old=flags.lost_cluster, new=name)
     if existing and store and store.is_new:
         check_extensible(existing, str(inventory_path), "stores")
     plan = None
     if store:
         enter_state_directory(state_dir, inventory_path)
         questions = ProtectionQuestions(store, inventory_path.parent, state_dir, taken_names, dialog)
-        plan = questions.settle_plan(flags.cluster, flags.age_keys, flags.trust)
-    name = plan.cluster if plan else flags.cluster
+        plan = questions.settle_plan(flags.lost_cluster or flags.cluster, flags.age_keys, flags.trust)
+        if flags.lost_cluster:
+            require_usable_backup(plan)
+        name = name or plan.cluster
     return InitOptions(
         cluster=DraftValue(name) if name else DraftValue(DEFAULT_NAME, decide=NAME_DECISION),
         inventory_path=inventory_path,
@@ -79,7 +95,52 @@ def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
         existing=existing,
         plan=plan,
         ca_keys=flags.ca_keys,
+        is_lost_site=bool(flags.lost_cluster),
+        unnamed_addresses=flags.unnamed_addresses,
     )
+
+
+def check_lost_site_flags(flags: InitFlags) -> None:
+    if flags.unnamed_addresses and not flags.lost_cluster:
+        raise BadInput(f"--host {flags.unnamed_addresses[0]!r} is not MEMBER=ADDRESS")
+    if flags.lost_cluster and (flags.etcd or flags.fetch_pki or flags.ca_keys is not None):
+        raise BadInput(
+            "--from takes the settings from the backup, so it cannot be combined with --etcd, --fetch-pki, --ca-keys "
+            "or --no-ca-keys; nothing was done"
+        )
+
+
+def check_lost_cluster(store: ChosenStore | None, *, old: str, new: str) -> None:
+    """Raise BadInput unless the store has backups under the old name, and none under the new one."""
+    if store is None:
+        raise BadInput("--from needs --store; nothing was done", next=advise_repeat("--store", "ADDRESS"))
+    try:
+        stored_names = store.list_cluster_names()
+    except QuorateError as error:
+        raise store.explain_error(error) from error
+    if old not in stored_names:
+        raise BadInput(
+            f"{store.settings.url} has no backup of a cluster {old}; it has backups of: "
+            f"{', '.join(stored_names) or 'no cluster'}; nothing was done"
+        )
+    if new in stored_names:
+        raise BadInput(
+            f"the new machines need a name of their own, but the store has backups of {new}; nothing was done",
+            next=advise_repeat("--cluster", "NAME"),
+        )
+
+
+def require_usable_backup(plan: ProtectionPlan) -> None:
+    if plan.newest is None:
+        signers = "".join(f"\n  {each}" for each in plan.signers)
+        raise BadInput(
+            f"no backup of {plan.cluster} counts with the signers that you trust; nothing was done{signers}",
+            next=advise_repeat("--trust", SIGNER_PLACEHOLDER, comment="if that is the key of one of your machines"),
+        )
+    if not is_decryptable(plan.newest, plan.keys):
+        raise BadInput(
+            f"a new key does not decrypt {plan.newest.id}; nothing was done", next=advise_repeat("--age-key", "FILE")
+        )
 
 
 def find_target(flags: InitFlags) -> Path:

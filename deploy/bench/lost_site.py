@@ -1,0 +1,98 @@
+"""A kubeadm cluster that is lost with Quorate's machine: from `quorate restore` to a served API on new machines."""
+
+from __future__ import annotations
+
+import os
+import statistics
+import subprocess
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from deploy.bench.backup_and_restore import Shape, describe_steps, fill_lab, require_all_keys
+from deploy.bench.command import PROGRAM, Quorate
+from deploy.bench.own_lab import own_lab
+from deploy.bench.rows import Row
+from deploy.lab.age import OURS
+from deploy.lab.errors import LabError
+from deploy.lab.https import Caller
+from deploy.lab.lab import LabSpec, wreck
+from deploy.lab.ready import api_identity
+from deploy.lab.s3 import REGION
+from deploy.year.inventory import edit_cluster
+from quorate.ssh_signatures import format_fingerprint
+from worker.service.setup.keys import read_signing_key
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from deploy.bench.sizes import Sizes
+    from deploy.lab.lab import Lab
+    from deploy.lab.process import Say
+
+SERVED_S = 300.0
+MEMBERS = 3
+NEW = "new"
+
+
+def measure_lost_site(say: Say, sizes: Sizes) -> Iterator[Row]:
+    """Each round has a lab of its own, because a restore uses up the blank machines."""
+    rounds = [time_site_restore(Shape(sizes.mib, "static-pods"), say) for _round in range(sizes.times)]
+    what = "kubeadm, all machines lost: from the command to a served API on new ones"
+    yield Row(what, SERVED_S, " s", statistics.median(rounds), f"{sizes.mib} MiB, {MEMBERS} machines")
+
+
+def time_site_restore(shape: Shape, say: Say) -> float:
+    spec = LabSpec("bench-site", members=MEMBERS, spares=MEMBERS, control_plane=shape.control_plane)
+    with own_lab(spec, say) as (lab, old_quorate, work):
+        fill_lab(lab, shape, say)
+        with edit_cluster(lab) as cluster:
+            cluster["backup"]["bundle"] = {"ca_keys": True}
+        old_quorate.read("up", "--detach")
+        old_quorate.read("backup", lab.name)
+        old_quorate.down()
+        for node in lab.nodes:
+            wreck(lab, "stop-node", node.name)
+        quorate = set_up_new_machine(lab, work, say)
+        try:
+            quorate.read("up", "--detach")
+            began = time.monotonic()
+            result = quorate.read("restore", NEW, "--snapshot", f"{lab.name}/latest", "--confirm", NEW)
+            for node in lab.spares:
+                Caller(node.api_url, api_identity(lab)).call("GET", "/api/v1/namespaces/default")
+            served_s = time.monotonic() - began
+        finally:
+            quorate.down()
+        require_all_keys(replace(lab, etcd=replace(lab.etcd, endpoints=(lab.spares[0].client_url,))), shape)
+    say(f"bench: quorate: {served_s:.1f} s; {describe_steps(result)}")
+    return served_s
+
+
+def set_up_new_machine(lab: Lab, work: Path, say: Say) -> Quorate:
+    """Write an inventory from the store and the age key, as somebody does who has lost the old one."""
+    ssh, config, (first, *others) = lab.folder / "ssh", work / "quorate.yaml", lab.spares
+    options = {
+        "--from": lab.name,
+        "--cluster": NEW,
+        "--store": f"s3://{lab.s3.bucket}/quorate",
+        "--s3-endpoint": lab.s3.endpoint,
+        "--s3-region": REGION,
+        "--age-key": lab.folder / OURS,
+        "--trust": format_fingerprint(read_signing_key(lab.folder / "state")),
+        "--identity": ssh / "id_ed25519",
+        "--known-hosts": ssh / "known_hosts",
+        "--out": config,
+    }
+    words = [f"{name}={value}" for name, value in options.items()] + [f"--host={each.address}" for each in others]
+    environment = {
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "AWS_ACCESS_KEY_ID": Path(lab.folder, "s3/access_key").read_text().strip(),
+        "AWS_SECRET_ACCESS_KEY": Path(lab.folder, "s3/secret_key").read_text().strip(),
+    }
+    argv = [str(PROGRAM), "init", f"{lab.spec.account}@{first.address}", *words]
+    ran = subprocess.run(argv, env={**os.environ, **environment}, check=False, capture_output=True, text=True)
+    if ran.returncode:
+        raise LabError(f"`quorate init` ended with {ran.returncode}: {ran.stdout}{ran.stderr}")
+    say(ran.stdout)
+    return Quorate(replace(lab, config=str(config)))
