@@ -11,9 +11,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
+from quorate.distributions.config_file import parse_config_file
 from quorate.inventory.distributions import RANCHER_DIRECTORY
 from quorate.node.unit_command import is_program, resolve_unit_command
-from quorate.text.yaml_reader import YamlError, read_yaml
+from quorate.text.yaml_reader import YamlError
 
 ARGUMENTS_SOURCE, ENVIRONMENT_SOURCE = "the arguments of its unit", "the environment of its unit"
 SHORT_FLAGS = {"c": "config", "d": "data-dir", "i": "node-ip", "s": "server", "t": "token"}
@@ -108,31 +109,23 @@ def parse_server_arguments(words: tuple[str, ...]) -> Iterator[tuple[str, Settin
         yield name, Setting(value, ARGUMENTS_SOURCE)
 
 
-def add_config_files(settings: ServerSettings, texts: Mapping[str, str]) -> ServerSettings:
+def add_config_files(settings: ServerSettings, contents: Mapping[str, str | bytes]) -> ServerSettings:
     """Add the configuration file and those in its directory `.d`, which are given by path."""
-    values, problems = dict(settings.values), list(settings.problems)
-    for path in sorted(texts):
+    configured, problems = dict[str, Setting](), list(settings.problems)
+    for path in sorted(contents):
         if path != settings.config_file and not path.lower().endswith((".yaml", ".yml")):
             continue
         try:
-            entries = read_yaml(texts[path]).data or {}
+            entries = list(parse_config_file(contents[path]))
         except YamlError as error:
-            problems.append(f"line {error.line} of {path} is not valid YAML")
+            problems.append(f"{path} is not valid YAML: it must be a mapping in UTF-8 (see line {error.line})")
             continue
-        if not isinstance(entries, dict):
-            problems.append(f"{path} is not a YAML mapping")
-            continue
-        for key, value in entries.items():
+        for key, values in entries:
             written_name = key.removesuffix("+")
             name = SHORT_FLAGS.get(written_name, written_name)
-            if settings.get_setting(name).source != ARGUMENTS_SOURCE:
-                values[name] = Setting(format_config_value(value), path)
-    return replace(settings, values=values, problems=tuple(problems))
-
-
-def format_config_value(value: object) -> str:
-    if isinstance(value, list):
-        return format_config_value(value[-1]) if value else ""
-    if isinstance(value, bool):
-        return str(value).lower()
-    return "" if value is None else str(value)
+            if values:
+                configured[name] = Setting(values[-1], path)
+            elif key == written_name:  # an empty list gives no flag, so the environment counts again
+                configured.pop(name, None)
+    arguments = {name: each for name, each in settings.values.items() if each.source == ARGUMENTS_SOURCE}
+    return replace(settings, values={**settings.values, **configured, **arguments}, problems=tuple(problems))

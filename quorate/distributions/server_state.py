@@ -80,7 +80,7 @@ def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
         environment |= parse_environment_file(text)
     settings = parse_unit_settings(program, tuple(facts["words"].split()), environment)
     if settings.config_file:
-        settings = add_config_files(settings, read_rows(read, _CONFIG_SCRIPT, settings.config_file)["file"])
+        settings = add_config_files(settings, read_raw_rows(read, _CONFIG_SCRIPT, settings.config_file)["file"])
     if facts["stale"].strip() == "yes" and settings.get_setting("token").source == ARGUMENTS_SOURCE:
         problem = "its unit has the token and may have been edited: run `systemctl daemon-reload` there"
         settings = replace(settings, problems=(*settings.problems, problem))
@@ -101,13 +101,20 @@ def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
 
 def read_rows(read: ReadOutput, script: str, *arguments: str) -> dict[str, dict[str, str]]:
     """Run a script, and return its texts by kind and name, in their order."""
+    return {
+        kind: {name: content.decode(errors="replace") for name, content in contents.items()}
+        for kind, contents in read_raw_rows(read, script, *arguments).items()
+    }
+
+
+def read_raw_rows(read: ReadOutput, script: str, *arguments: str) -> dict[str, dict[str, bytes]]:
     output = read(Command(("sh", "-c", _ROW + script, "read-server", *arguments)))
-    rows: dict[str, dict[str, str]] = {"fact": {}, "file": {}, "hash": {}}
+    rows: dict[str, dict[str, bytes]] = {"fact": {}, "file": {}, "hash": {}}
     for line in output.decode(errors="replace").splitlines():
         kind, _, rest = line.partition("\t")
         name, _, text = rest.rpartition("\t")
         if kind in rows:
-            rows[kind][name] = base64.b64decode(text).decode(errors="replace")
+            rows[kind][name] = base64.b64decode(text)
     return rows
 
 

@@ -18,6 +18,7 @@ VALUES_MAX = 2_000_000
 CHARACTERS_MAX = 64 << 20
 
 TAG_PREFIX = "tag:yaml.org,2002:"
+PLAIN_TAG = "?"  # of a value that has neither quotes nor a tag
 LEADING_ZEROS = re.compile(r"[-+]?0[0-9]+")
 NO_BREAK_SPACE = "the line has a no-break space (U+00A0), as in text from a web page; use ordinary spaces"
 SYNTAX_CAUSES = {  # by the beginning of a line
@@ -80,6 +81,13 @@ for name in ("timestamp", "value"):
     LiteralLoader.add_constructor(f"{TAG_PREFIX}{name}", LiteralLoader.construct_yaml_str)
 
 
+class UntypedLoader(SAFE_LOADER):  # type: ignore[misc]
+    """Leaves the type of a plain value open, for a file that another program reads by its own rules."""
+
+    def resolve(self, kind: type[yaml.Node], value: str, implicit: tuple[bool, bool]) -> Any:
+        return PLAIN_TAG if kind is yaml.ScalarNode and implicit[0] else super().resolve(kind, value, implicit)
+
+
 @dataclass(frozen=True, slots=True)
 class YamlDocument:
     """The values of a document, and where and how each is written. Keys are always text."""
@@ -130,7 +138,17 @@ def read_yaml(text: str) -> YamlDocument:
         raise explain_syntax_error(error, text) from None
 
 
-def check_limits(text: str) -> None:
+def compose_first_document(content: str | bytes) -> yaml.Node | None:
+    """Return the nodes of the first document, without types. Bytes may be UTF-8 or UTF-16. Raise YamlError."""
+    try:
+        check_limits(content)
+        return next(yaml.compose_all(content, UntypedLoader), None)
+    except yaml.YAMLError as error:
+        text = content.decode(errors="replace") if isinstance(content, bytes) else content
+        raise explain_syntax_error(error, text) from None
+
+
+def check_limits(text: str | bytes) -> None:
     """Refuse a text that is too deep or too large, before anything recurses into it or copies an alias."""
     values = characters = 0
     anchors: dict[str, tuple[int, int, int]] = {}  # values, characters and levels of what each refers to

@@ -4,7 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.distributions.server_settings import ARGUMENTS_SOURCE, ENVIRONMENT_SOURCE, parse_unit_settings
+from quorate.distributions.server_settings import (
+    ARGUMENTS_SOURCE,
+    ENVIRONMENT_SOURCE,
+    add_config_files,
+    parse_unit_settings,
+)
 from quorate.distributions.server_token import parse_token_password
 from tests.support.k3s_data import LocalServer
 
@@ -58,6 +63,50 @@ def test_each_place_of_the_token_wins_over_the_one_before(server: LocalServer) -
     path = server.write_file("secret", " filed \n")
     server.write_file("config.yaml", f"token-file: {path}\n")
     assert read_token() == ("filed", str(path))
+
+
+@pytest.mark.parametrize(
+    ("written", "token"),
+    [
+        ("0123", "83"),
+        ("'0123'", "0123"),
+        ("!!str 0123", "0123"),
+        ("0189", "189"),
+        ("1_000", "1000"),
+        ("0x1F", "31"),
+        ("1.10", "1.1"),
+        ("12e3", "12000"),
+        ("12e34", "1.2e+35"),
+        ("12e3456", "12e3456"),
+        ("123456789012345678901234", "1.2345678901234569e+23"),
+        ("1:20", "1:20"),
+        ("2026-01-02", "2026-01-02"),
+        ("y", "true"),
+        ("' spaced '", "spaced"),
+        ("|\n  block\n", "block"),
+        (">\n  folded\n", "folded"),
+        ("!vault tagged", "tagged"),
+        ("first\n---\ntoken: second", "first"),
+        ("first\ntoken+: second\ntoken: third", "third"),
+    ],
+)
+def test_value_is_read_as_the_parser_of_k3s_reads_it(written: str, token: str) -> None:
+    settings = parse_unit_settings("k3s", ("/usr/local/bin/k3s", "server"), {})
+    settings = add_config_files(settings, {settings.config_file: f"token: {written}\n"})
+    assert (settings.get_value("token"), settings.problems) == (token, ())
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_configuration_that_windows_has_saved_is_read(server: LocalServer, encoding: str) -> None:
+    server.write_file("config.yaml", "token: caf\xe9\r\n".encode(encoding))
+    assert server.read_state().password == "caf\xe9"
+
+
+@pytest.mark.parametrize("content", [b"# caf\xe9\ntoken: a\n", b"- token: a\n", b"token=a\n"])
+def test_configuration_that_k3s_rejects_is_a_problem(server: LocalServer, content: bytes) -> None:
+    path = server.write_file("config.yaml", content)
+    (problem,) = server.read_state().settings.problems
+    assert problem.startswith(f"{path} is not valid YAML")
 
 
 def test_missing_token_file_gives_no_token_although_another_is_set(server: LocalServer) -> None:
