@@ -9,8 +9,10 @@ import pytest
 from deploy.lab.k3s_files import CONFIG, ROOT
 from deploy.lab.lab import Lab
 from deploy.lab.wreck import read_node_file, run_checked
-from tests.support.e2e.k3s_lab import K3S_MARKS, run_k3s_lab
+from tests.support.e2e.inventory_edits import temporary_fields
+from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS, run_k3s_lab
 from tests.support.e2e.new_machine import NewMachine, set_up_machine
+from tests.support.e2e.quorate_cli import run_on_node
 from worker.inventory_file import load_settings
 
 pytestmark = K3S_MARKS
@@ -77,6 +79,21 @@ def test_import_takes_the_snapshots_of_k3s(machine: NewMachine, name: str, flags
     assert file.name.endswith(".zip") is bool(flags)
     imported = machine.cli.json("snapshots", "import", str(file), "prod", exit_code=3)
     assert imported["snapshot"] in machine.type("quorate snapshots ls prod").said
+
+
+def test_imported_snapshot_is_restored_into_the_other_directory(machine: NewMachine) -> None:
+    lab, cli = machine.lab, machine.cli
+    run_on_node(lab, "k3s kubectl create secret generic older --from-literal=value=kept")
+    file = save_snapshot(machine, "wanted", "--etcd-snapshot-compress")
+    run_on_node(lab, "k3s kubectl create secret generic younger --from-literal=value=lost")
+    snapshot = cli.json("snapshots", "import", str(file), "prod", exit_code=3)["snapshot"]
+    programs = load_settings(Path(lab.config)).get_cluster(lab.name).etcd.programs
+    with temporary_fields(cli, {"clusters": {"prod": {"etcd": {"programs": programs}}}}):
+        cli.json("backup", "prod")  # it stores the restore tool
+        result = cli.json("restore", "prod", "--snapshot", snapshot, "--confirm", "prod", *HEALTHY)
+    assert (result["outcome"], run_on_node(lab, "k3s kubectl get secrets -o name")) == ("restored", "secret/older")
+    assert run_on_node(lab, f"ls -d {MOVED_ROOT}/server/db/etcd.before-{result['operation']}")
+    cli.json("backup", "prod")
 
 
 def test_backups_are_still_shown_after_the_restore_of_k3s_itself(machine: NewMachine) -> None:

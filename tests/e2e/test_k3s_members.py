@@ -1,13 +1,22 @@
 """Replace a server, maintain, prove, undelete and drill on real K3s."""
 
+import json
+from pathlib import Path
+
 import pytest
 
 from deploy.lab.https import Caller
 from deploy.lab.k3s import list_pod_processes
 from deploy.lab.k3s_files import DATA_DIR
 from deploy.lab.lab import READY_S, wreck
-from deploy.lab.ready import api_identity, await_ready
-from tests.support.e2e.drills import assert_drill_passes, list_failed_checks
+from deploy.lab.load import encode_base64
+from deploy.lab.ready import api_identity, await_ready, connect_etcd
+from tests.support.e2e.drills import (
+    assert_drill_passes,
+    list_failed_checks,
+    run_operator_absent_drill,
+    temporary_second_store,
+)
 from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.k3s_lab import K3S_MARKS, SECRETS, create_secret, read_secret
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
@@ -35,6 +44,19 @@ def test_wiped_first_server_joins_again_and_keeps_its_pods(k3s: QuorateCli) -> N
     assert run_on_node(lab, f"ls {JOIN_FILE} 2>/dev/null || true") == ""
     assert any("founds a new cluster" in each for each in result["findings"])
     assert k3s.run("audit", "verify", result["operation"]).returncode == 0
+
+
+def test_server_after_a_reset_is_replaced_and_the_loss_of_its_writes_is_named(k3s: QuorateCli) -> None:
+    lab, (first, second, _) = k3s.lab, k3s.lab.nodes
+    run_on_node(lab, "systemctl stop k3s; timeout 240 k3s server --cluster-reset; timeout 240 systemctl start k3s")
+    create_secret(lab, "only-on-the-first", "lost")
+    for number in range(100):  # the majority gets the higher revision
+        connect_etcd(lab, second.client_url).call("POST", "/v3/kv/put", {"key": encode_base64(b"/ahead/%d" % number)})
+    findings = json.loads(k3s.run("inspect", k3s.cluster, "-o", "json").stdout)["findings"]
+    (loss,) = [way["loses"] for each in findings if each["id"] == "impostor" for way in each["ways"]]
+    assert f"the writes that {first.name} has accepted" in loss
+    assert replace_member(k3s, first.name)["outcome"] == "replaced"
+    assert read_secret(lab, first, "only-on-the-first") is None
 
 
 def test_server_with_another_token_is_refused_and_keeps_its_data(k3s: QuorateCli) -> None:
@@ -91,17 +113,25 @@ def test_encrypted_secret_is_undeleted_through_a_sandbox_on_a_member(k3s: Quorat
     assert (result["outcome"], read_secret(lab, lab.nodes[0], "deleted")) == ("undeleted", "comes back")
 
 
-@pytest.mark.parametrize("scenario", ["restore-sandbox", "leader-failover", "network-partition", "member-loss"])
+@pytest.mark.parametrize(
+    "scenario", ["restore-sandbox", "bad-backup", "leader-failover", "network-partition", "member-loss"]
+)
 def test_drill_passes(k3s: QuorateCli, scenario: str) -> None:
     with temporary_cluster_fields(k3s, sandbox="member"):
         assert_drill_passes(k3s, scenario)
 
 
-@pytest.mark.parametrize("scenario", ["quorum-loss", "data-loss"])
-def test_drill_with_a_restore_passes_and_names_the_agents(k3s: QuorateCli, scenario: str) -> None:
-    k3s.backup()
-    result = k3s.json("drill", "start", scenario, k3s.cluster, "--confirm", k3s.cluster, exit_code=3)
+@pytest.mark.parametrize("scenario", ["quorum-loss", "data-loss", "store-away"])
+def test_drill_with_a_restore_passes_and_names_the_agents(k3s: QuorateCli, tmp_path: Path, scenario: str) -> None:
+    with temporary_second_store(k3s, tmp_path):
+        k3s.backup()
+        result = k3s.json("drill", "start", scenario, k3s.cluster, "--confirm", k3s.cluster, exit_code=3)
     assert (result["outcome"], list_failed_checks(result)) == ("passed-with-findings", [])
+    assert any("k3s-agent.service" in each for each in result["findings"])
+
+
+def test_drill_without_the_usual_approver_passes(k3s: QuorateCli) -> None:
+    result = run_operator_absent_drill(k3s, outcome="passed-with-findings")
     assert any("k3s-agent.service" in each for each in result["findings"])
 
 

@@ -2,22 +2,24 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from uuid import uuid4
 
 from deploy.lab.k3s import list_pod_processes
 from deploy.lab.k3s_files import DATA_DIR
 from deploy.lab.lab import READY_S, Lab, wreck
-from deploy.lab.ready import await_ready
+from deploy.lab.ready import await_ready, has_ssh_banner
 from tests.support.e2e.backup_policy import temporary_backup_policy
-from tests.support.e2e.k3s_lab import K3S_MARKS, create_secret, read_secret
+from tests.support.e2e.inventory_edits import temporary_cluster_fields
+from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS, create_secret, read_secret
 from tests.support.e2e.pods import run_on_all_nodes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
+from tests.support.e2e.replaced_member import replace_member
 from tests.support.e2e.running_operations import wait_for_result
 from tests.support.e2e.undone_restore import slow_command
 from tests.support.waiting import wait_until
 
 pytestmark = K3S_MARKS
-HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 TRACES = (
     "ls -d /var/lib/quorate/fence/* /var/lib/quorate/*/claim /var/lib/quorate/*/*/etcd* "
     "/etc/systemd/system/k3s.service.d/*quorate* 2>/dev/null; nft list tables | grep quorate; true"
@@ -120,14 +122,18 @@ def test_frozen_servers_cannot_start_until_the_thaw(k3s: QuorateCli) -> None:
     assert finding["id"] == "frozen"
 
 
-def test_stopped_server_is_replayed_with_etcd_from_the_daemon(k3s: QuorateCli) -> None:
+def test_stopped_server_is_replayed_with_etcd_from_the_daemon(k3s: QuorateCli, tmp_path: Path) -> None:
     lab, name = k3s.lab, k3s.cluster
+    (tmp_path / "etcd").write_text("#!/bin/sh\necho 'etcd Version: 3.5.21'\n")
     younger = add_secret(lab)
     assert list_readable(lab, younger)
     with expect_same_pods_and_no_traces(lab):
         wreck(lab, "quorum-loss")
         assert k3s.json("freeze", name, "--confirm", name)["outcome"] == "frozen"
+        with temporary_cluster_fields(k3s, etcd={"programs": str(tmp_path)}):
+            undone = k3s.restore("--from-member", lab.nodes[2].name, exit_code=9)
         result = k3s.restore("--from-member", lab.nodes[2].name)
+    assert "has version 3.5.21" in str(undone)
     assert (result["outcome"], list_readable(lab, younger)) == ("restored", [younger])
 
 
@@ -144,7 +150,7 @@ def test_moment_has_the_writes_after_the_backup(k3s: QuorateCli) -> None:
     assert (result["outcome"], list_readable(lab, wanted, unwanted)) == ("restored", [wanted])
 
 
-def test_left_out_first_server_is_barred_when_it_returns(k3s: QuorateCli) -> None:
+def test_left_out_first_server_stays_barred_until_it_is_replaced(k3s: QuorateCli) -> None:
     """The others have its address in `server:`. It has no data any more, so it would found a new cluster."""
     lab, (first, second, _) = k3s.lab, k3s.lab.nodes
     secret = add_secret(lab)
@@ -159,4 +165,12 @@ def test_left_out_first_server_is_barred_when_it_returns(k3s: QuorateCli) -> Non
     wreck(lab, "start-node", first.name)
     is_barred = "[ -e /var/lib/quorate/fence/k3s.service ] && systemctl show -p MainPID --value k3s || true"
     wait_until(lambda: run_on_node(lab, is_barred) == "0", 120, poll_s=1)
+    wait_until(lambda: run_on_node(lab, "ls /var/lib/quorate/*/claim 2>/dev/null || true") == "", 60, poll_s=1)
     assert k3s.json("thaw", k3s.cluster, "--confirm", k3s.cluster, exit_code=4)["error"]["kind"] == "refused"
+    wreck(lab, "reboot", first.name)
+    wait_until(lambda: has_ssh_banner(first.address), 120, poll_s=1)
+    assert "Assertion failed" in run_on_node(lab, "systemctl start k3s 2>&1 || true")
+
+    assert replace_member(k3s, first.name)["outcome"] == "replaced"
+    await_ready(lab, READY_S)
+    assert list_readable(lab, secret) == [secret]

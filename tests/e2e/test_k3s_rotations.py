@@ -3,16 +3,15 @@
 from deploy.lab.k3s_files import CONFIG, ROOT
 from deploy.lab.lab import READY_S, Lab
 from deploy.lab.ready import await_ready
-from tests.support.e2e.k3s_lab import K3S_MARKS, create_secret, read_secret
+from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS, create_secret, read_secret
 from tests.support.e2e.pods import run_on_all_nodes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
 
 pytestmark = K3S_MARKS
-HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 NEW_TOKEN, TOKEN_FILE = "rotated-throwaway-token", f"{CONFIG}.d/90-token.yaml"
 SECRET = "rotation"
-KEPT_FILES = f"ls {ROOT}/server/cred/*.before-* 2>/dev/null; true"
+KEPT_FILES = f"ls {ROOT}/server/cred/*.before-* 2>/dev/null || true"
 FAILING_DROP_IN = "/etc/systemd/system/k3s.service.d/failing.conf"
 
 
