@@ -254,6 +254,7 @@ class ApprovedPlan:
             del share["pushed"]["unsigned"]  # depends on the keys of who looks; the hash and the override are covered
         for unit in (share["etcd"], *share["control"]):
             del unit["before"]  # measured: a unit that crashes in a loop is in another state each time
+        share["etcd"] = drop_empty_fields(share["etcd"], ("moved_root",))
         del share["clients"]["lets_in"]  # measured: the plan may be verified on another machine than it was made on
         share["clients"] = drop_empty_fields(share["clients"], ADDED_TO_CLIENTS)
         if share["clients"]["loaded_by_unit"]:

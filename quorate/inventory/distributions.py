@@ -36,7 +36,7 @@ class Distribution:
     api_ports: tuple[int, ...] = (API_PORT,)  # on which a server answers clients, agents and other servers
     metrics_url: str = ""  # of its etcd, unless the configuration has another
     runbooks: frozenset[str] = frozenset()
-    needs_root: bool = False  # it is stopped through files in its `data-dir`, which etcd's directory has to show
+    may_be_moved: bool = True  # its runbooks also work with another data directory
     own_commands: Mapping[str, str] = field(default_factory=dict, hash=False)  # by runbook, other than `restore`
 
     def has_unit(self, name: str) -> bool:
@@ -73,7 +73,7 @@ def build_rancher_distribution(
         api_ports=api_ports,
         metrics_url="http://127.0.0.1:2381",
         runbooks=runbooks,
-        needs_root=name == "rke2",
+        may_be_moved=name == "k3s",  # no lab has shown it for RKE2
         own_commands={
             "freeze": f"systemctl stop {unit}",
             "thaw": f"systemctl start {unit}",
