@@ -140,15 +140,18 @@ class NodeFileReader:
         kept = tuple(each for each in files if self.wanted.ca_keys or not bundle.is_ca_key(each.path, signing))
         fit, large = bundle.select_files_by_size(bundle.order_by_need(self.wanted, kept))
         packed = self._packed([each.path for each in fit], printed)
-        settings = (each for each in packed if not bundle.is_workload(self.wanted, each.path))
-        more = bundle.find_referenced_paths(settings) - {each.path for each in files}
-        if more:
+        # A file that an argument names may name others, as the kubeconfig of a webhook does.
+        for find_paths in (partial(bundle.find_argument_paths, self.wanted), bundle.find_referenced_paths):
+            settings = (each for each in packed if not bundle.is_workload(self.wanted, each.path))
+            more = find_paths(settings) - {each.path for each in files}
+            if not more:
+                continue
             named, *_ = bundle.parse_file_listing(
                 printed(bundle.build_file_listing_command(more)).decode(errors="replace")
             )
             kept_too = (each for each in named if self.wanted.ca_keys or not bundle.is_ca_key(each.path, signing))
-            fit_too, large_too = bundle.select_files_by_size((*fit, *kept_too))
-            fit, large = fit_too, (*large, *large_too)
+            fit, large_too = bundle.select_files_by_size(bundle.order_by_need(self.wanted, (*fit, *kept_too)))
+            files, large = (*files, *named), (*large, *large_too)
             packed = self._packed([each.path for each in fit], printed)
         return self._told(node, seen, units, self._without_authorities(packed), flags, users, groups, large)
 

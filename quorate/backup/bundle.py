@@ -1,6 +1,7 @@
 """Choose and pack the files that a blank node needs and a snapshot does not contain."""
 
 import json
+import posixpath
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
@@ -235,13 +236,40 @@ def is_ca_key(path: str, signing: frozenset[str]) -> bool:
     return path in signing or bool(CA_KEY_FILE.search(path))
 
 
-_REFERENCE = re.compile(r"""^[\s-]*(?:[\w.-]+:\s*)["']?(/[^\s"'{}]+)["']?\s*$""", re.MULTILINE)
+_REFERENCE = re.compile(r"""^[\s-]*([\w.-]+):\s*["']?(/[^\s"'{}]+)["']?\s*$""", re.MULTILINE)
+# `name=/path`, `NAME_FILE=/path`, or `--name /path` with the quotes and line breaks of the installer of K3s
+_ARGUMENT = re.compile(
+    r"""(?:(?<![\w-])([a-z-][a-z\d-]*|[A-Z\d_]+_FILE)=["']?|(--[a-z\d-]+)["'\s\\]+)(/[^\s"',\]]+)"""
+)
+_COMMENT = re.compile(r"(^|\s)#.*")
+# A secret may begin with a slash, and must not reach the command that lists files.
+SECRET_SETTING = re.compile(r"(token|password|secret-key)$")
+UNNEEDED_SETTING = re.compile(r"(^|-)log(-file|-path|-outputs)?$|restore-path$")
 
 
 def find_referenced_paths(packed: Iterable[PackedFile]) -> frozenset[str]:
     """Find paths in the settings files, such as a kubeconfig's key or a kubelet's CA."""
     texts = (each.data for each in packed if each.data and each.path.endswith((".conf", ".yaml", ".yml", ".json")))
-    return frozenset(path for text in texts for path in _REFERENCE.findall(text.decode(errors="replace")))
+    found = (pair for text in texts for pair in _REFERENCE.findall(text.decode(errors="replace")))
+    return frozenset(path for name, path in found if not SECRET_SETTING.search(name))
+
+
+def find_argument_paths(request: BundleRequest, packed: Iterable[PackedFile]) -> frozenset[str]:
+    """Find the files in the arguments of a server with a token, such as `audit-policy-file=/path` in an `*-arg`.
+
+    Its process hides the arguments, so they are read from its unit and its configuration. Logs are left out, and so
+    are `tls` and `cred`, which the server writes from the snapshot.
+    """
+    if not request.token:
+        return frozenset()
+    written = tuple(posixpath.join(posixpath.dirname(request.token), each) for each in ("tls/", "cred/"))
+    texts = (_COMMENT.sub("", each.data.decode(errors="replace")) for each in packed if each.data)
+    found = ((name or flag, path) for text in texts for name, flag, path in _ARGUMENT.findall(text))
+    return frozenset(
+        path
+        for name, path in found
+        if not (SECRET_SETTING.search(name) or UNNEEDED_SETTING.search(name) or path.startswith(written))
+    )
 
 
 def write_bundle_tar(inventory: str, nodes: Iterable[NodeBundle]) -> Iterator[bytes]:

@@ -67,6 +67,20 @@ def test_many_manifests_do_not_displace_the_token() -> None:
     assert (request.token in manifest.bundle.files, "too large" in list_bundle_findings(manifest)[0]) == (True, True)
 
 
+def test_files_of_arguments_and_those_that_they_name_come_before_many_manifests() -> None:
+    request = build_request("k3s")
+    needed = {
+        request.token: PASSWORD,
+        "/etc/rancher/k3s/config.yaml": "kube-apiserver-arg:\n- admission-control-config-file=/srv/admission.yaml\n",
+        "/srv/admission.yaml": "plugins:\n- name: PodSecurity\n  path: /srv/pod-security.yaml\n",
+        "/srv/pod-security.yaml": "a: b",
+    }
+    manifests = {f"/var/lib/rancher/k3s/server/manifests/{number}.yaml": "a: b" for number in range(205)}
+    manifest = prepare_backup(request, needed | manifests).published()
+    assert manifest.bundle
+    assert needed.keys() <= manifest.bundle.files.keys()
+
+
 def test_charts_that_rke2_ships_are_left_out_without_a_finding() -> None:
     request, folder = build_request("rke2"), "/var/lib/rancher/rke2/server/manifests"
     files = {f"{folder}/rke2-cilium.yaml": "x" * 600_000, f"{folder}/rke2-cilium-config.yaml": "a: b"}

@@ -17,6 +17,7 @@ from worker.inventory_file import load_settings
 
 pytestmark = K3S_MARKS
 UNIT, MOVED_ROOT, TOKEN = "k3s-edge.service", "/srv/k3s", "a-token-among-the-arguments"
+AUDIT_POLICY, AUDIT_LOG = "/srv/audit-policy.yaml", "/srv/audit.log"
 # A new cluster in the other directory. The token is an argument of the unit, as the installer may write it.
 REINSTALL = f"""set -e
 systemctl disable --now k3s.service
@@ -26,6 +27,9 @@ cp -a {ROOT}/server/manifests {MOVED_ROOT}/server/
 rm -r {ROOT}/server
 sed -i '/^token:/d' {CONFIG}
 echo 'data-dir: {MOVED_ROOT}' >>{CONFIG}
+printf 'apiVersion: audit.k8s.io/v1\\nkind: Policy\\nrules: [level: None]\\n' >{AUDIT_POLICY}
+mkdir -p {CONFIG}.d
+echo 'kube-apiserver-arg+: [audit-policy-file={AUDIT_POLICY}, audit-log-path={AUDIT_LOG}]' >{CONFIG}.d/audit.yaml
 cd /etc/systemd/system
 sed 's/k3s server$/k3s server --token {TOKEN}/' k3s.service >{UNIT}
 rm k3s.service
@@ -67,6 +71,7 @@ def test_init_finds_unit_and_directory_and_the_first_backup_has_the_token(machin
     assert [each.name for each in cluster.members] == [machine.lab.nodes[0].name]
     shown = machine.type("quorate snapshots show prod/latest").said
     assert (f"{MOVED_ROOT}/server/token" in shown, f"/etc/systemd/system/{UNIT}" in shown) == (True, True)
+    assert (AUDIT_POLICY in shown, AUDIT_LOG in shown) == (True, False)
     checked = machine.cli.run("doctor")
     assert ("this cluster would survive" in checked.stdout, checked.stderr) == (True, "")
     files = (each for each in machine.home.rglob("*") if each.is_file())
