@@ -18,6 +18,7 @@ from worker.inventory_file import load_settings
 pytestmark = K3S_MARKS
 UNIT, MOVED_ROOT, TOKEN = "k3s-edge.service", "/srv/k3s", "a-token-among-the-arguments"
 AUDIT_POLICY, AUDIT_LOG = "/srv/audit-policy.yaml", "/srv/audit.log"
+KUBECTL = """bash -c 'exec -a kubectl k3s "$@"' bash"""  # the lab's program is kubectl only under that name
 # A new cluster in the other directory. The token is an argument of the unit, as the installer may write it.
 REINSTALL = f"""set -e
 systemctl disable --now k3s.service
@@ -88,15 +89,15 @@ def test_import_takes_the_snapshots_of_k3s(machine: NewMachine, name: str, flags
 
 def test_imported_snapshot_is_restored_into_the_other_directory(machine: NewMachine) -> None:
     lab, cli = machine.lab, machine.cli
-    run_on_node(lab, "k3s kubectl create secret generic older --from-literal=value=kept")
+    run_on_node(lab, f"{KUBECTL} create secret generic older --from-literal=value=kept")
     file = save_snapshot(machine, "wanted", "--etcd-snapshot-compress")
-    run_on_node(lab, "k3s kubectl create secret generic younger --from-literal=value=lost")
+    run_on_node(lab, f"{KUBECTL} create secret generic younger --from-literal=value=lost")
     snapshot = cli.json("snapshots", "import", str(file), "prod", exit_code=3)["snapshot"]
     programs = load_settings(Path(lab.config)).get_cluster(lab.name).etcd.programs
     with temporary_fields(cli, {"clusters": {"prod": {"etcd": {"programs": programs}}}}):
         cli.json("backup", "prod")  # it stores the restore tool
         result = cli.json("restore", "prod", "--snapshot", snapshot, "--confirm", "prod", *HEALTHY)
-    assert (result["outcome"], run_on_node(lab, "k3s kubectl get secrets -o name")) == ("restored", "secret/older")
+    assert (result["outcome"], run_on_node(lab, f"{KUBECTL} get secrets -o name")) == ("restored", "secret/older")
     assert run_on_node(lab, f"ls -d {MOVED_ROOT}/server/db/etcd.before-{result['operation']}")
     cli.json("backup", "prod")
 
