@@ -56,7 +56,7 @@ class Restore(PlannedOperation):
             return result
         advice = str(advise("backup", plan.chosen.cluster)) if plan.taken and plan.chosen.source else ""
         if site := plan.chosen.shares[0].site:
-            advice = str(advise("thaw" if site.controllers else "backup", plan.chosen.cluster))
+            advice = str(advise("thaw" if site.stopped_controllers else "backup", plan.chosen.cluster))
         return replace(result, findings=(*result.findings, *plan.afterwards), next=advice)
 
     def describe_data_locations(self) -> tuple[str, ...]:

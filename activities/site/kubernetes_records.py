@@ -1,5 +1,6 @@
 """Correct what the restored objects say about the old machines: kubeadm's ConfigMaps, and the Nodes."""
 
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
 
@@ -8,12 +9,14 @@ from temporalio import activity
 from activities.cluster.tunnels import ForwardedApis, tunnel_to_api_server
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
+from activities.restore.control_plane_check import POLL_S, is_stale
 from activities.restore.node_activities import build_node_ticket
 from activities.site.node_preparation import get_move
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
-from quorate.ports import KubeObjectClients
-from quorate.site.addresses import AddressRewrite
+from quorate.errors import DidNotConverge
+from quorate.ports import ApiServerClient, KubeObjectClients
+from quorate.site.addresses import AddressRewrite, is_old_node
 
 # kubeadm writes the address of the control plane into each of them: for upgrades, for joins, and for kube-proxy.
 KUBEADM_CONFIG_MAPS = ("kube-system/kubeadm-config", "kube-public/cluster-info", "kube-system/kube-proxy")
@@ -43,13 +46,33 @@ class SiteRecordActivities:
     def delete_old_nodes(self, task: ClusterStepInput) -> Receipt:
         """Delete the Nodes of the old members. Those of workers stay: some of them may have survived."""
         started, audit = self.services.clock.time(), self._open_audit(task)
-        present = {each.node_name for each in get_move(task.shares[0]).new}
+        move, distribution = get_move(task.shares[0]), task.shares[0].etcd.distribution
         with self.apis.at(task.kubeconfig, task.api_urls[0], [share.node for share in task.shares]) as api:
-            for node in api.nodes():
-                if node.name not in present and {node.name, *node.addresses} & set(task.former_hosts):
-                    self.services.tick(node.name)
-                    audit.record_call(("node", "delete", node.name), partial(api.delete_node, node.name))
+            names = [node.name for node in api.nodes() if is_old_node(node, move, task.former_hosts)]
+            for name in names:
+                self.services.tick(name)
+                audit.record_call(("node", "delete", name), partial(api.delete_node, name))
+            if distribution:
+                self._free_leases(task, api, (distribution.id, f"{distribution.id}-etcd"))
+                self._wait_for_removal(task, api, names)
         return Receipt(started=started, duration_s=self.services.clock.time() - started)
+
+    def _free_leases(self, task: ClusterStepInput, api: ApiServerClient, names: Iterable[str]) -> None:
+        """Free the leases that old servers hold. Only their holders remove the finalizers of a Node."""
+        for name in names:
+            if (lease := api.lease(name)) and is_stale(lease, task.snapshot.revision + task.bump):
+                free = partial(api.free, name, lease)
+                self._open_audit(task).record_call(("lease", "free", f"kube-system/{name}"), free)
+
+    def _wait_for_removal(self, task: ClusterStepInput, api: ApiServerClient, names: Collection[str]) -> None:
+        """Wait until the Nodes are gone. A restore refuses a backup in which a server's Node is being deleted."""
+        clock = self.services.clock
+        deadline = clock.monotonic() + task.patience_s
+        while left := ", ".join(node.name for node in api.nodes() if node.name in names):
+            if clock.monotonic() >= deadline:
+                raise DidNotConverge(f"the Nodes {left} are deleted, but still have finalizers")
+            self.services.tick(left)
+            clock.sleep(POLL_S)
 
     def _open_audit(self, task: ClusterStepInput) -> AuditWriter:
         journal = self.services.journals(task.operation)

@@ -70,10 +70,12 @@ class NodePreparationActivities:
 
     @define_activity("site.disable")
     def disable_units(self, task: NodeStepInput) -> Receipt:
+        """Disable the units, and remove the keys that a server of a distribution has written at its start."""
         move = get_move(task.share)
-        disabled = self._run_commands(
-            task, (Command(("systemctl", "disable", "--quiet", "--", *move.enables)),) if move.enables else ()
-        )
+        commands = [Command(("systemctl", "disable", "--quiet", "--", *move.enables))] if move.enables else []
+        if move.leftovers:
+            commands.append(Command(("rm", "-rf", "--", *move.leftovers)))
+        disabled = self._run_commands(task, commands)
         controllers = NodeServices(move.controllers)
         host = self.services.hosts.at(task.share.node, controllers.look(), build_node_ticket(task))
         freed = converge(host, controllers.unbar, task.patience_s, self.services.clock, self.services.tick).receipt

@@ -6,27 +6,29 @@ from dataclasses import dataclass, replace
 
 from activities.cluster.queries import ask_all
 from activities.cluster.restore_survey import REACH_S, RestoreSurveyor
-from activities.cluster.survey import is_relayed
+from activities.cluster.start_survey import examine_start, open_planned_database, read_database_keys
+from activities.cluster.survey import ignore_message, is_relayed
 from activities.site.bundle_opening import BundleOpener
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup
 from quorate.cluster.state import ClusterState
+from quorate.distributions.bootstrap_data import STORED_PREFIXES, parse_stored_data
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.engine.site_move import SiteMove
-from quorate.errors import BadInput, NoAnswer, Unreachable
+from quorate.errors import BadInput, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.node.missing_files import build_checksum_command, parse_checksums
 from quorate.node.probe import NodeState, Probe
-from quorate.remote.command import Node, build_node
-from quorate.runbooks.restore import build_snapshot_ref
+from quorate.remote.command import Command, Node, build_node
+from quorate.runbooks.restore import RestoreContext, build_snapshot_ref
 from quorate.site import plan
 from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents
-from quorate.site.credentials import list_credentials, make_credentials
-from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
+from quorate.site.credentials import list_credentials, locate_server_credentials, make_credentials
+from quorate.site.gates import NewNode, SiteSurvey, has_control_plane, list_old_ports
 from quorate.site.node_files import SiteFiles, build_site_files
 
 THIS_MACHINE = "this machine"
@@ -49,7 +51,8 @@ class SiteSurveyor:
         if refused := plan.plan_source_refusal(request, seen, manifest):
             return refused
         hostnames = {name: look.texts.get(plan.HOSTNAME_FILE, name) for name, look in looks.items()}
-        return plan.plan_site_restore(request, self._survey_site(request, seen, manifest, nodes, hostnames))
+        survey = self._survey_site(request, seen, manifest, nodes, hostnames)
+        return plan.plan_site_restore(request, self._examine_servers(request, survey))
 
     def _survey_backup(self, request: OperationRequest[RestoreOptions]) -> tuple[ClusterState, Manifest]:
         """Survey the new machines under the lost cluster's name, so that its backups and revisions are known."""
@@ -89,9 +92,14 @@ class SiteSurveyor:
             for name, node in nodes.items()
         )
         target, first = build_etcd_target(settings, settings.members[0]), new_nodes[0]
-        kubeconfig = settings.kubernetes.kubeconfig if settings.kubernetes and settings.control_plane else ""
+        kubeconfig = settings.kubernetes.kubeconfig if settings.kubernetes and has_control_plane(settings) else ""
         missing = self.opener.find_unreadable(list_credentials(target, kubeconfig))
-        made = make_credentials(missing, target, kubeconfig, first.template, first.files, authorities)
+        fetches = locate_server_credentials(missing, target, kubeconfig, settings) if settings.distribution else ()
+        made = (
+            dict(fetches)
+            if settings.distribution
+            else make_credentials(missing, target, kubeconfig, first.template, first.files, authorities)
+        )
         if kubeconfig and kubeconfig not in missing:
             seen = replace(seen, kubeconfig=self.surveyor.why_no_kubeconfig(kubeconfig))
         entries = (bundle.settings, *filter(None, (self.clusters.get(manifest.cluster),)))
@@ -99,7 +107,29 @@ class SiteSurveyor:
         answers = self._find_answers(ports, nodes, from_here=not is_relayed(entries[-1]))
         lost = tuple(reason for reference, reason in missing.items() if reference not in made)
         survey = SiteSurvey(settings, seen, manifest, bundle, move, new_nodes, ports, answers, tuple(made), lost)
-        return replace(survey, is_old_site_hidden=is_relayed(entries[-1]) or entries[-1].ssh.forward)
+        return replace(survey, is_old_site_hidden=is_relayed(entries[-1]) or entries[-1].ssh.forward, fetches=fetches)
+
+    def _examine_servers(self, request: OperationRequest[RestoreOptions], survey: SiteSurvey) -> SiteSurvey:
+        """Add whether the servers of a distribution would start on the data, with the files that they are to get."""
+        settings, manifest, directory = survey.settings, survey.manifest, self.surveyor.fold_directory
+        states = {node.name: state for node in survey.nodes if (state := plan.foresee_server(node))}
+        if not states:
+            return survey
+        snapshot = build_snapshot_ref(manifest, settings.backup.identities)
+        context = RestoreContext(request, survey.seen, settings.members, (), None, manifest, snapshot)
+        data, unknown = None, list[str]()
+        try:
+            with open_planned_database(self.surveyor, context, directory) as chunks:
+                data = parse_stored_data(read_database_keys(chunks, STORED_PREFIXES, directory, ignore_message))
+        except QuorateError as error:
+            unknown.append(
+                f"the token and the version that the data needs are unknown ({error}); the step `bootstrap` "
+                "checks the token before any server starts"
+            )
+        etcd_dirs = dict.fromkeys(states, settings.etcd.data_dir)
+        findings = examine_start(settings.distribution or "", states, etcd_dirs, data)
+        seen = replace(survey.seen, bootstrap=replace(findings, unknown=(*unknown, *findings.unknown)))
+        return replace(survey, seen=seen, stored_nodes=data.nodes if data else ())
 
     def _survey_node(
         self, settings: Cluster, node: Node, seen: NodeState, bundle: BundleContents, move: SiteMove, files: SiteFiles
@@ -111,7 +141,10 @@ class SiteSurveyor:
         printed = b"".join(hosts.read(node, build_checksum_command(present))) if present else b""
         state = replace(seen, paths=seen.paths | look.paths, units=seen.units | look.units)
         checksums = parse_checksums(printed.decode(errors="replace"))
-        return NewNode(node.name, state, template, AddressRewrite(move, own), files, checksums)
+        program = files.server.program_path if files.server else ""
+        version = b"".join(hosts.read(node, Command((program, "--version")))) if program in look.paths else b""
+        addresses = AddressRewrite(move, own)
+        return NewNode(node.name, state, template, addresses, files, checksums, version.decode(errors="replace"))
 
     def _find_answers(self, ports: tuple[str, ...], nodes: Mapping[str, Node], *, from_here: bool) -> dict[str, str]:
         """Map each port that accepts a connection to a machine from which it does. Nothing is sent.

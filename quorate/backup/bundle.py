@@ -38,6 +38,7 @@ EXCLUDED_DIRECTORIES = (
 )
 QUORATE_FILES = re.compile(
     r"/\d\d-quorate-[a-z-]+\.conf$|\.quorate-fenced(?:\.old)?$|\.quorate-(?:lay|drill)-\w+$"
+    r"|/zz-quorate-hold\.yaml$"
     r"|\.(?:quorate|before)-rotate-authority-"  # a key whose authority no file has would not be recognised as one
 )
 CA_KEY_FILE = re.compile(r"(^|[/.-])ca(-key\.pem|\.key)$")

@@ -14,8 +14,9 @@ from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_recovery_options, find_thaw_problem
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
+from quorate.node.controller_hold import HOLD_FILE_NAME
 from quorate.node.process_kind import FROZEN_STATE
-from quorate.runbooks.freeze import are_controllers_held
+from quorate.runbooks.freeze import are_controllers_held, list_held_servers
 
 
 def get_quorum_state(case: DiagnosisContext) -> str:
@@ -84,12 +85,12 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
     """Report a freeze. Nothing starts before the thaw, and other findings about stopped processes follow from it."""
     if case.claim:
         return
+    if case.seen.has_quorum and not case.frozen and (held := list_held_servers(case.settings, case.seen)):
+        yield report_held_controllers(case, f"{', '.join(held)}: {HOLD_FILE_NAME} switches the controllers off")
     if units := case.frozen:
         evidence = "; ".join(f"{name}: {', '.join(each)}" for name, each in units.items())
         if case.seen.has_quorum and are_controllers_held(case.settings, case.seen):
-            message = "the controllers stay stopped until you release them; etcd has a quorum"
-            advice = advise("thaw", case.name, comment="only if no other copy of this cluster can run")
-            yield Finding(FROZEN_STATE, "FAIL", message, evidence, advice)
+            yield report_held_controllers(case, evidence)
             return
         message = "the cluster is frozen: stopped processes do not start, even after a reboot"
         if whole := set(case.seen.etcd) - set(units):
@@ -108,6 +109,12 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
             return
         restores = f"; to restore from a backup instead: quorate plan restore {case.name}"
         yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}{restores}", advise("thaw", case.name))
+
+
+def report_held_controllers(case: DiagnosisContext, evidence: str) -> Finding:
+    message = "the controllers stay stopped until you release them; etcd has a quorum"
+    advice = advise("thaw", case.name, comment="only if no other copy of this cluster can run")
+    return Finding(FROZEN_STATE, "FAIL", message, evidence, advice)
 
 
 def diagnose_claimed(case: DiagnosisContext) -> Iterator[Finding]:

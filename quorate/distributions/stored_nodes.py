@@ -11,7 +11,8 @@ ETCD_ROLE, CONTROL_PLANE_ROLE = "node-role.kubernetes.io/etcd", "node-role.kuber
 ENVELOPE_OBJECT = 2
 NODE_METADATA, NODE_STATUS = 1, 3
 METADATA_DELETION_TIME, METADATA_LABELS, METADATA_ANNOTATIONS = 9, 11, 12
-STATUS_ADDRESSES = 5
+STATUS_ADDRESSES, STATUS_NODE_INFO = 5, 7
+NODE_INFO_KUBELET_VERSION = 7
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +22,7 @@ class StoredNode:
     annotations: Mapping[str, str] = field(default_factory=dict, repr=False)
     internal_addresses: tuple[str, ...] = ()
     is_being_deleted: bool = False
+    kubelet_version: str = ""
 
 
 def parse_stored_node(key: bytes, value: bytes) -> StoredNode | None:
@@ -35,6 +37,7 @@ def parse_stored_node(key: bytes, value: bytes) -> StoredNode | None:
         annotations=dict(read_pairs(metadata, METADATA_ANNOTATIONS)),
         internal_addresses=tuple(text for kind, text in read_pairs(status, STATUS_ADDRESSES) if kind == "InternalIP"),
         is_being_deleted=METADATA_DELETION_TIME in metadata,
+        kubelet_version=read_text(read_inner_message(status, STATUS_NODE_INFO), NODE_INFO_KUBELET_VERSION),
     )
 
 

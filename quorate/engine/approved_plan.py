@@ -51,6 +51,7 @@ ADDED_TO_SNAPSHOT = ("recipients", "identities")
 ADDED_TO_REHEARSAL = ("release", "minor_version")
 ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member", *ADDED_TO_REHEARSAL)
 ADDED_TO_REPLACEMENT = ("join_file",)
+ADDED_TO_SITE = ("held", "fetches", "leftovers")
 ADDED_TO_SHARE = (
     "mounted",
     "wal_dir",
@@ -259,6 +260,7 @@ class ApprovedPlan:
         share["clients"] = drop_empty_fields(share["clients"], ADDED_TO_CLIENTS)
         if share["clients"]["loaded_by_unit"]:
             del share["clients"]["loaded_by_unit"]
+        share["site"] = drop_empty_fields(share["site"] or {}, ADDED_TO_SITE)
         return drop_empty_fields(share, ADDED_TO_SHARE)
 
 

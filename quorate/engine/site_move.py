@@ -40,6 +40,14 @@ class SiteMove:
     controllers: tuple[SupervisedProcess, ...] = ()  # they stay stopped until a thaw
     enables: tuple[str, ...] = ()  # units that start at boot on the old machine, and not yet on this one
     has_kubelet: bool = False
+    # The fields below are only for a distribution, whose one process runs etcd and the controllers.
+    held: tuple[str, ...] = ()  # the controllers that its settings switch off until a thaw
+    fetches: tuple[tuple[str, str], ...] = ()  # missing credentials of Quorate: the reference, and the server's file
+    leftovers: tuple[str, ...] = ()  # paths that do not exist yet, that the server writes, and that an undo removes
+
+    @property
+    def stopped_controllers(self) -> tuple[str, ...]:
+        return (*(each.unit for each in self.controllers), *self.held)
 
     def get_new_machine(self, name: str) -> SiteMachine:
         return next(each for each in self.new if each.name == name)

@@ -37,6 +37,7 @@ class Distribution:
     metrics_url: str = ""  # of its etcd, unless the configuration has another
     runbooks: frozenset[str] = frozenset()
     may_be_moved: bool = True  # its runbooks also work with another data directory
+    has_site_restore: bool = False  # Quorate restores its backups onto new machines
     own_commands: Mapping[str, str] = field(default_factory=dict, hash=False)  # by runbook, other than `restore`
 
     def has_unit(self, name: str) -> bool:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from quorate.inventory.models import Cluster
+from quorate.node.controller_hold import ControllerHold
 from quorate.node.effective_flags import parse_arguments
 from quorate.node.flag_values import is_same_value
 from quorate.node.probe import NodeState, UnitState
@@ -28,7 +29,9 @@ class LeaderElection:
 
 def list_leader_elections(settings: Cluster, node: NodeState) -> Iterator[LeaderElection]:
     """List the controllers on a node whose leader election differs from the default."""
-    if get_etcd_process(settings).runs_control_plane:  # their flags are not read, and each may be switched off
+    etcd = get_etcd_process(settings)
+    if etcd.runs_control_plane and not ControllerHold(etcd).is_in_place(node):
+        # Their flags are not read, and each may be switched off.
         yield from (LeaderElection(role, role, certain=False) for role in sorted(LEASE_CONTROLLERS))
     for component in settings.control_plane:
         unit = node.units.get(component.process, UnitState(component.process))

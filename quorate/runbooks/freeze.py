@@ -19,6 +19,7 @@ from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import Busy, Refusal
 from quorate.inventory.models import Cluster
+from quorate.node.controller_hold import ControllerHold
 from quorate.node.freeze_note import format_freeze_note, parse_freeze_note
 from quorate.node.probe import NodeState
 from quorate.node.process_kind import FROZEN_STATE
@@ -195,6 +196,12 @@ def are_controllers_held(settings: Cluster, seen: ClusterState) -> bool:
     controllers = tuple(each.process for each in settings.control_plane if each.role != API_SERVER_PROGRAM)
     frozen = {list_frozen_processes(settings, node) for node in seen.reachable.values()}
     return bool(controllers) and frozen == {controllers}
+
+
+def list_held_servers(settings: Cluster, seen: ClusterState) -> tuple[str, ...]:
+    """List the servers of a distribution whose controllers a restore onto new machines has switched off."""
+    hold = ControllerHold(get_etcd_process(settings))
+    return tuple(name for name, node in sorted(seen.reachable.items()) if hold.is_in_place(node))
 
 
 def is_awaiting_data(settings: Cluster, seen: ClusterState, name: str) -> bool:

@@ -40,6 +40,7 @@ from quorate.node.block_removed import (
     list_return_risks,
 )
 from quorate.node.client_firewall import NFT_PATH
+from quorate.node.controller_hold import ControllerHold
 from quorate.node.diagnostics import DiagnosticsRequest
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.processes import KUBELET_KUBECONFIG
@@ -180,7 +181,7 @@ INHERIT_STEP = Step("inherit", "Take the nodes over from who was aborted", "node
 
 def build_survey_probe(cluster: Cluster) -> Probe:
     """Build the probe that a survey runs on every node."""
-    etcd = cluster.etcd
+    etcd, hold = cluster.etcd, ControllerHold(get_etcd_process(cluster))
     return Probe(
         paths=(
             etcd.data_dir,
@@ -197,7 +198,7 @@ def build_survey_probe(cluster: Cluster) -> Probe:
         signs=build_diagnostics_request(cluster),
         directories=etcd.directories,
         crons=True,
-    ) | build_process_probe(*list_processes(cluster))
+    ) | (build_process_probe(*list_processes(cluster)) | hold.build_probe())
 
 
 def get_wal_directory(cluster: Cluster, node: NodeState) -> str:

@@ -18,6 +18,7 @@ from quorate.runbooks.freeze import (
     build_fence_plan,
     find_frozen_processes,
     is_awaiting_data,
+    list_held_servers,
     require_unclaimed,
 )
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP, UNBAR_STEP
@@ -47,10 +48,23 @@ THAW_STEPS = (
 )
 
 
+RELEASE_CONTROLLERS_STEP = Step(
+    "controllers",
+    "Restart the server with its controllers",
+    "servers.release_controllers",
+    commits=True,
+    patience_s=300,
+    expected_s=20,
+)
+
+
 def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -> Plan:
     """Plan what is started on each node; Refusal if nothing is frozen. An unreachable node stays frozen."""
     require_unclaimed(request.cluster, seen)
     out = seen.left_out_by
+    held = tuple(each for each in list_held_servers(request.settings, seen) if each in seen.answering.keys() - out)
+    if held and not set(find_frozen_processes(request.settings, seen)) - set(out):
+        return plan_controller_release(request, seen, notes, held)
     if out and not set(find_frozen_processes(request.settings, seen)) - set(out):
         named = ", ".join(f"{name} by {operation}" for name, operation in sorted(out.items()))
         raise Refusal(
@@ -75,6 +89,31 @@ def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -
         *(f"{name} stays stopped: its etcd has no data" for name in sorted(stays - set(out))),
     )
     return replace(build_fence_plan(request, seen, "thaw", THAW_STEPS, shares), losses=losses)
+
+
+def plan_controller_release(
+    request: OperationRequest, seen: ClusterState, notes: NodeNotes, held: tuple[str, ...]
+) -> Plan:
+    """Plan the restart of one held server after another; Refusal without a quorum, which a server needs to start."""
+    if not seen.has_quorum:
+        raise Refusal(
+            f"{request.cluster} has no quorum, so its controllers cannot be released; nothing was changed",
+            next=advise("inspect", request.cluster),
+        )
+    shares = tuple(each for each in build_fence_node_plans(request, seen, notes, prepare_thaw) if each.member in held)
+    step = RELEASE_CONTROLLERS_STEP
+    restarts = tuple(
+        replace(step, key=f"{step.key}-{name}", title=f"{step.title}: {name}", member=name) for name in held
+    )
+    others = sorted(each.name for each in request.settings.members if each.name not in seen.answering)
+    losses = (
+        "the controllers begin to act on the restored objects, so no other copy of this cluster may run",
+        "each server restarts, and its API server is away meanwhile; pods keep running",
+        *(("the cluster has no quorum while a server restarts",) if len(seen.answering) <= seen.quorum else ()),
+        *(f"{name} does not answer and is not changed; thaw again when it runs" for name in others),
+    )
+    plan = build_fence_plan(request, seen, "thaw", (CLAIM_STEP, *restarts, RELEASE_STEP), shares)
+    return replace(plan, losses=losses)
 
 
 def prepare_thaw(each: NodePlan, ran: dict[str, str]) -> NodePlan:

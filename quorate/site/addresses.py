@@ -6,11 +6,13 @@ from dataclasses import dataclass
 from itertools import chain, cycle
 from urllib.parse import urlsplit
 
+from quorate.distributions.stored_nodes import ETCD_ROLE
 from quorate.engine.site_move import SiteMachine, SiteMove
 from quorate.inventory.machines import Member
 from quorate.inventory.same_cluster import is_loopback
 from quorate.node.certificates import normalize_address
 from quorate.node.flag_edit import find_settings, replace_values
+from quorate.ports import KubeNode
 
 
 def describe_machine(member: Member, *, node_name: str = "", template: str = "") -> SiteMachine:
@@ -21,6 +23,19 @@ def choose_templates(old_names: Collection[str], new_names: Sequence[str]) -> di
     """Choose for each new member the old one whose files it gets: that of its name, or else the next in order."""
     free = chain((name for name in old_names if name not in new_names), cycle(old_names))
     return {name: name if name in old_names else next(free) for name in new_names}
+
+
+def is_old_node(node: KubeNode, move: SiteMove, former_hosts: Collection[str]) -> bool:
+    """Tell whether a Node is that of an old member, and of no new machine.
+
+    K3s removes the member whose name and address a deleted Node has in its annotations. Every new member has a
+    name with a new random ending, so an old Node names none of them.
+    """
+    if node.name in {each.node_name for each in move.new}:
+        return False
+    has_new_address = any(address in each.names for each in move.new for address in node.addresses)
+    is_other_server = ETCD_ROLE in node.labels and bool(node.addresses) and not has_new_address
+    return is_other_server or not {node.name, *node.addresses}.isdisjoint(former_hosts)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,11 @@
 """Make Quorate's own credentials for the new cluster from a bundle, if they were lost with the site."""
 
-from collections.abc import Collection
+import re
+from collections.abc import Collection, Iterable, Sequence
 
 from quorate.etcd.members import EtcdTarget
+from quorate.inventory.distribution_files import locate_files, move_path
+from quorate.inventory.models import Cluster
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.site.bundle_contents import BundledNode
 from quorate.site.certificates import Authorities, find_certificates
@@ -14,6 +17,38 @@ ADMIN_KUBECONFIGS = ("/etc/kubernetes/admin.conf", "/etc/kubernetes/super-admin.
 
 def list_credentials(target: EtcdTarget, kubeconfig: str) -> tuple[str, ...]:
     return tuple(filter(None, (target.ca, target.cert, target.key, kubeconfig)))
+
+
+def locate_server_credentials(
+    missing: Collection[str], target: EtcdTarget, kubeconfig: str, settings: Cluster
+) -> tuple[tuple[str, str], ...]:
+    """Pair the missing ones with the files that a server of a distribution writes at its start.
+
+    A certificate and its key are taken only together, so that no file is overwritten.
+    """
+    distribution = settings.own_distribution
+    assert distribution, "other clusters have these files in the bundle"
+    files, usual = (locate_files(distribution.id, each) for each in (settings.etcd.data_dir, distribution.data_dir))
+    ca, cert, key = (move_path(path, usual.root, files.root) for path in distribution.files[0])
+    pair = ((target.cert, cert), (target.key, key))
+    is_pair_missing = all(each in missing and each.startswith("file:") for each, _ in pair)
+    sources = ((target.ca, ca), *(pair if is_pair_missing else ()), (kubeconfig, files.kubeconfig))
+    return tuple((each, path) for each, path in sources if each in missing and each.startswith("file:"))
+
+
+def join_server_credentials(
+    contents: Iterable[tuple[str, bytes]], kubeconfig: str, api_urls: Sequence[str]
+) -> dict[str, bytes]:
+    """Join the contents by reference, since one file may have a certificate and its key.
+
+    A server's kubeconfig names loopback. It gets the first API server, so that a person can use it too.
+    """
+    joined: dict[str, bytes] = {}
+    for reference, data in contents:
+        joined[reference] = joined.get(reference, b"") + data
+    if kubeconfig in joined and api_urls:
+        joined[kubeconfig] = re.sub(rb"(?<= server: )\S+", lambda _: api_urls[0].encode(), joined[kubeconfig])
+    return joined
 
 
 def make_credentials(

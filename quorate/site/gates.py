@@ -6,6 +6,8 @@ from urllib.parse import urlsplit
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import ClusterState
+from quorate.distributions.start_checks import SERVER_GATES
+from quorate.distributions.stored_nodes import StoredNode
 from quorate.engine.plan import Gate
 from quorate.engine.site_move import SiteMove
 from quorate.inventory.models import Cluster
@@ -17,6 +19,8 @@ from quorate.runbooks.restore import list_processes
 from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents, BundledNode
 from quorate.site.node_files import SiteFiles
+from quorate.site.server_files import KEY_DIRECTORIES, list_written_paths
+from quorate.site.server_gates import list_foreign_settings, list_other_versions, list_server_misfits
 
 DEFAULT_API_PORT = "6443"
 OWN_ADDRESS_FLAGS = (
@@ -38,6 +42,7 @@ class NewNode:
     addresses: AddressRewrite
     files: SiteFiles
     checksums: Mapping[str, str]  # of those files that it has already
+    printed_version: str = ""  # by the program of a distribution
 
     def get_flags(self, program: str) -> dict[str, str]:
         """Return the flags that a program will have."""
@@ -59,6 +64,13 @@ class SiteSurvey:
     made_credentials: tuple[str, ...] = ()  # references of the inventory whose files the restore writes
     lost_credentials: tuple[str, ...] = ()  # why each of the others cannot be read
     is_old_site_hidden: bool = False  # its ports are reached only through SSH, so their silence proves nothing
+    stored_nodes: tuple[StoredNode, ...] = ()  # in the data of a distribution, if the plan has read it
+    fetches: tuple[tuple[str, str], ...] = ()  # those of `made_credentials` that come from a server, with its file
+
+
+def has_control_plane(settings: Cluster) -> bool:
+    """Tell whether the restore starts API servers and controllers, and verifies them."""
+    return bool(settings.control_plane or (settings.distribution and settings.kubernetes))
 
 
 def list_old_ports(
@@ -71,7 +83,7 @@ def list_old_ports(
     for old in entries:
         urls += [url for member in old.members for url in member.peer_urls + member.client_urls]
         urls += old.kubernetes.api_urls if old.kubernetes else ()
-        if old.control_plane:
+        if old.control_plane or old.distribution:
             ports += [(member.host, api_flags.get("secure-port", DEFAULT_API_PORT)) for member in old.members]
     ports += [(url.hostname or "", url.port) for url in map(urlsplit, urls)]
     taken = {host for member in new.members for host in member.hosts}
@@ -115,6 +127,9 @@ def list_obstacles(settings: Cluster, node: NewNode) -> Iterator[str]:
         is_same = node.checksums.get(path) == files.files[path].sha256
         if path in node.state.paths and not is_same and path not in files.replaceable:
             yield f"another {path}"
+    for path in list_written_paths(settings, KEY_DIRECTORIES):
+        if path in node.state.paths:
+            yield path
     for process in list_processes(settings):
         unit = node.state.units.get(process)
         own_file = node.template.units.get(process, {}).get("FragmentPath", process)
@@ -143,7 +158,7 @@ def list_foreign_api_servers(survey: SiteSurvey) -> Iterator[str]:
     old, new = survey.bundle.settings, survey.settings
     own_hosts = {host for member in new.members for host in member.hosts} | {each.host for each in new.api_servers}
     own_addresses = {address for node in survey.nodes for address in node.state.signs.addresses}
-    for url in new.kubernetes.api_urls if new.kubernetes and new.control_plane else ():
+    for url in new.kubernetes.api_urls if new.kubernetes and has_control_plane(new) else ():
         host = urlsplit(url).hostname or ""
         if host not in own_hosts and normalize_address(host) not in own_addresses:
             yield f"kubernetes.api_urls has {url}, which is no address of a new machine"
@@ -155,6 +170,8 @@ def list_misfits(settings: Cluster, node: NewNode) -> Iterator[str]:
     for process in list_processes(settings):
         if process not in node.template.units and process not in node.files.files:
             yield f"the backup has no {process} of {node.addresses.own.template}"
+    if node.files.server:
+        yield from list_server_misfits(node.files.server.settings, node.addresses.own, node.addresses.move)
     wanted = node.addresses.own.peer_urls
     peer_urls = node.get_flags(ETCD_PROGRAM).get("initial-advertise-peer-urls", ",".join(wanted))
     if set(peer_urls.split(",")) != set(wanted):
@@ -164,9 +181,15 @@ def list_misfits(settings: Cluster, node: NewNode) -> Iterator[str]:
 def check_own_addresses(survey: SiteSurvey) -> str:
     """Refuse if a program would listen at an address that its machine does not have."""
     return "; ".join(
+        each for node in survey.nodes if node.state.signs.addresses for each in list_foreign_addresses(node)
+    )
+
+
+def list_foreign_addresses(node: NewNode) -> Iterator[str]:
+    if node.files.server:
+        yield from list_foreign_settings(node.files.server.settings, node.addresses.own, node.state.signs.addresses)
+    yield from (
         f"{node.name} does not have the address {host}, which {program} would get in --{flag}"
-        for node in survey.nodes
-        if node.state.signs.addresses
         for program in sorted(node.template.flags)
         for flag, value in node.get_flags(program).items()
         if flag in OWN_ADDRESS_FLAGS
@@ -176,18 +199,27 @@ def check_own_addresses(survey: SiteSurvey) -> str:
 
 
 def check_programs(survey: SiteSurvey) -> str:
-    found = ((node.name, ", ".join(list_missing_programs(node))) for node in survey.nodes)
+    found = ((node.name, ", ".join(list_missing_programs(survey, node))) for node in survey.nodes)
     return "; ".join(f"{name} has no {missing}" for name, missing in found if missing)
 
 
-def list_missing_programs(node: NewNode) -> Iterator[str]:
+def locate_programs(template: BundledNode, files: SiteFiles) -> Mapping[str, str]:
+    """Return the path or the image of each program. A distribution has one, which runs or brings all others."""
+    if server := files.server:
+        return {server.settings.program: server.program_path or server.settings.program}
+    return template.programs
+
+
+def list_missing_programs(survey: SiteSurvey, node: NewNode) -> Iterator[str]:
     """List programs by their path, and images. A program that was started by its bare name is not looked for."""
-    for program, place in sorted(node.template.programs.items()):
+    for program, place in sorted(locate_programs(node.template, node.files).items()):
         is_image = not place.startswith("/") and place != program
         if place.startswith("/") and place not in node.state.paths:
             yield place
         elif is_image and place not in node.state.images:
             yield f"image {place}"
+        else:
+            yield from list_other_versions(program, node.printed_version, survey.stored_nodes)
 
 
 def check_credentials(survey: SiteSurvey) -> str:
@@ -222,6 +254,7 @@ SOURCE_GATE_IDS = frozenset(
 SHARED_GATE_IDS = SOURCE_GATE_IDS | {
     *("claimed", "clock-skew", "layout", "no-tool", "tool-unsigned", "suspect", "version", "no-bump", "no-space"),
     *("quota", "not-forwarded", "no-crictl", "no-kubeconfig"),
+    *(gate for gate, _, _ in SERVER_GATES),
 }
 
 

@@ -9,7 +9,9 @@ from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command
 from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents, BundledNode
+from quorate.site.bundled_server import BundledServer
 from quorate.site.certificates import Authorities, CertificateRewrite
+from quorate.site.server_files import build_server_files, read_server
 
 KUBELET_PKI = "/var/lib/kubelet/pki"
 # A kubelet renews its certificate only if the first of these is a link.
@@ -26,6 +28,7 @@ class SiteFiles:
     files: Mapping[str, PackedFile] = field(repr=False)
     replaceable: frozenset[str] = frozenset()  # a file that the machine has at such a path serves as well
     unsigned: Mapping[str, str] = field(default_factory=dict)  # by path, the authority whose key is missing
+    server: BundledServer | None = None  # of a distribution, as it would start with these files
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -34,6 +37,10 @@ class SiteFiles:
 
 def build_site_files(bundle: BundleContents, move: SiteMove, member: str, authorities: Authorities) -> SiteFiles:
     own = move.get_new_machine(member)
+    if bundle.settings.distribution:
+        laid = build_server_files(bundle, move, own)
+        machine_files = frozenset(path for path in laid if path.startswith(MACHINE_FILES))
+        return SiteFiles(laid, machine_files, server=read_server(bundle, own.template, laid))
     template, addresses = bundle.nodes[own.template], AddressRewrite(move, own)
     files, unsigned, unchanged = dict[str, PackedFile](), dict[str, str](), set[str]()
     for old in select_files(template):

@@ -6,6 +6,7 @@ from dataclasses import replace
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import ClusterState
+from quorate.distributions.server_state import ServerState
 from quorate.engine.approved_plan import BundleRef, NodePlan, Step
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
@@ -13,20 +14,32 @@ from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.site_move import SiteMove
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.models import Cluster
+from quorate.node.controller_hold import HELD_CONTROLLERS, ControllerHold
 from quorate.node.flag_edit import find_settings
 from quorate.node.missing_files import get_lay_path, list_parent_directories
-from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.node.probe import NodeState, PathState, Probe, UnitState
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT, PodManifest
 from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process, may_any_be_from_kubeadm
+from quorate.restore.bootstrap_steps import SET_ASIDE_STEP, add_bootstrap_steps
 from quorate.restore.canary_writes import compute_revision_mark
+from quorate.restore.distribution_notes import require_no_other_servers
 from quorate.restore.gates import list_restore_gates
 from quorate.runbooks import restore
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.site.addresses import choose_templates, describe_machine
 from quorate.site.bundle_contents import BundleContents, BundledNode
-from quorate.site.gates import SHARED_GATE_IDS, SOURCE_GATE_IDS, NewNode, SiteSurvey, list_site_gates
+from quorate.site.gates import (
+    SHARED_GATE_IDS,
+    SOURCE_GATE_IDS,
+    NewNode,
+    SiteSurvey,
+    has_control_plane,
+    list_site_gates,
+    locate_programs,
+)
 from quorate.site.node_files import SiteFiles
+from quorate.site.server_files import list_written_paths, read_old_server
 
 SITE_PAGE = "restore-lost-site"
 HOSTNAME_FILE = "/proc/sys/kernel/hostname"
@@ -55,6 +68,11 @@ SITE_STEPS = (
     _RESTORE_STEPS["release"],
 )
 KUBERNETES_STEP_KEYS = frozenset({"start-api", "ready", "record", "roles", "retire", "verify-api"})
+# A server of a distribution does this work itself when it starts.
+SERVER_OWN_STEP_KEYS = frozenset({"credentials", "kubelet", "start-api", "record", "roles", SET_ASIDE_STEP.key})
+FETCH_CREDENTIALS_STEP = Step(
+    "fetch", "Copy Quorate's own credentials from a server", "site.fetch_credentials", "cluster", patience_s=120
+)
 
 
 def require_new_machines(request: OperationRequest[RestoreOptions], seen: ClusterState, manifest: Manifest) -> None:
@@ -69,6 +87,7 @@ def require_new_machines(request: OperationRequest[RestoreOptions], seen: Cluste
             next=advise("page", SITE_PAGE),
         )
     require_supported(request.settings)
+    require_no_other_servers(request.settings)
     if manifest.bundle is None:
         raise Refusal(
             f"{manifest.id} has no bundle with the files that new machines need; nothing was changed",
@@ -77,10 +96,11 @@ def require_new_machines(request: OperationRequest[RestoreOptions], seen: Cluste
 
 
 def require_supported(settings: Cluster) -> None:
-    if settings.distribution:
+    if (distribution := settings.own_distribution) and not distribution.has_site_restore:
         raise Refusal(
-            f"Quorate does not restore a cluster of the distribution {settings.distribution} onto new machines; "
-            "nothing was changed",
+            f"Quorate does not restore a cluster of the distribution {distribution.id} onto new machines; "
+            "nothing was changed. Take the snapshot and the old machines' files out of the store, and restore "
+            f"them by hand as the manual of {distribution.title} says",
             next=advise("page", SITE_PAGE),
         )
 
@@ -90,9 +110,7 @@ def build_site_move(settings: Cluster, bundle: BundleContents, hostnames: Mappin
     templates = choose_templates(bundle.nodes, [each.name for each in settings.members])
     new = []
     for member in settings.members:
-        texts = (each.data or b"" for each in bundle.nodes[templates[member.name]].files.values())
-        is_named = any(find_settings(text.decode(errors="replace"), "hostname-override") for text in texts)
-        node_name = member.name if is_named else hostnames[member.name]
+        node_name = member.name if has_given_name(bundle, templates[member.name]) else hostnames[member.name]
         new.append(describe_machine(member, node_name=node_name.lower(), template=templates[member.name]))
     authority = settings.etcd.authority
     return SiteMove(
@@ -102,12 +120,20 @@ def build_site_move(settings: Cluster, bundle: BundleContents, hostnames: Mappin
     )
 
 
+def has_given_name(bundle: BundleContents, name: str) -> bool:
+    """Tell whether the settings of an old machine name its Node."""
+    if bundle.settings.distribution:
+        return bool(read_old_server(bundle, name).settings.get_value("node-name"))
+    texts = (each.data or b"" for each in bundle.nodes[name].files.values())
+    return any(find_settings(text.decode(errors="replace"), "hostname-override") for text in texts)
+
+
 def build_site_probe(settings: Cluster, template: BundledNode, files: SiteFiles) -> Probe:
     """Probe the places of the files, the directories above them and above the data, and the programs."""
     paths = (*files.paths, *(get_lay_path(path, list_pod_manifests(settings)) for path in files.paths))
-    programs = (place for place in template.programs.values() if place.startswith("/"))
+    programs = (place for place in locate_programs(template, files).values() if place.startswith("/"))
     folders = list_parent_directories((*paths, *settings.etcd.directories))
-    return Probe(paths=(*paths, *folders, *programs), units=(KUBELET_UNIT,))
+    return Probe(paths=(*paths, *folders, *programs, *list_written_paths(settings)), units=(KUBELET_UNIT,))
 
 
 def plan_source_refusal(
@@ -129,14 +155,30 @@ def plan_site_restore(request: OperationRequest[RestoreOptions], survey: SiteSur
     )
     bundle = BundleRef(manifest.bundle.key, manifest.bundle.sha256, manifest.bundle.stored_sha256)
     steps = tuple(step for step in plan.chosen.steps if is_step_needed(step, settings, shares))
+    if settings.distribution:
+        steps = adapt_steps_to_servers(steps, request.overrides)
     return replace(
         plan,
         chosen=replace(plan.chosen, shares=shares, steps=steps, bundle=bundle),
+        losses=(*plan.losses, *describe_server_risks(survey)),
         seen=(*plan.seen, *describe_old_site(survey)),
         added_members=tuple(each.name for each in settings.members),
         former_hosts=survey.move.list_former_names(),
         afterwards=tuple(list_followups(request.cluster, survey)),
     )
+
+
+def adapt_steps_to_servers(steps: tuple[Step, ...], overrides: Collection[str]) -> tuple[Step, ...]:
+    """Adapt the steps to a distribution. An undo keeps no data, since the machine would not be blank with it."""
+    steps = restore.insert_after("start", FETCH_CREDENTIALS_STEP, add_bootstrap_steps(steps, overrides))
+    return tuple(replace(step, keeps=False) for step in steps if step.key not in SERVER_OWN_STEP_KEYS)
+
+
+def describe_server_risks(survey: SiteSurvey) -> Iterator[str]:
+    """Describe what the plan could not check of a distribution's servers, and the pods that no hold keeps back."""
+    yield from survey.seen.bootstrap.unknown if survey.seen.bootstrap else ()
+    if names := sorted({each.name for each in survey.stored_nodes} & {each.node_name for each in survey.move.new}):
+        yield f"the data has Nodes named like new machines ({', '.join(names)}): their pods start before a thaw"
 
 
 def build_base_plan(
@@ -185,7 +227,22 @@ def foresee_node(settings: Cluster, seen: NodeState, node: NewNode) -> NodeState
         told=node.get_flags(ETCD_PROGRAM),
         manifest=manifest if get_etcd_process(settings).runs_from_image else None,
     )
-    return replace(seen, units={**seen.units, process: unit})
+    marker = ControllerHold(get_etcd_process(settings)).marker
+    laid = {marker: PathState("regular file", "root:root", "600", "", 0)} if marker in node.files.files else {}
+    return replace(seen, units={**seen.units, process: unit}, paths=seen.paths | laid)
+
+
+def foresee_server(node: NewNode) -> ServerState | None:
+    """Return the state that a server of a distribution will have with its files; None for any other machine."""
+    if (server := node.files.server) is None:
+        return None
+    own = node.addresses.own
+    return replace(
+        server.state,
+        etcd_dir=f"{server.settings.server_dir}/db/etcd",
+        node_name=own.node_name,
+        addresses=frozenset((*node.state.signs.addresses, *own.hosts)),
+    )
 
 
 def build_site_share(share: NodePlan, survey: SiteSurvey, node: NewNode) -> NodePlan:
@@ -200,6 +257,9 @@ def build_site_share(share: NodePlan, survey: SiteSurvey, node: NewNode) -> Node
         controllers=tuple(each for each in control if each.role != API_SERVER_PROGRAM),
         enables=tuple(list_units_to_enable(settings, node)),
         has_kubelet=KUBELET_UNIT in node.template.units,
+        held=HELD_CONTROLLERS if node.files.server else (),
+        fetches=survey.fetches,
+        leftovers=tuple(path for path in list_written_paths(settings) if path not in there),
     )
     share = replace(
         share,
@@ -234,7 +294,7 @@ def is_step_needed(step: Step, settings: Cluster, shares: tuple[NodePlan, ...]) 
         return any(share.site and share.site.has_kubelet for share in shares)
     if step.key == "record":
         return bool(settings.control_plane) and may_any_be_from_kubeadm(restore.list_processes(settings))
-    return bool(settings.control_plane) or step.key not in KUBERNETES_STEP_KEYS
+    return has_control_plane(settings) or step.key not in KUBERNETES_STEP_KEYS
 
 
 def describe_new_nodes(seen: ClusterState) -> Iterator[str]:
@@ -256,7 +316,14 @@ def list_followups(cluster: str, survey: SiteSurvey) -> Iterator[str]:
     hosts = ", ".join(each.hosts[0] if each.hosts else each.host for each in survey.move.new)
     yield f"old machines: make sure that those of {old} cannot start again, and remove {old} from the inventory"
     yield f"load balancer and DNS: point every name and address that led to {old} to {hosts}"
-    if not settings.control_plane:
+    if distribution := settings.own_distribution:
+        yield (
+            "agents: install new ones, and delete the Node of each lost one with `kubectl delete node NAME`; an "
+            f"agent that has survived needs a new address in `server` or {distribution.id.upper()}_URL, unless that "
+            f"names the load balancer, and then `systemctl restart {distribution.agent_unit}`"
+        )
+        yield "volumes: the backup has no data of volumes on the old machines' own disks, such as those of local-path"
+    elif not settings.control_plane:
         urls = ",".join(each.client_urls[0] for each in settings.members)
         yield f"clients of etcd, such as API servers on other machines: give them the endpoints {urls}"
     else:
@@ -272,5 +339,5 @@ def list_followups(cluster: str, survey: SiteSurvey) -> Iterator[str]:
         yield f"other processes: {', '.join(sorted(others))} get their files, but no data, and are not started"
     if survey.made_credentials:
         yield f"credentials: the restore writes {', '.join(survey.made_credentials)}; keep a copy in another place"
-    if any(each.role != API_SERVER_PROGRAM for each in settings.control_plane):
+    if settings.distribution or any(each.role != API_SERVER_PROGRAM for each in settings.control_plane):
         yield f"controllers: they stay stopped, also after a reboot, until you run `{advise('thaw', cluster)}`"

@@ -40,6 +40,7 @@ from activities.rolling.rolling_cluster import RollingServices
 from activities.rolling.version_change import UpgradeActivities
 from activities.site.kubernetes_records import SiteRecordActivities
 from activities.site.node_preparation import NodePreparationActivities
+from activities.site.server_steps import ServerActivities
 from quorate.engine.runbook import Runbook
 from quorate.runbooks import list_runbooks
 from worker.runtime.temporal_connection import order_search_attributes
@@ -96,6 +97,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         CorrectionActivities(services, apis),
         # A restore onto new machines.
         NodePreparationActivities(services, wiring.bundle_opener, wiring.credential_files),
+        ServerActivities(services, wiring.bundle_opener, wiring.credential_files),
         SiteRecordActivities(services, apis, wiring.kube_apis),
         # Work on one member after another.
         MaintenanceActivities(rolling, wiring.revision_samples, wiring.follower_states.get),

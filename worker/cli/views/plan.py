@@ -82,7 +82,9 @@ def render_undelete_plan(plan: Plan, colour: TextColours) -> str:
 
 def format_freeze_host(plan: Plan, share: NodePlan) -> str:
     units = (share.etcd, *share.control)
-    if plan.chosen.runbook == "thaw":
+    if share.member in plan.members:  # only the release of held controllers has a step for each member
+        actions = f"{share.etcd.unit} restarts with its controllers"
+    elif plan.chosen.runbook == "thaw":
         actions = ", ".join(
             f"{unit.unit} {'starts' if unit.before != 'inactive' else 'stays stopped'}" for unit in units
         )
@@ -180,14 +182,15 @@ def format_hosts(plan: Plan) -> str:
 def format_site_actions(share: NodePlan, site: SiteMove) -> str:
     """List every file by name, so that the person who approves knows what a new machine gets."""
     template = site.get_new_machine(share.member).template
+    certificates = "" if share.etcd.distribution else " and with certificates for them"
     lines = [
-        f"It gets the files of {template}, with the new addresses and with certificates for them:",
+        f"It gets the files of {template}, with the new addresses{certificates}:",
         *(f"  {show_on_one_line(path)}" for _, path in share.lays),
         f"Quorate puts the restored data into {share.data_dir}.",
         f"It starts {', '.join(unit.unit for unit in (share.etcd, *share.control))}.",
     ]
-    if site.controllers:
-        lines.append(f"These stay stopped until `quorate thaw`: {', '.join(each.unit for each in site.controllers)}.")
+    if site.stopped_controllers:
+        lines.append(f"These stay stopped until `quorate thaw`: {', '.join(site.stopped_controllers)}.")
     return "\n    ".join(lines)
 
 

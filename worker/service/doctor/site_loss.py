@@ -6,6 +6,7 @@ from quorate.backup.catalogue import find_newest_backup
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
+from quorate.node.restore_tool import describe_missing_tool, find_restore_tool
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
 from worker.service.doctor.protection import build_backup_lines
 
@@ -39,10 +40,22 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
     contents = f"{newest.id} has the data and {site_loss.name_needed_files(cluster)}"
     if cluster.etcd.authority:
         contents += ". New machines also need the key of `etcd.authority`"
-    if own := cluster.own_distribution:
-        contents += f". Quorate does not restore {own.title} onto new machines, so that is work by hand"
+    distribution = cluster.own_distribution
+    is_by_hand = distribution is not None and not distribution.has_site_restore
+    if distribution and is_by_hand:
+        contents += f". Quorate does not restore {distribution.title} onto new machines, so that is work by hand"
+    elif distribution and (problem := find_missing_tool(cluster, survey)):
+        message = f"after {EVENT}, this cluster would come back only if you install etcdutl on new ones: {problem}"
+        return build_warning(CHECK_ID, name, message, advise("page", "no-restore-tool"))
     message = f"this cluster would survive {EVENT} if {condition}: {contents}"
-    return DoctorCheck(CHECK_ID, name, True, message, is_note=own is not None)
+    return DoctorCheck(CHECK_ID, name, True, message, is_note=is_by_hand)
+
+
+def find_missing_tool(cluster: Cluster, survey: ClusterState) -> str:
+    """Say why a server gets no restore tool, which no distribution ships; "" if it or the store has one."""
+    asked = (node for node in survey.reachable.values() if node.architecture)
+    bare = (node for node in asked if not find_restore_tool(cluster.etcd, node).version)
+    return next((describe_missing_tool(cluster.etcd, node) for node in bare), "")
 
 
 def list_bundle_lines(name: str, cluster: Cluster) -> tuple[InventoryLine, ...]:

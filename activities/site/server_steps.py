@@ -1,0 +1,62 @@
+"""The steps that only new servers of K3s need: fetch Quorate's credentials from one, and release the controllers."""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from activities.engine.audited import AuditWriter
+from activities.engine.services import Services
+from activities.restore.node_activities import build_node_ticket, define_activity
+from activities.site.bundle_opening import BundleOpener
+from activities.site.node_preparation import get_move
+from quorate.converge import Receipt, RemainingActs, Wait, converge
+from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.errors import CommandFailed, DidNotConverge
+from quorate.node.controller_hold import ControllerHold
+from quorate.node.probe import NodeState, Probe
+from quorate.ports import CredentialFiles
+from quorate.remote.command import Command, get_reference_path
+from quorate.site.credentials import join_server_credentials
+
+POLL_S = 0.5
+
+
+@dataclass(frozen=True)
+class ServerActivities:
+    services: Services
+    opener: BundleOpener
+    credential_files: CredentialFiles
+
+    @define_activity("site.fetch_credentials")
+    def fetch_credentials(self, task: ClusterStepInput) -> Receipt:
+        """Copy the missing credentials from the first server, which has made them with the restored authorities."""
+        services, share, ticket = self.services, task.shares[0], build_node_ticket(task)
+        started, sources = services.clock.time(), get_move(share).fetches
+        missing = self.opener.find_unreadable(tuple(reference for reference, _ in sources))
+        if wanted := [(reference, path) for reference, path in sources if reference in missing]:
+            paths = tuple(path for _, path in wanted)
+            host = services.hosts.at(share.node, Probe(paths=paths), ticket)
+            converge(
+                host, lambda seen, _: wait_for_files(paths, seen), task.patience_s, services.clock, services.tick
+            )
+            contents = [(reference, services.hosts.read_file(share.node, path, ticket)) for reference, path in wanted]
+            joined = join_server_credentials(contents, task.kubeconfig, task.api_urls)
+            files = {get_reference_path(reference): data for reference, data in joined.items()}
+            audit = AuditWriter(services.journals(task.operation), ticket, "daemon", services.clock)
+            audit.record_call(("write", *files), lambda: self.credential_files.create(files))
+        return Receipt(started=started, duration_s=services.clock.time() - started)
+
+    @define_activity("servers.release_controllers")
+    def release_controllers(self, task: NodeStepInput) -> Receipt:
+        """Restart one server with its controllers. If it does not become ready, the error quotes its journal."""
+        services, hold = self.services, ControllerHold(task.share.etcd)
+        host = services.hosts.at(task.share.node, hold.process.look() | hold.build_probe(), build_node_ticket(task))
+        try:
+            return converge(host, hold.release, task.patience_s, services.clock, services.tick).receipt
+        except (DidNotConverge, CommandFailed) as error:
+            journal = host.do((task.step_services.journal(),), services.tick).ran[0].tail
+            raise type(error)(f"{error}; its journal ends: {journal}") from error
+
+
+def wait_for_files(paths: Collection[str], seen: NodeState) -> RemainingActs[Command]:
+    unwritten = [path for path in paths if path not in seen.paths or not seen.paths[path].size_bytes]
+    return Wait(f"the server has not written {', '.join(unwritten)} yet", POLL_S) if unwritten else ()

@@ -1,0 +1,168 @@
+"""The files that a new server of K3s gets. It needs no certificate: it signs its own with the keys in the data."""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from quorate.distributions.rejoin import JOIN_FILE_NAME
+from quorate.distributions.server_settings import VARIABLE_ENDINGS, ServerSettings
+from quorate.distributions.server_token import parse_token_password
+from quorate.engine.site_move import SiteMachine, SiteMove
+from quorate.inventory.distribution_files import locate_files
+from quorate.inventory.distributions import API_PORT
+from quorate.inventory.models import Cluster
+from quorate.node.certificates import normalize_address
+from quorate.node.controller_hold import HOLD_FILE_NAME, HOLD_SETTINGS, ControllerHold
+from quorate.node.supervised_processes import get_etcd_process
+from quorate.node.tar_archive import PackedFile
+from quorate.site.addresses import AddressRewrite
+from quorate.site.bundle_contents import BundleContents
+from quorate.site.bundled_server import BundledServer, parse_bundled_server
+
+SITE_FILE_NAME = "90-quorate-site.yaml"  # before the files of a join and of the hold, which overrule it
+KEY_DIRECTORIES = ("server/tls", "server/cred")
+# Below the `data-dir`, what a server writes at its start beside its data.
+WRITTEN_PATHS = (
+    *KEY_DIRECTORIES,
+    *(f"server/{name}" for name in ("etc", "static", "node-token", "agent-token", "db/etcd-tmp")),
+    *(f"agent/{name}-ca.crt" for name in ("client", "server")),
+    *(f"agent/{name}.kubeconfig" for name in ("k3scontroller", "kubelet", "kubeproxy")),
+    *(
+        f"agent/{name}.{ending}"
+        for name in ("client-k3s-controller", "client-kube-proxy", "client-kubelet", "serving-kubelet")
+        for ending in ("crt", "key")
+    ),
+)
+
+
+def list_written_paths(settings: Cluster, below_root: tuple[str, ...] = WRITTEN_PATHS) -> tuple[str, ...]:
+    """List files and directories that a server writes by itself; none for a cluster that is no distribution."""
+    files = locate_files(settings.distribution, settings.etcd.data_dir)
+    return (*(f"{files.root}/{path}" for path in below_root), files.kubeconfig) if files.root else ()
+
+
+def read_old_server(bundle: BundleContents, name: str) -> BundledServer:
+    return read_server(bundle, name, select_server_files(bundle, name))
+
+
+def read_server(bundle: BundleContents, template: str, files: Mapping[str, PackedFile]) -> BundledServer:
+    unit = bundle.nodes[template].units.get(bundle.settings.etcd.process, {})
+    return parse_bundled_server(bundle.settings.distribution or "", unit, files)
+
+
+def select_server_files(bundle: BundleContents, name: str) -> dict[str, PackedFile]:
+    """Leave out what the server writes by itself, and what Quorate has written for the old machine."""
+    written = tuple(f"{path}/" for path in list_written_paths(bundle.settings))
+    return {
+        path: each
+        for path, each in bundle.nodes[name].files.items()
+        if not f"{path}/".startswith(written)
+        and path.rpartition("/")[2] not in {SITE_FILE_NAME, JOIN_FILE_NAME, HOLD_FILE_NAME}
+    }
+
+
+def build_server_files(bundle: BundleContents, move: SiteMove, own: SiteMachine) -> dict[str, PackedFile]:
+    """Build the files with the new addresses, the machine's name and the newest token, and with the hold."""
+    addresses, old = AddressRewrite(move, own), read_old_server(bundle, own.template)
+    files = {
+        path: replace(each, data=each.data and rewrite_data(each.data, addresses))
+        for path, each in select_server_files(bundle, own.template).items()
+    }
+    if token := find_newest_token(bundle):
+        files[token.path] = token
+        files |= replace_stale_token(files, old, token)
+    files |= replace_setting(files, old, "node-name", own.node_name)
+    old_host = next(each.host for each in move.old if each.name == own.template)
+    if old.settings.get_value("node-external-ip") == old_host and normalize_address(own.host):
+        files |= replace_setting(files, read_server(bundle, own.template, files), "node-external-ip", own.host)
+    directory, hold = f"{old.settings.config_file}.d", ControllerHold(get_etcd_process(bundle.settings))
+    texts = {
+        f"{directory}/{SITE_FILE_NAME}": format_config(dict(list_site_settings(bundle, move, own, old))),
+        f"{directory}/{HOLD_FILE_NAME}": format_config(dict.fromkeys(HOLD_SETTINGS, True)),
+        hold.marker: f"{directory}/{HOLD_FILE_NAME}\n",
+    }
+    written_at = token.mtime if token else 0
+    return files | {
+        path: PackedFile(path, 0o600, "root", "root", 0, 0, written_at, text.encode()) for path, text in texts.items()
+    }
+
+
+def rewrite_data(data: bytes, addresses: AddressRewrite) -> bytes:
+    try:
+        return addresses.rewrite_text(data.decode()).encode()
+    except UnicodeDecodeError:
+        return data
+
+
+def find_newest_token(bundle: BundleContents) -> PackedFile | None:
+    """Find the token that was used last. A server writes that file at each start, and when it rotates the token."""
+    path = locate_files(bundle.settings.distribution, bundle.settings.etcd.data_dir).token
+    tokens = (node.files[path] for node in bundle.nodes.values() if path in node.files)
+    return max(tokens, key=lambda each: each.mtime, default=None)
+
+
+def replace_stale_token(
+    files: Mapping[str, PackedFile], old: BundledServer, token: PackedFile
+) -> dict[str, PackedFile]:
+    """Return the files that change, if the server's settings still have the token from before a rotation."""
+    newest = (token.data or b"").decode(errors="replace").strip()
+    if parse_token_password(newest) in {"", old.state.password}:
+        return {}
+    if path := old.settings.get_path("token-file"):
+        return {path: replace(files.get(path, token), path=path, data=token.data)}
+    return replace_setting(files, old, "token", newest)
+
+
+def replace_setting(
+    files: Mapping[str, PackedFile], server: BundledServer, name: str, value: str
+) -> dict[str, PackedFile]:
+    """Return the files in which a setting gets another value: as an argument, as a variable, or as a key."""
+    if not (old_value := server.settings.get_value(name)):
+        return {}
+    forms = [rf"""(?<![\w-])--?{name}(?:=|["']?[\s\\]+)""", rf"""^["']?{name}["']?:\s*(?:-\s+)?"""]
+    if name in VARIABLE_ENDINGS:
+        forms.append(f"{server.settings.program.upper()}_{VARIABLE_ENDINGS[name]}=")
+    pattern = rf"""((?:{"|".join(forms)})["']?){re.escape(old_value)}(?![^\s"'\\])""".encode()
+    return {
+        path: replace(
+            files[path],
+            data=re.sub(
+                pattern, lambda found: found[1] + value.encode(), files[path].data or b"", flags=re.MULTILINE
+            ),
+        )
+        for path in server.settings_paths
+    }
+
+
+def list_site_settings(
+    bundle: BundleContents, move: SiteMove, own: SiteMachine, old: BundledServer
+) -> Iterator[tuple[str, object]]:
+    """List the settings that the old files may lack.
+
+    etcd listens at `node-ip`, and the server would take that of the default route. Only one server may be without
+    `server`, since each of those founds a cluster if it ever starts without data.
+    """
+    settings = old.settings
+    if not settings.get_value("node-ip") and "," not in settings.get_value("cluster-cidr"):
+        yield "node-ip", get_peer_host(own)
+    yield "tls-san+", own.hosts
+    founders = [each for each in move.new if not read_old_server(bundle, each.template).settings.get_value("server")]
+    if own in founders[1:]:
+        yield "server", format_join_url(founders[0], settings)
+        if not settings.get_value("token") and not settings.get_value("token-file"):
+            yield "token-file", f"{settings.server_dir}/token"
+
+
+def get_peer_host(machine: SiteMachine) -> str:
+    return urlsplit(machine.peer_urls[0]).hostname or ""
+
+
+def format_join_url(machine: SiteMachine, settings: ServerSettings) -> str:
+    port = settings.get_value("supervisor-port") or settings.get_value("https-listen-port") or API_PORT
+    return f"https://{urlsplit(machine.peer_urls[0]).netloc.rpartition(':')[0]}:{port}"
+
+
+def format_config(settings: Mapping[str, object]) -> str:
+    return "".join(f"{name}: {json.dumps(value)}\n" for name, value in settings.items())

@@ -1,0 +1,52 @@
+"""The checks of a new server of K3s, for the gates in `gates.py`. Each lists what it has found."""
+
+import re
+from collections.abc import Collection, Iterator
+
+from quorate.distributions.server_settings import ServerSettings
+from quorate.distributions.start_checks import list_settings_problems
+from quorate.distributions.stored_nodes import ETCD_ROLE, StoredNode
+from quorate.engine.site_move import SiteMachine, SiteMove
+from quorate.node.certificates import normalize_address
+from quorate.node.controller_hold import HOLD_SETTINGS
+from quorate.site.server_files import get_peer_host
+
+OWN_ADDRESS_SETTINGS = ("node-ip", "bind-address")
+# These may name an address in front of the machine, which it does not have itself.
+OUTER_ADDRESS_SETTINGS = ("node-external-ip", "advertise-address")
+ANY_ADDRESS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
+MINOR_VERSION = re.compile(r"\bv(\d+\.\d+)\.")
+
+
+def list_server_misfits(settings: ServerSettings, own: SiteMachine, move: SiteMove) -> Iterator[str]:
+    """List why the server would not be the member that the inventory describes, or would start its controllers."""
+    peer_host, node_ip = get_peer_host(own), settings.get_value("node-ip").partition(",")[0].strip()
+    if not normalize_address(peer_host):
+        yield f"its peer URL has the name {peer_host}, but {settings.program} uses only an IP address there"
+    elif node_ip and normalize_address(node_ip) != normalize_address(peer_host):
+        yield f"node-ip would be {node_ip}, but its peer URL has {peer_host}"
+    if (node_name := settings.get_value("node-name").lower()) not in {"", own.node_name}:
+        yield f"node-name would stay {node_name}, because Quorate cannot replace it in the old files"
+    if twins := [each.name for each in move.new if each.node_name == own.node_name and each != own]:
+        yield f"its Node would have the name {own.node_name}, as that of {', '.join(twins)}"
+    if not any(list_settings_problems(settings)):
+        for name in HOLD_SETTINGS:
+            if not settings.is_enabled(name):
+                yield f"{name} is false in {settings.get_setting(name).source}, so the controllers cannot be held"
+
+
+def list_foreign_settings(settings: ServerSettings, own: SiteMachine, addresses: Collection[str]) -> Iterator[str]:
+    """List the addresses in the settings that the machine does not have."""
+    for name in (*OWN_ADDRESS_SETTINGS, *OUTER_ADDRESS_SETTINGS):
+        known = {*addresses, *ANY_ADDRESS, *(own.hosts if name in OUTER_ADDRESS_SETTINGS else ())}
+        for address in filter(None, map(normalize_address, settings.get_value(name).replace(",", " ").split())):
+            if address not in known:
+                yield f"{own.name} does not have the address {address}, which {settings.program} would get as {name}"
+
+
+def list_other_versions(program: str, printed: str, nodes: Collection[StoredNode]) -> Iterator[str]:
+    """Compare the output of `--version` with the minor versions of the servers in the data."""
+    servers = (MINOR_VERSION.search(each.kubelet_version) for each in nodes if ETCD_ROLE in each.labels)
+    stored, installed = sorted({found[1] for found in servers if found}), MINOR_VERSION.search(printed)
+    if stored and installed and installed[1] not in stored:
+        yield f"{program} {' or '.join(stored)}, which has written the data (it has {installed[1]})"
