@@ -32,12 +32,12 @@ class MemberRejoinActivities:
         url = read_server_state(read, share.etcd.name, distribution.id).settings.get_value("server")
         own_hosts = (share.node.host, *(urlsplit(each).hostname or "" for each in share.peer_urls))
         problem = find_join_url_problem(url, own_hosts)
-        if not problem and not task.absent:  # the others let a blocked node in only right before the removal
+        if not problem:
             address = format_dial_address(url)
             state = hosts.survey(share.node, Probe(dials=(address,))).dials.get(address, "untried")
             problem = "" if state in {"open", "untried"} else f"it cannot connect to {url} ({state})"
         if problem:
-            raise Refusal(f"{share.member} could not join the cluster: {problem}; nothing was stopped or removed")
+            raise Refusal(f"{share.member} could not join the cluster: {problem}; no member was stopped or removed")
         return receipt
 
     @define_activity("nodes.undo_rejoin")

@@ -258,8 +258,13 @@ def select_replace_steps(
 
 
 def select_rejoin_steps(*, lets_in: bool, asks_api: bool) -> tuple[Step, ...]:
+    """Select the steps. A blocked server is stopped and let in before `prepare`, which connects to another one."""
     steps = tuple(step for step in REJOIN_STEPS if asks_api or step.key != READY_STEP.key)
-    return insert_before("remove", UNBLOCK_STEP, steps) if lets_in else steps
+    if not lets_in:
+        return steps
+    (fence,) = (step for step in steps if step.key == "fence")
+    others = tuple(step for step in steps if step != fence)
+    return insert_before("prepare", UNBLOCK_STEP, insert_before("prepare", fence, others))
 
 
 def select_serving_apis(context: ReplaceContext, api_urls: tuple[str, ...]) -> tuple[str, ...]:

@@ -33,7 +33,7 @@ from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.member_rejoin import MemberRejoin
 from quorate.node.probe import NodeState
 from quorate.remote.command import Command
-from quorate.runbooks.replace_member import plan_replace_member
+from quorate.runbooks.replace_member import plan_replace_member, select_rejoin_steps
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.demo_plans import replacement_plan
 from tests.support.k3s_data import LocalServer
@@ -171,6 +171,11 @@ def test_plan_gives_the_address_before_it_stops_and_adds_no_member(tmp_path: Pat
     assert not {"add", "promote"} & set(keys)
     assert not {"no-program", "keys-differ"} & {gate.id for gate in plan.refusals}
     assert "founds a new cluster" in plan.afterwards[-1]
+
+
+def test_blocked_server_is_stopped_and_let_in_before_its_connection_is_tried() -> None:
+    keys = [step.key for step in select_rejoin_steps(lets_in=True, asks_api=True)]
+    assert keys[:7] == ["claim", "bar", "fence", "shut-out", "prepare", "weigh", "remove"]
 
 
 def test_unknown_settings_refuse_the_plan(tmp_path: Path, peer_state: ServerState) -> None:
