@@ -54,6 +54,7 @@ with workflow.unsafe.imports_passed_through():
         FaultInput,
         KeyFingerprint,
         MistakeInput,
+        SiteProofResult,
         WatchInput,
         WatchResult,
     )
@@ -128,7 +129,7 @@ class Drill(DrillStages):
         if probe:
             probe.cancel()
             await finish_despite_cancel(self.finish_probe(probe))
-        if self.observations.proved or self.observations.restored:
+        if self.observations.restored or (self.observations.proved and not self.request.scenario.uses_kit):
             await finish_despite_cancel(self.measure_data_loss())
 
     async def run_stages(self) -> None:
@@ -140,6 +141,8 @@ class Drill(DrillStages):
                 await self.run_damage_stage(number, stage)
             elif stage.mistake:
                 await self.run_mistake_stage(number, stage)
+            elif stage.run == "prove-site":
+                await self.run_site_stage(number, stage)
             else:
                 await self.run_operation(number, stage)
             if self.has_failed:
@@ -200,6 +203,28 @@ class Drill(DrillStages):
         self.add_observations(
             checks=await self.check_steady_state(f"after stage {number}", self.request.scenario.limits.recover)
         )
+
+    async def run_site_stage(self, number: int, stage: Stage) -> None:
+        """Prove a lost site. It has one attempt: if the daemon dies, the sandbox empties itself."""
+        task = DrillStepInput(self.request, "prove-site", self.take_turn())
+        patience_s = self.request.scenario.limits.duration
+        try:
+            result = await self.run_step(
+                f"run-{number}",
+                stage.title,
+                "drill.prove_site",
+                task,
+                SiteProofResult,
+                patience_s,
+                attempts=1,
+                bulk=True,
+            )
+        except ActivityError as error:
+            if not is_cancelled_exception(error):
+                self.add_observations(stopped=format_error(error))
+            return
+        self.observations = replace(self.observations, proved=result.proved)
+        self.add_observations(checks=result.checks, findings=result.findings)
 
     @property
     def has_failed(self) -> bool:

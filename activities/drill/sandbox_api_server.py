@@ -1,7 +1,7 @@
 """Start an API server on the etcd in the sandbox, wait for it, and read through it from within its network."""
 
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 
 from temporalio import activity
 
@@ -61,6 +61,7 @@ LOGIN_REFUSAL = "this etcd requires a login, which the API server in the sandbox
 class ApiServerActivities:
     services: Services
     ticket: Callable[[ProveStepInput], Ticket] = build_ticket
+    flags: Mapping[str, str] = field(default_factory=dict)  # of the API server, beside the usual ones
 
     @activity.defn(name="sandbox.serve", no_thread_cancel_exception=True)
     def serve(self, task: ProveStepInput) -> ApiServerResult:
@@ -84,7 +85,7 @@ class ApiServerActivities:
             program, program_note = self._provide_program(programs, bundle)
         except Refusal as error:
             return ApiServerResult(str(error))
-        api = replace(api, program=program)
+        api = replace(api, program=program, flags=self.flags)
         try:
             version = parse_kubernetes_version(run_for_output(host, api.version(), tick))
             way_out = run_for_output(host, api.outward(node.address, node.ssh.port), tick)

@@ -134,6 +134,11 @@ def check_drill_allowed(scenario: Scenario, cluster: str, settings: Cluster, sto
                 comment="only if you intend this",
             ),
         )
+    if scenario.uses_kit and (lacking := tuple(list_missing_kit_needs(settings))):
+        raise Refusal(
+            f"{scenario.scenario} needs {' and '.join(lacking)}; nothing was started",
+            next=advise("page", "site-loss-drill"),
+        )
     if lacking := tuple(list_missing_needs(scenario, settings, store)):
         raise Refusal(
             f"{scenario.scenario} needs {' and '.join(lacking)}, which {cluster} does not have; nothing was started",
@@ -141,6 +146,13 @@ def check_drill_allowed(scenario: Scenario, cluster: str, settings: Cluster, sto
             if lacking == list_missing_sandbox(scenario, settings)
             else NO_ADVICE,
         )
+
+
+def list_missing_kit_needs(settings: Cluster) -> Iterable[str]:
+    if not (settings.drills and settings.drills.kit):
+        yield "the path of an offline kit in `drills.kit`"
+    if not settings.sandbox or settings.sandbox.on_member:
+        yield "a sandbox on a machine of its own in `sandbox.host`"
 
 
 def list_missing_sandbox(scenario: Scenario, settings: Cluster) -> tuple[str, ...]:

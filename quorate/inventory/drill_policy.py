@@ -5,7 +5,7 @@ from typing import Annotated, Self
 from pydantic import BeforeValidator, Field, model_validator
 
 from quorate.inventory.backup_policy import Schedule
-from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel
+from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset
 
 
 class DrillPolicy(StrictModel):
@@ -34,6 +34,7 @@ class Drills(StrictModel):
     """Whether faults may be laid there, and by scenario how often it has to be drilled."""
 
     allowed: bool = False
+    kit: AbsolutePath | None = Field(default=None, exclude_if=is_unset)  # the offline kit that `site-loss` uses
     scenarios: dict[ResourceName, Annotated[DrillPolicy, BeforeValidator(expand_drill_age)]] = Field(default={})
 
 

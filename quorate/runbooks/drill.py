@@ -166,6 +166,15 @@ class WatchResult:
 
 
 @dataclass(frozen=True, slots=True)
+class SiteProofResult:
+    """The result of `run: prove-site`. `proved` is None unless etcd has served the data."""
+
+    checks: tuple[Check, ...] = ()
+    proved: ProveResult | None = None
+    findings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class DrillObservations:
     """Everything that a drill has observed, as the input of its verdict."""
 

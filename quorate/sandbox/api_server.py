@@ -125,6 +125,7 @@ class SandboxApiServer:
 
     trial: SandboxTrial
     program: str
+    flags: Mapping[str, str] = field(default_factory=dict)  # further ones, which may replace its two addresses
 
     @property
     def home(self) -> str:
@@ -196,9 +197,9 @@ class SandboxApiServer:
         own = f"{self.certificates}/apiserver.key"  # created by the API server before it reads it
         signing = self.file(SIGNING_KEY_FLAG) if SIGNING_KEY_FLAG in keys.key_flags else own
         verifying = self.file(PUBLIC_KEY_FLAG) if PUBLIC_KEY_FLAG in keys.key_flags else signing
+        addresses = {"etcd-servers": SANDBOX_CLIENT_URL, "bind-address": "127.0.0.1"}
+        yield from (f"--{name}={value}" for name, value in {**addresses, **self.flags}.items())
         yield from (
-            f"--etcd-servers={SANDBOX_CLIENT_URL}",
-            "--bind-address=127.0.0.1",
             "--advertise-address=127.0.0.1",
             f"--secure-port={API_SERVER_PORT}",
             f"--cert-dir={self.certificates}",

@@ -14,7 +14,7 @@ ProofCheck = Literal[
     "write-gap", "read-gap", "nothing-lost", "backup-proved", "restored", "replaced", "laid", "rto", "rpo"
 ]
 FaultKind = Literal["stop", "kill", "cut", "wipe", "lose-api"]
-StageRunbook = Literal["prove", "backup", "restore", "replace-member", "lay"]
+StageRunbook = Literal["prove", "prove-site", "backup", "restore", "replace-member", "lay"]
 BOUNDED_CHECKS = ("write-gap", "read-gap")
 
 
@@ -44,6 +44,7 @@ class Stage(StrictModel):
     first copy, or the first at an unreachable address, where the operation has to fail. With `spoil` a damaged copy
     of the newest backup is proved first. It has to be refused and the sound backup used instead; the damaged copy is
     removed again. With `at: latest`, a restore takes the newest moment if the cluster has continuous backup.
+    `run: prove-site` proves from the offline kit and the store that new machines could serve the newest backup.
     """
 
     title: str = Field(min_length=1, max_length=120)
@@ -76,6 +77,12 @@ class Stage(StrictModel):
             raise ValueError("expected mistake with run: restore, and without a fault")
         if self.expect and (self.fault is None or self.run):
             raise ValueError("expected the field expect only with a fault that lasts for its hold")
+        return self
+
+    @model_validator(mode="after")
+    def check_site_proof(self) -> Self:
+        if self.run == "prove-site" and self.fault:
+            raise ValueError("expected run: prove-site without a fault")
         return self
 
 
@@ -134,6 +141,10 @@ class Scenario(StrictModel):
     def faults(self) -> bool:
         """Whether the scenario causes any fault."""
         return any(stage.fault or stage.mistake for stage in self.stages)
+
+    @property
+    def uses_kit(self) -> bool:
+        return any(stage.run == "prove-site" for stage in self.stages)
 
     @property
     def lost(self) -> ProbeSurface:

@@ -6,12 +6,17 @@ from pathlib import Path
 import pytest
 import yaml
 
+from deploy.lab.age import OURS
 from deploy.lab.lab import Lab, Node, node_exec, wreck
 from deploy.lab.process import poll_until
-from deploy.lab.quorate_yaml import build_member_entry
+from deploy.lab.quorate_yaml import build_authority_entry, build_member_entry
+from deploy.lab.s3 import REGION
 from deploy.lab.wreck import run_checked
+from quorate.ssh_signatures import format_fingerprint
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.fast_command import run_quorate
+from worker.service.setup.keys import read_signing_key
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -43,6 +48,8 @@ def back_up_old_site(lab: Lab) -> tuple[str, str]:
         quorate.up()
         keyless = quorate.backup()["snapshot"]
         inventory["clusters"][lab.name]["backup"]["bundle"] = {"ca_keys": True}
+        if lab.spec.control_plane == "systemd":  # no node has the key of etcd's authority
+            inventory["clusters"][lab.name]["etcd"]["authority"] = build_authority_entry(lab.spec)
         quorate.config.write_text(yaml.safe_dump(inventory))
         quorate.reload()
         assert run_kubectl(lab, lab.nodes[0], "create", "secret", "generic", "kept", "--from-literal=a=b")
@@ -61,10 +68,36 @@ def install_at_new_site(lab: Lab) -> QuorateCli:
     entry["etcd"]["tls"] = {name: f"file:{home}/pki/{name}.pem" for name in ("ca", "cert", "key")}
     if lab.spec.control_plane == "static-pods":
         entry["kubernetes"]["kubeconfig"] = f"file:{home}/admin.conf"
-    else:  # no node has the key of etcd's authority
-        entry["etcd"]["authority"] = {"cert": f"file:{lab.etcd.ca}", "key": f"file:{lab.folder}/pki/ca.key"}
     inventory |= {"state_dir": str(home / "state"), "clusters": {NEW: entry}}
     (home / "quorate.yaml").write_text(yaml.safe_dump(inventory))
+    return QuorateCli(lab, home / "quorate.yaml")
+
+
+def init_at_new_site(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> QuorateCli:
+    """Let `init --from` write the inventory. A systemd node has no admin.conf, so the kubeconfig is named."""
+    home, (first, *others) = lab.folder / "new", lab.spares
+    home.mkdir()
+    (home / "age.key").write_bytes((lab.folder / OURS).read_bytes())
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", lab.s3.access_key)
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", lab.s3.secret_key)
+    options = {
+        "--from": lab.name,
+        "--cluster": NEW,
+        "--store": f"s3://{lab.s3.bucket}/quorate",
+        "--s3-endpoint": lab.s3.endpoint,
+        "--s3-region": REGION,
+        "--age-key": home / "age.key",
+        "--trust": format_fingerprint(read_signing_key(lab.folder / "state")),
+        "--kubeconfig": lab.kubeconfig,
+        "--identity": lab.folder / "ssh/id_ed25519",
+        "--known-hosts": lab.folder / "ssh/known_hosts",
+        "--state-dir": home / "state",
+        "--out": home / "quorate.yaml",
+    }
+    words = [f"{name}={value}" for name, value in options.items()] + [f"--host={each.address}" for each in others]
+    done = run_quorate("init", f"{lab.spec.account}@{first.address}", *words, timeout_s=WAIT_S)
+    assert done.returncode == 0, done.stdout + done.stderr
     return QuorateCli(lab, home / "quorate.yaml")
 
 
@@ -99,9 +132,12 @@ def check_undo_of_failed_swap(quorate: QuorateCli, snapshot: str) -> None:
         assert node_exec(lab, node, ["sh", "-c", f"find {LAID} ! -type d ! -name '.*' 2>/dev/null"])[1] == ""
 
 
-def test_lost_cluster_serves_on_new_machines_and_controllers_wait_for_a_thaw(lab: Lab) -> None:
+def test_lost_cluster_serves_on_new_machines_and_controllers_wait_for_a_thaw(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
     keyless, whole = back_up_old_site(lab)
-    quorate, latest, first = install_at_new_site(lab), f"{lab.name}/latest", lab.spares[0]
+    quorate = init_at_new_site(lab, monkeypatch) if len(lab.spares) > 1 else install_at_new_site(lab)
+    latest, first = f"{lab.name}/latest", lab.spares[0]
     assert "no-ca-keys" in list_refusals(quorate, keyless)
     assert list_refusals(quorate, latest) == {"old-site-answers"}
     for node in lab.nodes:

@@ -11,9 +11,7 @@ from pydantic import TypeAdapter
 
 from activities.adapters.x509 import X509Reader
 from activities.adapters.x509_issue import X509Issuer
-from deploy.lab.kubeconfig import format_kubeconfig
-from deploy.lab.pki import create_authority
-from quorate.backup.bundle import NodeBundle, write_bundle_tar
+from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
 from quorate.continuous.moment_choice import MomentChoice
@@ -27,83 +25,29 @@ from quorate.inventory.stores import Store
 from quorate.node.certificates import Certificate
 from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.probe import NodeState, PathState, UnitState
-from quorate.node.tar_archive import PackedFile
 from quorate.site.addresses import AddressRewrite, choose_templates
 from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.certificates import Authorities, list_authority_texts
 from quorate.site.credentials import make_credentials
 from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
-from quorate.site.node_files import KUBELET_PAIR, KUBELET_PAIR_LINK, build_site_files
+from quorate.site.node_files import KUBELET_PAIR, build_site_files
 from quorate.site.plan import build_site_move, plan_site_restore, plan_source_refusal, require_new_machines
+from tests.support.lost_site import (
+    AUTHORITY,
+    KUBELET_CONFIG,
+    NEW,
+    OLD,
+    SERVER,
+    UNIT,
+    build_entry,
+    pack_node,
+)
 from tests.support.manifests import manifest
 from worker.service.requests import check_restore_options
 
-OLD = {"a": "10.0.0.1", "b": "10.0.0.10", "c": "10.0.0.11"}
-NEW = {"x": "10.9.0.1", "y": "10.9.0.2", "z": "10.9.0.3"}
-UNIT, SERVER, CA_KEY = "/etc/systemd/system/etcd.service", "/etc/etcd/server.crt", "/etc/etcd/ca.key"
-KUBELET_CONFIG = "/etc/kubernetes/kubelet.conf"
-ROLES = ("kube-apiserver", "kube-controller-manager")
-AUTHORITY = create_authority("etcd-ca")
 FILE = PathState("regular file", "root:root", "644", "1", 1)
 BUNDLE = ManifestBundle(key="k", size_bytes=1, sha256="0" * 64, stored_bytes=1, stored_sha256="0" * 64, files={})
 MANIFEST = manifest().model_copy(update={"bundle": BUNDLE})
-
-
-def build_entry(hosts: dict[str, str], **etcd: str) -> dict[str, Any]:
-    tls = {name: f"file:/pki/{name}" for name in ("ca", "cert", "key")}
-    return {
-        "ssh": {"user": "root", "identity": "file:/id", "known_hosts": "/known_hosts"},
-        "etcd": {"data_dir": "/var/lib/etcd", "tls": tls, **etcd},
-        "members": [
-            {
-                "name": name,
-                "host": host,
-                "peer_urls": [f"https://{host}:2380"],
-                "client_urls": [f"https://{host}:2379"],
-            }
-            for name, host in hosts.items()
-        ],
-        "control_plane": [{"role": role, "unit": f"{role}.service"} for role in ROLES],
-        "kubernetes": {
-            "kubeconfig": "file:/admin.conf",
-            "api_urls": [f"https://{each}:6443" for each in hosts.values()],
-        },
-        "backup": {"store": "here"},
-    }
-
-
-def pack_node(name: str, host: str, hosts: dict[str, str], *, has_ca_key: bool) -> NodeBundle:
-    flags = {
-        "name": name,
-        "data-dir": "/var/lib/etcd",
-        "listen-peer-urls": f"https://{host}:2380",
-        "initial-advertise-peer-urls": f"https://{host}:2380",
-        "initial-cluster": ",".join(f"{each}=https://{address}:2380" for each, address in hosts.items()),
-        "trusted-ca-file": "/etc/etcd/ca.crt",
-        "cert-file": SERVER,
-    }
-    server = AUTHORITY.sign(name, hosts=(name, host, "127.0.0.1", "lb.example.org"))
-    kubelet = AUTHORITY.sign(f"system:node:{name}", "system:nodes")
-    arguments = " ".join(f"--{key}={value}" for key, value in flags.items())
-    texts = {
-        UNIT: f"ExecStart=/usr/local/bin/etcd {arguments}".encode(),
-        "/etc/etcd/ca.crt": AUTHORITY.pair.cert,
-        SERVER: server.cert,
-        "/etc/etcd/server.key": server.key,
-        KUBELET_CONFIG: format_kubeconfig(f"https://{host}:6443", AUTHORITY.pair.cert, kubelet, "kubelet"),
-        KUBELET_PAIR_LINK: kubelet.cert + kubelet.key,
-        "/var/lib/kubelet/pki/kubelet.crt": create_authority(name).sign(name, hosts=(name,)).cert,
-        "/etc/resolv.conf": b"nameserver 10.0.0.53",
-        **({CA_KEY: AUTHORITY.pair.key} if has_ca_key else {}),
-    }
-    files = [PackedFile(path, 0o600, "root", "root", 0, 0, 0, data) for path, data in texts.items()]
-    files.append(PackedFile("/var/lib/etcd", 0o700, "etcd", "etcd", 800, 800, 0))
-    units = {
-        f"{each}.service": {"FragmentPath": f"/etc/systemd/system/{each}.service", "UnitFileState": "enabled"}
-        for each in ("etcd", *ROLES)
-    }
-    about = {"flags": {"etcd": flags}, "programs": {"etcd": "/bin/etcd"}, "units": units, "users": [], "groups": []}
-    return NodeBundle(name, about, tuple(files))
 
 
 def build_bundle(hosts: dict[str, str] = OLD, key_holders: str = "b") -> BundleContents:

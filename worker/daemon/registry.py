@@ -16,6 +16,7 @@ from activities.drill.mistaken_deletion import MistakenDeletionActivities
 from activities.drill.removable_files import RemovableFilesActivities
 from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
+from activities.drill.site_proof import SiteProofActivities
 from activities.engine.approvals import ApprovalActivities, PreapprovalActivities
 from activities.engine.registration import Activities, collect_activities
 from activities.restore.bootstrap_activities import BootstrapActivities
@@ -45,6 +46,7 @@ from quorate.engine.runbook import Runbook
 from quorate.runbooks import list_runbooks
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
+from worker.service.kit_archive import read_kit_settings
 from workflows.scheduled_backup import ScheduledBackup
 from workflows.scheduled_drill import ScheduledDrill
 from workflows.scheduled_maintenance import ScheduledMaintenance
@@ -134,6 +136,7 @@ def list_stream_activities(wiring: Wiring) -> Activities:
         DamagedBackupActivities(services, wiring.signing_key),
         SandboxActivities(services),
         ApiServerActivities(services),
+        SiteProofActivities(services, wiring.bundle_opener, read_kit_settings),
         ProbeActivities(services, wiring.short_timeout_etcds, ForwardedApis(wiring.short_timeout_apis, wiring.hosts)),
         wiring.record_writer.seal_record,  # these operations write only their outcome
     )

@@ -178,6 +178,16 @@ def open_kit(path: Path) -> Kit:
         raise Corrupt(f"{path} is not a kit: {error}", next=EXPORT_ADVICE) from error
 
 
+def read_kit_settings(path: Path) -> tuple[Kit, dict[str, bytes]]:
+    """Verify a kit. Return its list, and by name its inventory and the files that the inventory names."""
+    kit = open_kit(path)
+    if KIT_INVENTORY_FILE not in kit.contents:
+        raise Corrupt(f"{path} has no {KIT_INVENTORY_FILE}", next=EXPORT_ADVICE)
+    names = (KIT_INVENTORY_FILE, *(name for name in kit.contents if name.startswith(f"{KIT_FILES_FOLDER}/")))
+    with zipfile.ZipFile(path) as archive:
+        return kit, {name: archive.read(name) for name in names}
+
+
 def check_kit_contents(kit: Kit, archive: zipfile.ZipFile, path: Path) -> Kit:
     names = set(archive.namelist()) - {KIT_CONTENTS_FILE}
     changed_names = {

@@ -38,6 +38,9 @@ def describe_stage(stage: "Stage") -> Iterator[str]:
         yield f"The drill deletes all keys below {stage.mistake.prefix}."
     if stage.spoil:
         yield "The drill stores a damaged copy of the newest backup, and removes it afterwards."
+    if stage.run == "prove-site":
+        yield "The drill uses the offline kit, the store and the sandbox. It does not contact the cluster."
+        return
     yield f"It runs the operation `{stage.run}`." if stage.run else f"The fault lasts {stage.hold:g} s."
 
 

@@ -1,0 +1,174 @@
+"""The drill `site-loss`: make the files of new machines from the kit and the store, and serve the data with them."""
+
+import tempfile
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from temporalio import activity
+
+from activities.drill.sandbox_api_server import ApiServerActivities
+from activities.drill.sandbox_restore import SandboxActivities
+from activities.drill.sandbox_session import build_session_ticket, ignore_progress
+from activities.drill.site_session import SiteSession
+from activities.engine.services import Services, read_uncached_index
+from activities.engine.step_ticket import build_ticket
+from activities.site.bundle_opening import BundleOpener
+from activities.streams.pipeline import run_with_heartbeat
+from quorate.backup.catalogue import Manifest
+from quorate.backup.recovery_kit import KIT_FILES_FOLDER, KIT_INVENTORY_FILE, Kit
+from quorate.backup.signers import TrustedSigners
+from quorate.converge import Heartbeat
+from quorate.drill import site_proof
+from quorate.drill.site_proof import KitCluster
+from quorate.errors import QuorateError, Refusal
+from quorate.etcd.members import build_etcd_target
+from quorate.inventory.parser import parse_inventory
+from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.remote.command import Ticket
+from quorate.runbooks.drill import DrillRequest, DrillStepInput, SiteProofResult
+from quorate.runbooks.prove import ProveRequest, ProveResult
+from quorate.runbooks.restore import build_snapshot_ref
+from quorate.sandbox import site_listeners
+from quorate.sandbox.site_listeners import SiteListeners
+from quorate.site.addresses import AddressRewrite
+from quorate.site.bundle_contents import BundleContents
+from quorate.site.certificates import find_certificates
+from quorate.site.credentials import make_credentials
+from quorate.site.node_files import SiteFiles, build_site_files
+from quorate.site.plan import build_site_move, require_supported
+from quorate.text.encoding import decode_file_text
+
+# Verifies a kit. Returns its list, and by name its inventory and the files that the inventory names.
+ReadKit = Callable[[Path], tuple[Kit, Mapping[str, bytes]]]
+NO_TRUST_FINDING = "the kit's inventory has no `trust`, so it accepts a backup from anybody who can store one"
+
+
+@dataclass(frozen=True)
+class SiteProofActivities:
+    services: Services
+    opener: BundleOpener
+    read_kit: ReadKit
+
+    @activity.defn(name="drill.prove_site", no_thread_cancel_exception=True)
+    def prove_site(self, task: DrillStepInput) -> SiteProofResult:
+        """Do all in one activity, because the keys in the bundle must not pass through Temporal."""
+        ticket = build_ticket(task)
+        return run_with_heartbeat(lambda tick: self.run_proof(task.request, ticket, tick), self.services.tick)
+
+    def run_proof(self, request: DrillRequest, ticket: Ticket, tick: Heartbeat) -> SiteProofResult:
+        proof, problem = SiteProof(replace(self.services, tick=tick), self.opener, request, ticket), ""
+        with tempfile.TemporaryDirectory(prefix="quorate-kit-") as folder:
+            try:
+                proof.prove_kit(proof.open_kit(self.read_kit, Path(folder)))
+            except QuorateError as error:
+                problem = str(error)
+        checks = tuple(site_proof.list_site_checks(proof.observed, problem))
+        return SiteProofResult(checks, proof.proved, tuple(proof.findings))
+
+
+@dataclass
+class SiteProof:
+    """One run. `observed` gets an entry for each check of `SITE_CHECKS` that has passed."""
+
+    services: Services
+    opener: BundleOpener
+    request: DrillRequest
+    ticket: Ticket
+    observed: dict[str, str] = field(default_factory=dict)
+    findings: list[str] = field(default_factory=list)
+    proved: ProveResult | None = None
+
+    def open_kit(self, read_kit: ReadKit, folder: Path) -> KitCluster:
+        """Read the cluster from the kit. The authority of its store is written into `folder`."""
+        drills = self.request.settings.drills
+        assert drills, "the drill was refused without a kit"
+        assert drills.kit
+        listing, files = read_kit(Path(drills.kit))
+        name = f"{KIT_INVENTORY_FILE} in {drills.kit}"
+        inventory = parse_inventory(decode_file_text(files[KIT_INVENTORY_FILE], name), name)
+        kit = site_proof.select_kit_cluster(inventory, self.request.cluster)
+        if kit.store.service and (path := kit.store.service.ca):
+            if f"{KIT_FILES_FOLDER}{path}" not in files:
+                raise Refusal(f"the kit does not have {path}, the authority of the store")
+            (folder / "store-ca").write_bytes(files[f"{KIT_FILES_FOLDER}{path}"])
+            kit = replace(kit, store=kit.store.change_service({"ca": str(folder / "store-ca")}))
+        secrets = f"; you must also keep {', '.join(kit.secrets)}" if kit.secrets else ""
+        self.observed["kit"] = f"{drills.kit} of {listing.made_at:%Y-%m-%d}{secrets}"
+        return kit
+
+    def prove_kit(self, kit: KitCluster) -> None:
+        """Trust only what the kit trusts. The daemon's own key and its cache of the store are in its state."""
+        signers = TrustedSigners(self.services.signatures, kit.settings.trust)
+        self.services = replace(self.services, find_signers=lambda _: signers, read_backup_index=read_uncached_index)
+        manifest = self.choose_backup(kit)
+        bundle = self.open_bundle(kit, manifest)
+        request = site_proof.build_site_request(self.request, kit, manifest)
+        self.serve_backup(request, *self.make_files(kit, manifest, bundle, request))
+
+    def choose_backup(self, kit: KitCluster) -> Manifest:
+        cluster, services = self.request.cluster, self.services
+        index = services.read_backup_index(services.stores.at(kit.store, self.ticket), kit.store, cluster)
+        manifest = site_proof.choose_site_backup(index, cluster, kit, services.signatures)
+        self.findings += [] if kit.settings.trust else [NO_TRUST_FINDING]
+        unchecked = "" if kit.settings.trust else "; its signature was not checked"
+        self.observed["signer"] = f"{manifest.id} in {kit.store.url}{unchecked}"
+        return manifest
+
+    def open_bundle(self, kit: KitCluster, manifest: Manifest) -> BundleContents:
+        if manifest.bundle is None:
+            raise Refusal(f"{manifest.id} has no bundle with the files that new machines need")
+        snapshot = build_snapshot_ref(manifest, kit.settings.backup.identities)
+        bundle = self.opener.read_contents(self.services.stores.at(kit.store, self.ticket), manifest.bundle, snapshot)
+        self.observed["bundle"] = f"it has the files of {', '.join(bundle.nodes)}"
+        return bundle
+
+    def make_files(
+        self, kit: KitCluster, manifest: Manifest, bundle: BundleContents, request: ProveRequest
+    ) -> tuple[SiteListeners, SiteFiles]:
+        """Make the files of all machines as a restore does. Return those of the first one, which is started."""
+        require_supported(bundle.settings)
+        settings = site_proof.build_new_settings(bundle, kit)
+        move = build_site_move(settings, bundle, {each.name: each.name for each in settings.members})
+        authorities = self.opener.collect_authorities(bundle, move)
+        all_files = [build_site_files(bundle, move, each.name, authorities) for each in move.new]
+        site_proof.require_site_keys(settings, manifest, all_files)
+        first, laid, tls_files = move.new[0], all_files[0], dict[str, bytes]()
+        if not settings.distribution:  # a distribution issues its certificates itself
+            template, rewrite_flags = bundle.nodes[first.template], AddressRewrite(move, first).rewrite_flags
+            tls_files = site_listeners.select_tls_files(
+                laid,
+                etcd_flags=rewrite_flags(template.flags.get(ETCD_PROGRAM, {})),
+                api_flags=rewrite_flags(template.flags.get(API_SERVER_PROGRAM, {})),
+            )
+            target = build_etcd_target(settings, settings.members[0])
+            made = make_credentials(site_proof.OWN_CREDENTIALS, target, "", template, laid, authorities)
+            if target.cert in made:
+                tls_files[site_listeners.OWN_CERTIFICATE_FILE] = made[target.cert]
+                tls_files[site_listeners.OWN_KEY_FILE] = made[target.key]
+            certificates = dict.fromkeys(each for text in authorities.texts for each in find_certificates(text))
+            trusted = (each for each in certificates if (read := authorities.reader.read(each)) and read.authority)
+            tls_files[site_listeners.AUTHORITIES_FILE] = "\n".join(trusted).encode()
+        self.observed["files"] = ", ".join(
+            f"{len(files.paths)} files for {each.host}" for each, files in zip(move.new, all_files, strict=True)
+        )
+        return SiteListeners(request.trial, first, tls_files), laid
+
+    def serve_backup(self, request: ProveRequest, listeners: SiteListeners, laid: SiteFiles) -> None:
+        services, token = self.services, laid.files.get(request.token_file)
+        session = SiteSession(
+            services,
+            SandboxActivities(services, build_session_ticket, etcd_flags=tuple(listeners.list_etcd_flags())),
+            ApiServerActivities(services, build_session_ticket, listeners.build_api_flags()),
+            ignore_progress,
+            listeners=listeners,
+            token=(token and token.data) or b"",
+            observed=self.observed,
+        )
+        try:
+            with session.served(request):
+                pass
+        finally:
+            if "data" in self.observed:
+                self.proved = ProveResult(request.operation, "proved", request.snapshot, facts=session.facts)
+        self.findings += filter(None, (session.left,))

@@ -1,0 +1,89 @@
+"""The sandbox as a new machine of a lost cluster: serve the data with that machine's certificates, or its token."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+
+from activities.cluster.start_survey import decrypt_bootstrap
+from activities.drill.sandbox_api_server import run_for_output
+from activities.drill.sandbox_session import SandboxSession, build_session_ticket, ignore_progress
+from quorate.distributions.bootstrap_data import parse_bootstrap_files
+from quorate.distributions.server_token import BOOTSTRAP_PREFIX, parse_token_password
+from quorate.errors import Corrupt, Failed, Refusal
+from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+from quorate.remote.command import Command
+from quorate.runbooks.prove import ProveStepInput
+from quorate.sandbox.etcd_server import parse_range_answer
+from quorate.sandbox.site_listeners import SiteListeners
+from quorate.sandbox.wording import describe_counts
+
+AUTHORITY_KEYS = tuple(path for name, path in BOOTSTRAP_FILES.items() if name.endswith("CAKey"))
+
+
+@dataclass(kw_only=True)
+class SiteSession(SandboxSession):
+    """A session that adds to `observed` each check that has passed, and raises an error for one that fails."""
+
+    listeners: SiteListeners
+    token: bytes = field(repr=False)  # that a new server of a distribution would get
+    observed: dict[str, str]
+    facts: dict[str, str] = field(default_factory=dict)
+
+    def _start(self, task: ProveStepInput) -> None:
+        task = replace(task, restored=self._run_step("restore", self.sandbox.restore, task))
+        self._run_commands("lay", task, self.listeners.build_lay_commands())
+        self._start_etcd(task)
+        prove_authorities = self._open_bootstrap_data if task.request.token_file else self._connect_to_etcd
+        self.observed["authorities"] = prove_authorities(task)
+        if task.request.api_server:
+            self._start_api_server(task)
+
+    def _start_etcd(self, task: ProveStepInput) -> None:
+        for step, work in (("read", self.sandbox.read), ("start", self.sandbox.start)):
+            comparison = self._run_step(step, work, task)
+            if comparison.differs:
+                raise Corrupt(f"{task.chosen.snapshot}: {comparison.differs}")
+            self.facts |= comparison.facts
+        self.observed["data"] = f"revision {self.facts['revision']}"
+
+    def _connect_to_etcd(self, task: ProveStepInput) -> str:
+        handshakes = self.listeners.build_etcd_handshakes()
+        self._run_commands("connect", task, (self.listeners.build_address_command(), *handshakes.values()))
+        ports = " and ".join(f"its {name} port" for name in handshakes)
+        return f"etcd answers with the new certificates on {ports}" if ports else "etcd has no certificates"
+
+    def _open_bootstrap_data(self, task: ProveStepInput) -> str:
+        request, ticket = task.request, build_session_ticket(self._next("bootstrap", task))
+        answer = self.services.hosts.read_output(
+            request.node, request.trial.build_range_query(BOOTSTRAP_PREFIX), ticket
+        )
+        password = parse_token_password(self.token.decode(errors="replace").strip())
+        decrypted = decrypt_bootstrap(parse_range_answer(answer), password)
+        files = parse_bootstrap_files(decrypted) if decrypted else None
+        if files is None:
+            raise Refusal(f"the token in the bundle does not open the authorities in {task.chosen.snapshot}")
+        if missing := [path for path in AUTHORITY_KEYS if not files.get(path)]:
+            raise Refusal(f"the bootstrap data in {task.chosen.snapshot} has no {', '.join(missing)}")
+        return f"the token opens the keys of {len(AUTHORITY_KEYS)} authorities in the data"
+
+    def _start_api_server(self, task: ProveStepInput) -> None:
+        for step, work in (("serve", self.serving.serve), ("ask", self.serving.ask)):
+            result = self._run_step(step, work, replace(task, facts=self.facts))
+            self.facts |= result.facts
+            if result.wrong:
+                raise Failed("; ".join((result.wrong, *result.notes)))
+        handshake = self.listeners.build_api_handshake()
+        self._run_commands("connect", task, filter(None, (handshake,)))
+        with_tls = f", and answers with TLS as {self.listeners.machine.host}" if handshake else ""
+        self.observed["api"] = f"it has read {describe_counts(self.facts)}{with_tls}"
+
+    def _run_commands(self, step: str, task: ProveStepInput, commands: Iterable[Command]) -> None:
+        ticket = build_session_ticket(self._next(step, task))
+        host = self.services.hosts.at(task.request.node, task.request.trial.look(), ticket)
+        host.look()
+        for command in commands:
+            run_for_output(host, command, self.services.tick)
+
+    def _remove(self, task: ProveStepInput) -> None:
+        """Remove everything, also after a cancel, which each heartbeat of the drill would raise again."""
+        self.sandbox = replace(self.sandbox, services=replace(self.services, tick=ignore_progress))
+        super()._remove(task)
