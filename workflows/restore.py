@@ -10,6 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import Plan
+    from quorate.engine.runbook import Outcome
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.runbooks.restore import RUNBOOK
@@ -52,6 +53,9 @@ class Restore(PlannedOperation):
             leftovers = (each.facts["left"] for each in receipts if "left" in each.facts)
             findings = tuple(dict.fromkeys((*result.findings, *leftovers)))
             result = replace(result, moment=plan.chosen.moment.moment, findings=findings)
+        if plan.chosen.shares[0].site and outcome == Outcome.UNDONE and result.error and not result.error.next:
+            again = advise("plan restore", plan.chosen.cluster, "--snapshot", result.snapshot)
+            return replace(result, error=replace(result.error, next=str(again)))
         if outcome != self.runbook.success:
             return result
         advice = str(advise("backup", plan.chosen.cluster)) if plan.taken and plan.chosen.source else ""
@@ -60,4 +64,8 @@ class Restore(PlannedOperation):
         return replace(result, findings=(*result.findings, *plan.afterwards), next=advice)
 
     def describe_data_locations(self) -> tuple[str, ...]:
-        return describe_data_locations(self.plan, self.all_steps) if self.plan and self.plan.moves_data else ()
+        """Describe none for blank machines whose undo keeps no data."""
+        plan = self.plan
+        if not (plan and plan.moves_data) or (plan.chosen.shares[0].site and not plan.get_step("stage").keeps):
+            return ()
+        return describe_data_locations(plan, self.all_steps)

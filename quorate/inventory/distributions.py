@@ -75,6 +75,7 @@ def build_rancher_distribution(
         metrics_url="http://127.0.0.1:2381",
         runbooks=runbooks,
         may_be_moved=name == "k3s",  # no lab has shown it for RKE2
+        has_site_restore=name == "k3s",
         own_commands={
             "freeze": f"systemctl stop {unit}",
             "thaw": f"systemctl start {unit}",

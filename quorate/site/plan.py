@@ -99,8 +99,8 @@ def require_supported(settings: Cluster) -> None:
     if (distribution := settings.own_distribution) and not distribution.has_site_restore:
         raise Refusal(
             f"Quorate does not restore a cluster of the distribution {distribution.id} onto new machines; "
-            "nothing was changed. Take the snapshot and the old machines' files out of the store, and restore "
-            f"them by hand as the manual of {distribution.title} says",
+            "nothing was changed. `quorate snapshots pull` with --bundle writes the snapshot and the old machines' "
+            f"files; restore them by hand as the manual of {distribution.title} says",
             next=advise("page", SITE_PAGE),
         )
 

@@ -74,7 +74,7 @@ def render_operation_result(result: "OperationResult", style: ViewStyle) -> str:
     lines += [f"  not compared {describe_comparison_gap(each)}" for each in result.not_compared]
     lines += [f"  decided      {each}" for each in result.decisions]
     lines += [f"  data         {each}" for each in result.where]
-    if is_restore(result.operation) and result.next:
+    if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
         lines.append(
             "  backup       The newest backup is degraded, because one member alone gave it. Take a new one."
         )

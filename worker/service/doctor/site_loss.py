@@ -2,7 +2,7 @@
 
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup import site_loss
-from quorate.backup.catalogue import find_newest_backup
+from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
@@ -36,6 +36,11 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
         return warn_of_loss(reason, advice)
     if keyless := site_loss.list_keyless_authorities(cluster, newest):
         return warn_of_doubt(f"the bundle of {newest.id} has no key beside {', '.join(keyless)}")
+    return describe_survival(name, cluster, survey, newest)
+
+
+def describe_survival(name: str, cluster: Cluster, survey: ClusterState, newest: Manifest) -> DoctorCheck:
+    """Describe a backup that has the keys, and what new machines need beside it."""
     condition = "the store and a key of `backup.identities` survive" if newest.encryption else "the store survives"
     contents = f"{newest.id} has the data and {site_loss.name_needed_files(cluster)}"
     if cluster.etcd.authority:
@@ -45,7 +50,7 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
     if distribution and is_by_hand:
         contents += f". Quorate does not restore {distribution.title} onto new machines, so that is work by hand"
     elif distribution and (problem := find_missing_tool(cluster, survey)):
-        message = f"after {EVENT}, this cluster would come back only if you install etcdutl on new ones: {problem}"
+        message = f"after {EVENT}, this cluster would come back only if the new ones have etcdutl: {problem}"
         return build_warning(CHECK_ID, name, message, advise("page", "no-restore-tool"))
     message = f"this cluster would survive {EVENT} if {condition}: {contents}"
     return DoctorCheck(CHECK_ID, name, True, message, is_note=is_by_hand)

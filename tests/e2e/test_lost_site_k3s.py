@@ -1,0 +1,172 @@
+"""Real K3s is lost with all its machines. Its bucket and its age key bring it back on three blank ones."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from deploy.lab.age import OURS
+from deploy.lab.https import Caller
+from deploy.lab.k3s_files import CONFIG, SERVER_UNIT
+from deploy.lab.lab import Lab, Node, node_exec, wreck
+from deploy.lab.ready import api_identity, api_ready
+from deploy.lab.s3 import REGION
+from deploy.lab.wreck import run_checked
+from quorate.ssh_signatures import format_fingerprint
+from tests.support.e2e.k3s_lab import (
+    HEALTHY,
+    K3S_MARKS,
+    SECRETS,
+    create_secret,
+    read_secret,
+    read_stored_secret,
+    run_k3s_lab,
+)
+from tests.support.e2e.labs import run_daemon
+from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.fast_command import run_quorate
+from tests.support.waiting import wait_until
+from worker.service.setup.keys import read_signing_key
+
+pytestmark = K3S_MARKS
+
+NEW = "new"
+WAIT_S = 240
+CONTROLLER_PORTS = "ss -Hltn '( sport = :10257 or sport = :10259 )'"
+LIST_FILES = (
+    "find /etc/rancher /var/lib/rancher/k3s/server /var/lib/quorate/fence /etc/systemd/system/k3s* "
+    "/etc/systemd/system/*/k3s* ! -type d 2>/dev/null"
+)
+FAILING_MV = "/usr/local/sbin/mv"
+FAILING_MV_SCRIPT = '#!/bin/sh\ncase "$2" in */db/etcd*-g1) echo no rename >&2; exit 1;; esac; exec /bin/mv "$@"'
+# The servers of other installations have their settings in other places, and may have a token from before a rotation.
+OTHER_SETTINGS = (
+    f"sed -i '/^node-ip:/d; /^token:/d' {CONFIG}",
+    f"sed -i \"s|k3s server$|& '--node-name' '$(uname -n)'|\" /etc/systemd/system/{SERVER_UNIT}",
+    f"sed -i '/^token:/d' {CONFIG}; echo K3S_TOKEN=rotated-away > /etc/systemd/system/{SERVER_UNIT}.env",
+)
+
+
+@pytest.fixture
+def lab(monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
+    for made in run_k3s_lab("lk", spares=3):
+        monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", made.s3.access_key)
+        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", made.s3.secret_key)
+        yield made
+
+
+def back_up_old_site(lab: Lab) -> None:
+    create_secret(lab, "kept", "kept")
+    assert read_stored_secret(lab, "kept").startswith(b"k8s:enc:")
+    for node, script in zip(lab.nodes, OTHER_SETTINGS, strict=True):
+        run_checked(lab, node, "sh", "-ec", f"{script}; systemctl daemon-reload")
+    for quorate in run_daemon(lab):
+        quorate.backup()
+        assert "this cluster would survive the loss of all its machines" in quorate.run("doctor", lab.name).stdout
+
+
+def install_at_new_site(lab: Lab, home: Path) -> QuorateCli:
+    """Run `init --from` with nothing of the old site but the bucket and the age key."""
+    home.mkdir()
+    quorate, (first, *others) = QuorateCli(lab, home / "quorate.yaml"), lab.spares
+    (home / "age.key").write_bytes((lab.folder / OURS).read_bytes())
+    options = {
+        "--from": lab.name,
+        "--cluster": NEW,
+        "--store": f"s3://{lab.s3.bucket}/quorate",
+        "--s3-endpoint": lab.s3.endpoint,
+        "--s3-region": REGION,
+        "--age-key": home / "age.key",
+        "--trust": format_fingerprint(read_signing_key(lab.folder / "state")),
+        "--identity": lab.folder / "ssh/id_ed25519",
+        "--known-hosts": lab.folder / "ssh/known_hosts",
+        "--state-dir": home / "state",
+        "--out": quorate.config,
+    }
+    words = [f"{name}={value}" for name, value in options.items()] + [f"--host={each.address}" for each in others]
+    done = run_quorate("init", f"{lab.spec.account}@{first.address}", *words, timeout_s=WAIT_S)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return quorate
+
+
+def list_nodes(lab: Lab) -> set[str]:
+    nodes = Caller(lab.spares[0].api_url, api_identity(lab)).call("GET", "/api/v1/nodes")
+    return {each["metadata"]["name"] for each in nodes["items"]}
+
+
+def count_controllers(lab: Lab, node: Node) -> int:
+    return len(node_exec(lab, node, ["sh", "-c", CONTROLLER_PORTS])[1].splitlines())
+
+
+def has_pod(lab: Lab, node: Node) -> bool:
+    return node_exec(lab, node, ["pgrep", "--exact", "pause"])[0] == 0
+
+
+def list_files(lab: Lab) -> str:
+    return "".join(node_exec(lab, node, ["sh", "-c", LIST_FILES])[1] for node in lab.spares)
+
+
+def check_undo_of_failed_swap(quorate: QuorateCli, snapshot: str) -> None:
+    """Let the last step before the start fail on one machine. All machines are blank afterwards."""
+    lab = quorate.lab
+    run_checked(lab, lab.spares[0], "sh", "-c", f'echo "$0" > {FAILING_MV}; chmod +x {FAILING_MV}', FAILING_MV_SCRIPT)
+    try:
+        undone = quorate.json("restore", NEW, "--snapshot", snapshot, "--confirm", NEW, exit_code=9)
+    finally:
+        run_checked(lab, lab.spares[0], "rm", FAILING_MV)
+    assert "no rename" in undone["error"]["message"], undone["error"]
+    assert f"plan restore {NEW} --snapshot {lab.name}/" in undone["error"]["next"]
+    assert list_files(lab) == ""
+
+
+def check_rollback_after_start(quorate: QuorateCli, snapshot: str) -> None:
+    """Let the first step after the start fail. K3s has written its keys by then, and the rollback removes them."""
+    obstacle = quorate.config.parent / "pki/client.key"
+    obstacle.mkdir()
+    held = quorate.json("restore", NEW, "--snapshot", snapshot, "--confirm", NEW, exit_code=10)
+    obstacle.rmdir()
+    assert "/server/tls/" in list_files(quorate.lab)
+    assert quorate.json("rollback", held["operation"], exit_code=9)["outcome"] == "undone"
+    assert list_files(quorate.lab) == ""
+
+
+def check_held_cluster(quorate: QuorateCli) -> None:
+    lab = quorate.lab
+    assert [read_secret(lab, node, "kept") for node in lab.spares] == ["kept"] * 3
+    wait_until(lambda: list_nodes(lab) == {each.name for each in (*lab.spares, *lab.agents)}, WAIT_S, 1)
+    assert not any(count_controllers(lab, node) or has_pod(lab, node) for node in lab.spares)
+    assert "the controllers stay stopped until you release them" in quorate.run("inspect", NEW).stdout
+
+
+def test_lost_k3s_serves_on_blank_machines_and_controllers_wait_for_a_thaw(lab: Lab, tmp_path: Path) -> None:
+    back_up_old_site(lab)
+    quorate, latest, first = install_at_new_site(lab, tmp_path / "new"), f"{lab.name}/latest", lab.spares[0]
+    restore = ("restore", NEW, "--snapshot", latest, "--confirm", NEW)
+    try:
+        quorate.up()
+        assert [gate["id"] for gate in quorate.json(*restore, exit_code=4)["refusals"]] == ["old-site-answers"]
+        for node in (*lab.nodes, *lab.agents):
+            wreck(lab, "stop-node", node.name)
+        assert "afterwards agents: install new ones" in quorate.run("plan", *restore[:4]).stdout
+        check_undo_of_failed_swap(quorate, latest)
+        check_rollback_after_start(quorate, latest)
+
+        result = quorate.json(*restore)
+        assert (result["outcome"], result["next"].endswith(f"thaw {NEW}")) == ("restored", True)
+        check_held_cluster(quorate)
+        wreck(lab, "reboot", first.name)
+        wait_until(lambda: api_ready(lab, first.api_url), WAIT_S, 1)
+        assert count_controllers(lab, first) == 0
+
+        assert quorate.json("thaw", NEW, "--confirm", NEW)["outcome"] == "thawed"
+        wait_until(
+            lambda: all(count_controllers(lab, node) == 2 and has_pod(lab, node) for node in lab.spares), WAIT_S, 1
+        )
+        assert quorate.json("backup", NEW)["outcome"] == "verified"
+        assert "FAIL" not in quorate.run("inspect", NEW).stdout
+        Caller(first.api_url, api_identity(lab)).call("DELETE", f"{SECRETS}/kept")
+        assert quorate.json("restore", NEW, "--confirm", NEW, *HEALTHY)["outcome"] == "restored"
+        assert read_secret(lab, first, "kept") == "kept"
+    finally:
+        quorate.down()
