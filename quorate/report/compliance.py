@@ -12,6 +12,7 @@ from quorate.report.input import get_operation_noun
 RESTORE_KINDS = ("restore", "drill")
 RECOVERY_KINDS = (*RESTORE_KINDS, "replace-member")
 TEST_KINDS = (*RESTORE_KINDS, "prove")
+SANDBOX_SCENARIOS = ("restore-sandbox", "site-loss")
 PASSING_JUDGEMENTS = (Judgement.PASSED, Judgement.FINDINGS)
 SECTION_HEADINGS = {
     "scope": "Identity and scope",
@@ -142,7 +143,7 @@ def _pci_dss_12_10_2(report: Report) -> ComplianceControl:
 
 def is_restored_apart(report: Report) -> bool:
     """Whether the restore ran in the sandbox: always for a proof, for a drill if its scenario says so."""
-    return report.kind == "prove" or any(fact.value == "restore-sandbox" for fact in report.scenario)
+    return report.kind == "prove" or any(fact.value in SANDBOX_SCENARIOS for fact in report.scenario)
 
 
 def _has_snapshot_checks(report: Report) -> bool:
