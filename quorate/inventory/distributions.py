@@ -11,12 +11,8 @@ OPENSHIFT_DIRECTORY = "/etc/kubernetes/static-pod-resources/etcd-certs"
 API_PORT = 6443
 JOINING_RUNBOOKS = ("scale", "migrate", "replace-member", "update-member")  # by hand, each lets a server join
 
-# The runbooks that Quorate runs on a distribution, of those that change nodes. All others are refused.
-K3S_RUNBOOKS: frozenset[str] = frozenset(
-    {"freeze", "maintain", "replace-member", "restore", "thaw", "tidy", "undelete"}
-)
-RKE2_RUNBOOKS: frozenset[str] = frozenset({"restore", "freeze", "thaw", "tidy", "maintain"})
-K0S_RUNBOOKS: frozenset[str] = frozenset({"restore", "freeze", "thaw", "tidy", "maintain", "replace-member"})
+# The runbooks that Quorate runs on K3s, RKE2 and k0s, of those that change nodes. All others are refused.
+SERVER_RUNBOOKS = frozenset({"freeze", "maintain", "replace-member", "restore", "thaw", "tidy", "undelete"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +50,6 @@ def build_rancher_distribution(
     title: str,
     unit: str,
     *,
-    runbooks: frozenset[str],
     unit_pattern: str = "",
     api_ports: tuple[int, ...] = (API_PORT,),
 ) -> Distribution:
@@ -73,7 +68,7 @@ def build_rancher_distribution(
         has_token=True,
         api_ports=api_ports,
         metrics_url="http://127.0.0.1:2381",
-        runbooks=runbooks,
+        runbooks=SERVER_RUNBOOKS,
         may_be_moved=name == "k3s",  # no lab has shown it for RKE2
         has_site_restore=name == "k3s",
         own_commands={
@@ -89,11 +84,9 @@ def build_rancher_distribution(
 
 
 DISTRIBUTIONS = (
-    build_rancher_distribution("rke2", "RKE2", "rke2-server", runbooks=RKE2_RUNBOOKS, api_ports=(API_PORT, 9345)),
+    build_rancher_distribution("rke2", "RKE2", "rke2-server", api_ports=(API_PORT, 9345)),
     # The installer names a unit k3s-NAME. A unit k3s-etcd is rather an etcd of its own that serves a K3s.
-    build_rancher_distribution(
-        "k3s", "K3s", "k3s", runbooks=K3S_RUNBOOKS, unit_pattern=r"k3s(-(?!agent\.|etcd).+)?\.service"
-    ),
+    build_rancher_distribution("k3s", "K3s", "k3s", unit_pattern=r"k3s(-(?!agent\.|etcd).+)?\.service"),
     Distribution(
         id="k0s",
         title="k0s",
@@ -110,7 +103,7 @@ DISTRIBUTIONS = (
         unit="k0scontroller.service",
         agent_unit="k0sworker.service",
         api_ports=(API_PORT, 9443),
-        runbooks=K0S_RUNBOOKS,
+        runbooks=SERVER_RUNBOOKS,
         own_commands={
             "freeze": "k0s stop",
             "thaw": "k0s start",

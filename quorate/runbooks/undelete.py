@@ -17,6 +17,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
+from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.restore import build_snapshot_ref
 from quorate.undelete.rights import Right
 
@@ -195,5 +196,5 @@ RUNBOOK = Runbook(
     ),
     result=OperationResult,
     serves=True,
-    gates=tuple(gate for gate, _, _ in UNDELETE_GATES),
+    gates=(*(gate for gate, _, _ in UNDELETE_GATES), UNTRIED_GATE),
 )

@@ -51,7 +51,7 @@ def list_gates() -> dict[str, dict[str, bool]]:
             gates[gate][command] = overridable
     for gate in FREEZE_GATES:
         gates[gate]["freeze"] = True
-    gates[UNTRIED_GATE] = dict.fromkeys(("restore", "freeze", "replace-member", "maintain"), True)
+    gates[UNTRIED_GATE] = dict.fromkeys(("restore", "freeze", "replace-member", "maintain", "undelete"), True)
     gates[LEAVE_GATE] = {"restore": True}
     gates[DISK_GATE] = {"scale": True, "migrate": True}
     gates[SETTINGS_GATE]["update-member"] = False

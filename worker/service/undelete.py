@@ -21,6 +21,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.errors import BadInput, Corrupt
 from quorate.kubernetes.recreation import Recreation
+from quorate.restore.untried_distributions import add_untried_gate
 from quorate.runbooks.prove import build_reading_request
 from quorate.runbooks.undelete import RUNBOOK, check_choice, get_choice
 from quorate.text.times import format_utc_time
@@ -93,6 +94,7 @@ def plan_undelete(
         if not is_any_created(source.recreated, plan.chosen.undeletion.creates):
             break
         source = next(sources)
+    plan = add_untried_gate(plan, request, wiring.list_tried_distributions)
     choice = replace(get_choice(request), planning_s=round(time.monotonic() - began, 3))
     return PlannedUndelete(replace(request, options=UndeleteOptions(choice)), plan, recreation)
 

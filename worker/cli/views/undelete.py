@@ -37,6 +37,7 @@ def format_undelete_sections(plan: Plan, colour: TextColours) -> list[str]:
         ),
         *format_section("is left out:", list(group_by_reason(untouched.left_out))),
         *format_section(colour("cannot come back:", "yellow"), list(map(str, untouched.lost))),
+        *(f"{colour('warning', 'yellow')} {each}" for each in plan.losses[len(untouched.lost) :]),
     ]
 
 
