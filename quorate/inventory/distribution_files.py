@@ -15,6 +15,8 @@ class DistributionFiles:
     bundled: tuple[str, ...] = ()  # files and directories that an empty server needs, beside the unit
     token: str = ""  # it decrypts the authorities and keys that the distribution keeps in etcd
     etcd_config: str = ""  # etcd's flags, if they are on no command line
+    etcd_program: str = ""  # if etcd is a program of its own on the node
+    etcd_tls: tuple[tuple[str, str], ...] = ()  # (flag, file) of etcd's client port, if no file has etcd's flags
     metrics_url: str = ""  # as the server itself reaches it, if the client port serves no metrics
 
     def move_root(self, root: str) -> "DistributionFiles":
@@ -31,6 +33,8 @@ class DistributionFiles:
             bundled=tuple(map(move, self.bundled)),
             token=move(self.token),
             etcd_config=move(self.etcd_config),
+            etcd_program=move(self.etcd_program),
+            etcd_tls=tuple((flag, move(path)) for flag, path in self.etcd_tls),
         )
 
 
@@ -61,6 +65,13 @@ DEFAULT_FILES: dict[DistributionId | None, DistributionFiles] = {
         data_dir="/var/lib/k0s/etcd",
         kubeconfig="/var/lib/k0s/pki/admin.conf",
         bundled=("/var/lib/k0s/pki", "/etc/k0s/k0s.yaml", "/var/lib/k0s/manifests"),
+        # Source in k0s: `Init` and `Start` in pkg/component/controller/etcd.go.
+        etcd_program="/var/lib/k0s/bin/etcd",
+        etcd_tls=(
+            ("cert-file", "/var/lib/k0s/pki/etcd/server.crt"),
+            ("key-file", "/var/lib/k0s/pki/etcd/server.key"),
+            ("trusted-ca-file", "/var/lib/k0s/pki/etcd/ca.crt"),
+        ),
     ),
 }
 

@@ -15,6 +15,7 @@ from quorate.etcd.members import get_minor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.effective_flags import CONFIG_FILE_FLAG, UNREADABLE_FLAG_KEY
+from quorate.node.etcd_config import add_usual_etcd
 from quorate.node.etcd_release import parse_program_version
 from quorate.node.free_space import build_copy_space_check
 from quorate.node.probe import DirectoryState, NodeState, Probe, UnitState
@@ -205,6 +206,7 @@ class DataReplay:
 
 def build_temporary_etcd(settings: Cluster, member: Member, node: NodeState) -> TemporaryEtcd:
     """Build it from unit or manifest; raise BadInput if the program is neither on the node nor in an image there."""
+    node = add_usual_etcd(settings, node)
     unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
     binary = find_etcd_program(settings, node)
     release = (settings.etcd.programs or "") if settings.distribution and not binary else ""

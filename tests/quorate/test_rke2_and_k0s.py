@@ -18,6 +18,7 @@ from quorate.node.processes import NodeProcess, NodePrograms
 from quorate.node.rke2_unit import Rke2Unit
 from quorate.node.static_pod_state import get_parked_path
 from quorate.node.supervised_processes import SupervisedProcess
+from quorate.node.temporary_etcd import build_temporary_etcd
 from quorate.remote.command import Command
 from quorate.restore.leaving_members import MEMBER_OBJECT_PREFIX, list_leave_gates
 from quorate.restore.node_plans import build_supervised_process
@@ -109,6 +110,12 @@ class TestStoppedK0s:
         )
         node = parse_probe_output(f"Id={K0S.unit}\nLoadState=loaded\nExecStart={command}\n")
         assert node.units[K0S.unit].flags == {}
+
+    def test_its_data_is_replayed_with_its_own_program_and_certificates(self) -> None:
+        cluster, program = settings(distribution="k0s"), "/var/lib/k0s/bin/etcd"
+        replay = build_temporary_etcd(cluster, cluster.members[0], build_barred_node(K0S, path=program))
+        assert replay.binary == program
+        assert {"--key-file=/var/lib/k0s/pki/etcd/server.key", "--client-cert-auth=true"} <= set(replay.tls)
 
     def test_its_replacement_joins_with_the_flags_of_another_member_at_its_own_address(self) -> None:
         cluster, program = settings(distribution="k0s"), "/var/lib/k0s/bin/etcd"
