@@ -11,9 +11,9 @@ from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
 from quorate.distributions.stored_nodes import ETCD_ROLE, StoredNode
 from quorate.engine.operation import OperationRequest
-from quorate.engine.options import RestoreOptions
+from quorate.engine.options import Options, RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer
+from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
@@ -23,6 +23,7 @@ from quorate.node.distribution_unit import K3sUnit
 from quorate.node.probe import NodeState, PathState
 from quorate.node.tar_archive import PackedFile
 from quorate.ports import KubeNode
+from quorate.runbooks.thaw import plan_thaw
 from quorate.site.addresses import AddressRewrite, is_old_node
 from quorate.site.bundle_contents import BundleContents, BundledNode
 from quorate.site.bundled_server import BundledServer
@@ -31,6 +32,7 @@ from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
 from quorate.site.node_files import SiteFiles
 from quorate.site.plan import build_site_move, plan_site_restore
 from quorate.site.server_files import build_server_files, read_server
+from tests.support.cluster_states import HEALTHY
 from tests.support.manifests import manifest
 
 NEW = {"x": "10.9.0.1", "y": "10.9.0.2", "z": "10.9.0.3"}
@@ -242,3 +244,23 @@ def test_release_removes_only_its_own_file_and_the_marker_after_the_restart(name
     commands = hold.release(NodeState(paths={hold.marker: FILE}, texts={hold.marker: named}), 0)
     assert isinstance(commands, tuple)
     assert [each.argv[-1] for each in commands if each.argv[0] != "sync"] == [*removed, "k3s.service", hold.marker]
+
+
+def plan_release(seen: ClusterState, *held: str) -> Plan:
+    """Plan a thaw of the servers a, b and c, of which some are held."""
+    marked = NodeState(paths={ControllerHold(K3sUnit("etcd", "k3s.service")).marker: FILE})
+    settings = build_settings({name: f"10.0.0.{number}" for number, name in enumerate("abc", 1)})
+    nodes = {name: marked if name in held else NodeState() for name in "abc"}
+    request = OperationRequest("thaw-1", "new", settings, Store(directory="/store"), "me", Options())
+    return plan_thaw(request, replace(seen, nodes={**nodes}), {})
+
+
+def test_thaw_restarts_only_the_held_servers_one_after_another() -> None:
+    plan = plan_release(HEALTHY, "b", "c")
+    assert [step.key for step in plan.chosen.steps] == ["claim", "controllers-b", "controllers-c", "release"]
+    assert plan.is_final(plan.get_step("controllers-b"))
+
+
+def test_thaw_restarts_no_server_without_a_quorum() -> None:
+    with pytest.raises(Refusal, match="has no quorum"):
+        plan_release(replace(HEALTHY, reads={}), "a", "b", "c")

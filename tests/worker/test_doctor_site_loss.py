@@ -9,6 +9,8 @@ import yaml
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
+from quorate.node.probe import NodeState
+from quorate.node.stored_tool import StoredTool
 from tests.support.cluster_states import HEALTHY
 from tests.support.distribution_clusters import RECIPIENT, build_inventory
 from tests.support.manifests import manifest
@@ -73,3 +75,11 @@ def test_right_inventory_does_not_pass_without_the_files(
 def test_token_without_encryption_leads_to_the_page_about_encryption() -> None:
     check = check_site_loss("demo", build_cluster("k3s", recipients=[]), build_survey(TOKEN))
     assert (check.state, str(check.advice)) == ("WARN", "quorate page encryption")
+
+
+@pytest.mark.parametrize(("version", "state"), [("3.6.14", "OK"), ("", "WARN")])
+def test_k3s_comes_back_by_itself_only_with_a_restore_tool(version: str, state: str) -> None:
+    stored = StoredTool("tools/etcdutl.zst", "etcdutl", version, 1, "", "") if version else None
+    survey = replace(build_survey(TOKEN), nodes={"a": NodeState(architecture="x86_64", stored=stored)})
+    check = check_site_loss("demo", build_cluster("k3s", bundle={}), survey)
+    assert (check.state, "by hand" in check.evidence) == (state, False)
