@@ -136,6 +136,7 @@ class SiteProof:
         first, laid, tls_files = move.new[0], all_files[0], dict[str, bytes]()
         if not settings.distribution:  # a distribution issues its certificates itself
             template, rewrite_flags = bundle.nodes[first.template], AddressRewrite(move, first).rewrite_flags
+            site_listeners.require_known_certificate(first, template.flags.get(ETCD_PROGRAM, {}))
             tls_files = site_listeners.select_tls_files(
                 laid,
                 etcd_flags=rewrite_flags(template.flags.get(ETCD_PROGRAM, {})),

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from quorate.engine.site_move import SiteMachine
 from quorate.errors import Refusal
+from quorate.node.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.remote.command import Command
 from quorate.sandbox.api_server import API_SERVER_PORT
 from quorate.sandbox.etcd_server import PRIVATE_NETWORK_CHECK, SANDBOX_CLIENT_URL, SANDBOX_PEER_URL, SandboxTrial
@@ -19,6 +20,8 @@ CLIENT_PORT, PEER_PORT = 12379, 12380
 ETCD_FILE_FLAGS = tuple(
     f"{side}{name}" for side in ("", "peer-") for name in ("cert-file", "key-file", "trusted-ca-file")
 )
+PEER_PAIR = ("peer-cert-file", "peer-key-file")
+PEER_CLIENT_PAIR = ("peer-client-cert-file", "peer-client-key-file")  # if it is set, a member connects with it
 API_CLIENT_FLAGS = ("etcd-cafile", "etcd-certfile", "etcd-keyfile")
 API_SERVING_FLAGS = ("tls-cert-file", "tls-private-key-file")
 AUTHORITIES_FILE, OWN_CERTIFICATE_FILE, OWN_KEY_FILE = "authorities", "own-cert", "own-key"
@@ -77,9 +80,10 @@ class SiteListeners:
 
     def build_etcd_handshakes(self) -> dict[str, Command]:
         """Build a handshake for each port with TLS: as Quorate on the client port, and as a member on the other."""
+        peer_pair = PEER_CLIENT_PAIR if PEER_CLIENT_PAIR[0] in self.files else PEER_PAIR
         ports = {
             "cert-file": ("client", self.client_host, CLIENT_PORT, (OWN_CERTIFICATE_FILE, OWN_KEY_FILE)),
-            "peer-cert-file": ("peer", self.machine.host, PEER_PORT, ("peer-cert-file", "peer-key-file")),
+            "peer-cert-file": ("peer", self.machine.host, PEER_PORT, peer_pair),
         }
         return {
             name: self._build_handshake(f"etcd's {name} port", host, port, pair)
@@ -116,12 +120,25 @@ def choose_host(urls: tuple[str, ...]) -> str:
     return next((host for host in hosts if host[:1].isdigit()), "127.0.0.1")
 
 
+def get_etcd_setting(flags: Mapping[str, str], flag: str) -> str:
+    """Return the value of a TLS flag, also if etcd has it in its configuration file."""
+    side = PEER_SIDE if flag.startswith("peer-") else CLIENT_SIDE
+    return get_tls_setting(flags, flag.removeprefix("peer-"), side)
+
+
+def require_known_certificate(machine: SiteMachine, etcd_flags: Mapping[str, str]) -> None:
+    """Raise Refusal if clients use TLS and no setting says with which certificate. The drill would then test none."""
+    is_known = get_etcd_setting(etcd_flags, "cert-file") or get_etcd_setting(etcd_flags, "auto-tls") == "true"
+    if not is_known and any(url.startswith("https:") for url in machine.client_urls):
+        raise Refusal(f"etcd on {machine.template} uses TLS, but the bundle does not say which certificate it has")
+
+
 def select_tls_files(
     laid: SiteFiles, *, etcd_flags: Mapping[str, str], api_flags: Mapping[str, str]
 ) -> dict[str, bytes]:
     """Select the certificates and keys that the flags name. Refusal if a new machine would not get one of them."""
-    paths = {name: etcd_flags.get(name) for name in ETCD_FILE_FLAGS}
-    paths |= {name: api_flags.get(name) for name in (*API_CLIENT_FLAGS, *API_SERVING_FLAGS)}
+    paths = {name: get_etcd_setting(etcd_flags, name) for name in (*ETCD_FILE_FLAGS, *PEER_CLIENT_PAIR)}
+    paths |= {name: api_flags.get(name, "") for name in (*API_CLIENT_FLAGS, *API_SERVING_FLAGS)}
     files = {}
     for name, path in paths.items():
         if path and not (path in laid.files and laid.files[path].data):

@@ -7,6 +7,7 @@ from quorate.etcd.members import EtcdTarget
 from quorate.inventory.distribution_files import locate_files, move_path
 from quorate.inventory.models import Cluster
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
+from quorate.node.tls_files import get_tls_setting
 from quorate.site.bundle_contents import BundledNode
 from quorate.site.certificates import Authorities, find_certificates
 from quorate.site.node_files import SiteFiles
@@ -67,8 +68,9 @@ def make_credentials(
     etcd_flags, made = template.flags.get(ETCD_PROGRAM, {}), dict[str, bytes]()
     made[kubeconfig] = next((texts[path] for path in ADMIN_KUBECONFIGS if path in texts), b"")
     if target.ca:
-        made[target.ca] = texts.get(etcd_flags.get("trusted-ca-file", ""), b"")
-        client = template.flags.get(API_SERVER_PROGRAM, {}).get("etcd-certfile") or etcd_flags.get("cert-file", "")
+        made[target.ca] = texts.get(get_tls_setting(etcd_flags, "trusted-ca-file"), b"")
+        api_flags = template.flags.get(API_SERVER_PROGRAM, {})
+        client = api_flags.get("etcd-certfile") or get_tls_setting(etcd_flags, "cert-file")
         models = find_certificates(texts.get(client, b""))
         if models and target.cert in missing and target.key in missing:
             key, public_key = authorities.issuer.make_key(models[0])
