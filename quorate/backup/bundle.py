@@ -244,7 +244,7 @@ _ARGUMENT = re.compile(
 )
 _COMMENT = re.compile(r"(^|\s)#.*")
 # A secret may begin with a slash, and must not reach the command that lists files.
-SECRET_SETTING = re.compile(r"(token|password|secret-key)$")
+SECRET_SETTING = re.compile(r"(token|password|secret([_-]?(access[_-]?)?key)?)$", re.IGNORECASE)
 UNNEEDED_SETTING = re.compile(r"(^|-)log(-file|-path|-outputs)?$|restore-path$")
 
 

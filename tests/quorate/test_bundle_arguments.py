@@ -45,7 +45,15 @@ def test_logs_programs_and_files_from_the_snapshot_are_left_out(text: str) -> No
 
 @pytest.mark.parametrize(
     "text",
-    ["token: /abc", "etcd-s3-secret-key: /abc", "k3s server --token /abc --agent-token=/abc", "K3S_TOKEN=/abc"],
+    [
+        "token: /abc",
+        "etcd-s3-secret-key: /abc",
+        "k3s server --token /abc --agent-token=/abc",
+        "K3S_TOKEN=/abc",
+        "keys:\n  - name: key1\n    secret: /abc=\n",
+        "aadClientSecret: /abc",
+        "secret_access_key: /abc",
+    ],
 )
 def test_secret_that_begins_with_a_slash_is_no_path(text: str) -> None:
     assert find_argument_paths(SERVER, pack_text(text)) | find_referenced_paths(pack_text(text)) == set()
