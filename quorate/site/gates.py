@@ -20,7 +20,12 @@ from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents, BundledNode
 from quorate.site.node_files import SiteFiles
 from quorate.site.server_files import KEY_DIRECTORIES, list_written_paths
-from quorate.site.server_gates import list_foreign_settings, list_other_versions, list_server_misfits
+from quorate.site.server_gates import (
+    list_foreign_settings,
+    list_missing_interfaces,
+    list_other_versions,
+    list_server_misfits,
+)
 
 DEFAULT_API_PORT = "6443"
 OWN_ADDRESS_FLAGS = (
@@ -188,6 +193,7 @@ def check_own_addresses(survey: SiteSurvey) -> str:
 def list_foreign_addresses(node: NewNode) -> Iterator[str]:
     if node.files.server:
         yield from list_foreign_settings(node.files.server.settings, node.addresses.own, node.state.signs.addresses)
+        yield from list_missing_interfaces(node.files.server.settings, node.addresses.own, node.state.paths)
     yield from (
         f"{node.name} does not have the address {host}, which {program} would get in --{flag}"
         for program in sorted(node.template.flags)

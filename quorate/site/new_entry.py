@@ -26,16 +26,20 @@ class BlankMachine:
 
 
 def list_usable_addresses(host: str, own_addresses: Collection[str], old: Cluster) -> tuple[str, ...]:
-    """List the addresses that a machine may have in the cluster. Its SSH address is the only one, if it can serve.
+    """List the addresses that a machine may have in the cluster. Its SSH address comes first, if it can serve.
 
-    A program cannot listen at an address that its machine lacks, and some flags take no host name.
+    A program cannot listen at an address that its machine lacks, and some flags take no host name. If the old peers
+    had a network of their own, the SSH address may be a public one, so the others are listed too.
     """
-    old_kind = get_kind(urlsplit(old.members[0].peer_urls[0]).hostname or "")
-    if normalize_address(host) in own_addresses or old_kind == get_kind(host) == "name":
+    old_host, old_peer_host = old.members[0].host, urlsplit(old.members[0].peer_urls[0]).hostname or ""
+    old_kind, is_own = get_kind(old_peer_host), normalize_address(host) in own_addresses
+    had_peer_network = old_kind == get_kind(old_host) != "name" and old_host != old_peer_host
+    if (is_own and not had_peer_network) or old_kind == get_kind(host) == "name":
         return (host,)
     wanted_kind = "IPv4" if old_kind == "name" else old_kind
     parsed = sorted(ip_address(each) for each in own_addresses if get_kind(each) == wanted_kind)
-    return tuple(str(each) for each in parsed if not (each.is_loopback or each.is_link_local)) or (host,)
+    usable = [str(each) for each in parsed if not (each.is_loopback or each.is_link_local)]
+    return tuple(dict.fromkeys((host, *usable) if is_own else usable)) or (host,)
 
 
 def build_members(bundle: BundleContents, machines: Sequence[BlankMachine]) -> tuple[Member, ...]:

@@ -40,6 +40,7 @@ from quorate.site.gates import (
 )
 from quorate.site.node_files import SiteFiles
 from quorate.site.server_files import list_written_paths, read_old_server
+from quorate.site.server_gates import list_interface_paths
 
 SITE_PAGE = "restore-lost-site"
 HOSTNAME_FILE = "/proc/sys/kernel/hostname"
@@ -133,7 +134,10 @@ def build_site_probe(settings: Cluster, template: BundledNode, files: SiteFiles)
     paths = (*files.paths, *(get_lay_path(path, list_pod_manifests(settings)) for path in files.paths))
     programs = (place for place in locate_programs(template, files).values() if place.startswith("/"))
     folders = list_parent_directories((*paths, *settings.etcd.directories))
-    return Probe(paths=(*paths, *folders, *programs, *list_written_paths(settings)), units=(KUBELET_UNIT,))
+    interfaces = list_interface_paths(files.server.settings) if files.server else ()
+    return Probe(
+        paths=(*paths, *folders, *programs, *interfaces, *list_written_paths(settings)), units=(KUBELET_UNIT,)
+    )
 
 
 def plan_source_refusal(

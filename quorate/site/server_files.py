@@ -145,7 +145,7 @@ def list_site_settings(
     `server`, since each of those founds a cluster if it ever starts without data.
     """
     settings = old.settings
-    if not settings.get_value("node-ip") and "," not in settings.get_value("cluster-cidr"):
+    if not settings.get_value("node-ip") and not is_dual_stack(settings, own):
         yield "node-ip", get_peer_host(own)
     yield "tls-san+", own.hosts
     founders = [each for each in move.new if not read_old_server(bundle, each.template).settings.get_value("server")]
@@ -153,6 +153,15 @@ def list_site_settings(
         yield "server", format_join_url(founders[0], settings)
         if not settings.get_value("token") and not settings.get_value("token-file"):
             yield "token-file", f"{settings.server_dir}/token"
+
+
+def is_dual_stack(settings: ServerSettings, own: SiteMachine) -> bool:
+    """Tell whether the server would end with one address in `node-ip`.
+
+    Only the last item of a list is known. With two IP versions, that item has the one that the peers do not use.
+    """
+    networks = settings.get_value("cluster-cidr")
+    return "," in networks or (bool(networks) and (":" in networks) != (":" in get_peer_host(own)))
 
 
 def get_peer_host(machine: SiteMachine) -> str:

@@ -44,6 +44,18 @@ def list_foreign_settings(settings: ServerSettings, own: SiteMachine, addresses:
                 yield f"{own.name} does not have the address {address}, which {settings.program} would get as {name}"
 
 
+def list_interface_paths(settings: ServerSettings) -> tuple[str, ...]:
+    """List the path of the network interface without which the server ends at its start."""
+    name = settings.get_value("flannel-iface")
+    return (f"/sys/class/net/{name}",) if name and settings.get_value("flannel-backend") != "none" else ()
+
+
+def list_missing_interfaces(settings: ServerSettings, own: SiteMachine, paths: Collection[str]) -> Iterator[str]:
+    if any(path not in paths for path in list_interface_paths(settings)):
+        name = settings.get_value("flannel-iface")
+        yield f"{own.name} does not have the interface {name}, which {settings.program} would get as flannel-iface"
+
+
 def list_other_versions(program: str, printed: str, nodes: Collection[StoredNode]) -> Iterator[str]:
     """Compare the output of `--version` with the minor versions of the servers in the data."""
     servers = (MINOR_VERSION.search(each.kubelet_version) for each in nodes if ETCD_ROLE in each.labels)

@@ -29,8 +29,9 @@ from quorate.site.bundle_contents import BundleContents, BundledNode
 from quorate.site.bundled_server import BundledServer
 from quorate.site.credentials import join_server_credentials, locate_server_credentials
 from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
+from quorate.site.new_entry import list_usable_addresses
 from quorate.site.node_files import SiteFiles
-from quorate.site.plan import build_site_move, plan_site_restore
+from quorate.site.plan import build_site_move, build_site_probe, plan_site_restore
 from quorate.site.server_files import build_server_files, read_server
 from tests.support.cluster_states import HEALTHY
 from tests.support.manifests import manifest
@@ -187,6 +188,32 @@ def test_settings_that_do_not_fit_the_new_machine_are_refused(
     texts: dict[str, str], gate: str, evidence: str
 ) -> None:
     assert evidence in list_refusals(build_survey(pack_server(texts)))[gate]
+
+
+def test_machine_without_the_interface_of_flannel_is_refused() -> None:
+    server = pack_server({CONFIG: "flannel-iface: eth1"})
+    survey = build_survey(server)
+    assert "x does not have the interface eth1" in list_refusals(survey)["foreign-address"]
+    assert "/sys/class/net/eth1" in build_site_probe(survey.settings, server, survey.nodes[0].files).paths
+    assert list_refusals(build_survey(server, paths={PROGRAM: FILE, "/sys/class/net/eth1": FILE})) == {}
+    assert list_refusals(build_survey(pack_server({CONFIG: "flannel-iface: eth1\nflannel-backend: none"}))) == {}
+
+
+@pytest.mark.parametrize(
+    ("networks", "node_ip"),
+    [("10.42.0.0/16", "10.9.0.1"), ("10.42.0.0/16,fd00::/56", ""), ("[10.42.0.0/16, 'fd00::/56']", "")],
+)
+def test_server_with_two_ip_versions_gets_no_single_node_ip(networks: str, node_ip: str) -> None:
+    survey = build_survey(pack_server({CONFIG: f"cluster-cidr: {networks}"}))
+    assert get_server(survey).settings.get_value("node-ip") == node_ip
+
+
+@pytest.mark.parametrize(("old_host", "others"), [("10.0.0.1", ()), ("203.0.113.1", ("10.9.0.1",))])
+def test_init_names_other_addresses_if_old_peers_had_a_network(old_host: str, others: tuple[str, ...]) -> None:
+    old = build_settings({"a": "10.0.0.1"})
+    old = old.model_copy(update={"members": (old.members[0].model_copy(update={"host": old_host}),)})
+    addresses = {"127.0.0.1", "10.9.0.1", "203.0.113.9"}
+    assert list_usable_addresses("203.0.113.9", addresses, old) == ("203.0.113.9", *others)
 
 
 def test_machine_on_which_k3s_has_run_is_not_blank() -> None:
