@@ -104,7 +104,7 @@ def undelete(
                 print_json(fields | unchanged_json(plan))
             else:
                 print_text("\nThere is nothing to create, so nothing was changed.")
-            return FINDINGS if plan.losses else 0
+            return FINDINGS if plan.untouched and plan.untouched.lost else 0
         if shared.dry_run:
             source = ("--revision", str(get_source_revision(plan))) if undeletion.moment else ()
             advice = advise_real_command(
