@@ -1,6 +1,6 @@
 """The sandbox as a new machine of a lost cluster: serve the data with that machine's certificates, or its token."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from activities.cluster.start_survey import decrypt_bootstrap
@@ -56,13 +56,7 @@ class SiteSession(SandboxSession):
         answer = self.services.hosts.read_output(
             request.node, request.trial.build_range_query(BOOTSTRAP_PREFIX), ticket
         )
-        password = parse_token_password(self.token.decode(errors="replace").strip())
-        decrypted = decrypt_bootstrap(parse_range_answer(answer), password)
-        files = parse_bootstrap_files(decrypted) if decrypted else None
-        if files is None:
-            raise Refusal(f"the token in the bundle does not open the authorities in {task.chosen.snapshot}")
-        if missing := [path for path in AUTHORITY_KEYS if not files.get(path)]:
-            raise Refusal(f"the bootstrap data in {task.chosen.snapshot} has no {', '.join(missing)}")
+        require_authority_keys(parse_range_answer(answer), self.token)
         return f"the token opens the keys of {len(AUTHORITY_KEYS)} authorities in the data"
 
     def _start_api_server(self, task: ProveStepInput) -> None:
@@ -87,3 +81,13 @@ class SiteSession(SandboxSession):
         """Remove everything, also after a cancel, which each heartbeat of the drill would raise again."""
         self.sandbox = replace(self.sandbox, services=replace(self.services, tick=ignore_progress))
         super()._remove(task)
+
+
+def require_authority_keys(bootstrap_values: Mapping[bytes, bytes], token: bytes) -> None:
+    """Raise Refusal unless the token opens the key of each authority in the data of a distribution."""
+    decrypted = decrypt_bootstrap(bootstrap_values, parse_token_password(token.decode(errors="replace").strip()))
+    files = parse_bootstrap_files(decrypted) if decrypted else None
+    if files is None:
+        raise Refusal("the token in the bundle does not open the authorities in the data")
+    if missing := [path for path in AUTHORITY_KEYS if not files.get(path)]:
+        raise Refusal(f"the bootstrap data has no {', '.join(missing)}")

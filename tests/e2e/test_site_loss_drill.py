@@ -17,9 +17,14 @@ from worker.service.setup.keys import read_signing_key
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 
-@pytest.fixture(params=["systemd", "static-pods", "k3s"])
+@pytest.fixture(params=["systemd", "static-pods", pytest.param("k3s", marks=pytest.mark.kubeadm)])
 def quorate(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
-    for lab in run_lab("sl", members=1, control_plane=request.param, sandbox=True):
+    shape = (
+        {"shape": "k3s", "control_plane": "distribution"}
+        if request.param == "k3s"
+        else {"control_plane": request.param}
+    )
+    for lab in run_lab("sl", members=1, sandbox=True, **shape):
         yield from run_daemon(lab)
 
 
@@ -37,7 +42,7 @@ def run_drill(quorate: QuorateCli, exit_code: int) -> dict[str, Any]:
 
 
 def test_drill_passes_without_the_cluster_once_the_bundle_has_the_keys(quorate: QuorateCli, tmp_path: Path) -> None:
-    lab, kit, is_k3s = quorate.lab, quorate.config.parent / "kit.zip", quorate.lab.spec.control_plane == "k3s"
+    lab, kit, is_k3s = quorate.lab, quorate.config.parent / "kit.zip", quorate.lab.spec.shape == "k3s"
     before, signer = left_in_sandbox(lab), read_signing_key(quorate.state)
     entry = change_cluster(quorate, trust=[signer], drills={"kit": str(kit), "scenarios": {"site-loss": "30d"}})
     if lab.spec.control_plane == "systemd":  # no node has the key of etcd's authority

@@ -14,6 +14,7 @@ from pyrage import x25519
 from activities.adapters.local_secrets import LocalSecrets
 from activities.adapters.x509_issue import X509Issuer
 from activities.drill.site_proof import NO_TRUST_FINDING, SiteProofActivities
+from activities.drill.site_session import require_authority_keys
 from activities.site.bundle_opening import BundleOpener
 from activities.streams.compression import compress_zstd
 from quorate.backup.bundle import write_bundle_tar
@@ -21,13 +22,17 @@ from quorate.backup.catalogue import Encryption, ManifestBundle
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.recovery_kit import KIT_CONTENTS_FILE, KIT_INVENTORY_FILE, Kit
 from quorate.drill.authorization import build_drill_request
+from quorate.drill.site_proof import require_site_keys
 from quorate.errors import Refusal
+from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
+from quorate.node.bootstrap_files import BOOTSTRAP_FILES
 from quorate.remote.command import Ticket
 from quorate.runbooks.drill import DrillRequest, SiteProofResult
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.demo_cluster import SNAPSHOT_BYTES
 from tests.support.journal import MemoryJournal
+from tests.support.k3s_data import seal_bootstrap
 from tests.support.lost_site import OLD, build_entry, pack_node
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.services import memory_services
@@ -155,3 +160,20 @@ def test_drill_is_refused_without_a_kit_or_a_sandbox_machine(
 ) -> None:
     with pytest.raises(Refusal, match=need):
         Site(tmp_path).build_request(**fields)
+
+
+def test_k3s_backup_without_the_token_gives_no_files() -> None:
+    bundle = ManifestBundle(key="k", size_bytes=1, sha256="0" * 64, stored_bytes=1, stored_sha256="0" * 64, files={})
+    settings = Cluster.model_validate(build_entry(OLD)).model_copy(update={"distribution": "k3s"})
+    with pytest.raises(Refusal, match="does not have the server token"):
+        require_site_keys(settings, manifest().model_copy(update={"bundle": bundle}), ())
+
+
+def test_only_the_token_of_the_data_opens_the_authorities_of_k3s() -> None:
+    values = dict([seal_bootstrap("word", dict.fromkeys(BOOTSTRAP_FILES, b"content"))])
+    require_authority_keys(values, b"K10::server:word\n")
+    for token in (b"K10::server:stale\n", b""):
+        with pytest.raises(Refusal, match="does not open the authorities"):
+            require_authority_keys(values, token)
+    with pytest.raises(Refusal, match=r"has no tls/client-ca\.key"):
+        require_authority_keys(dict([seal_bootstrap("word", {"ServerCAKey": b"content"})]), b"word")
