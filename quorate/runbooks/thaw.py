@@ -62,7 +62,7 @@ def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -
     """Plan what is started on each node; Refusal if nothing is frozen. An unreachable node stays frozen."""
     require_unclaimed(request.cluster, seen)
     out = seen.left_out_by
-    held = tuple(each for each in list_held_servers(request.settings, seen) if each in seen.answering.keys() - out)
+    held = tuple(each for each in list_held_servers(request.settings, seen) if each not in out)
     if held and not set(find_frozen_processes(request.settings, seen)) - set(out):
         return plan_controller_release(request, seen, notes, held)
     if out and not set(find_frozen_processes(request.settings, seen)) - set(out):
@@ -92,12 +92,14 @@ def plan_thaw(request: OperationRequest, seen: ClusterState, notes: NodeNotes) -
 
 
 def plan_controller_release(
-    request: OperationRequest, seen: ClusterState, notes: NodeNotes, held: tuple[str, ...]
+    request: OperationRequest, seen: ClusterState, notes: NodeNotes, all_held: tuple[str, ...]
 ) -> Plan:
     """Plan the restart of one held server after another; Refusal without a quorum, which a server needs to start."""
-    if not seen.has_quorum:
+    held = tuple(name for name in all_held if name in seen.answering)
+    if not (seen.has_quorum and held):
+        reason = "no held server answers" if seen.has_quorum else f"{request.cluster} has no quorum"
         raise Refusal(
-            f"{request.cluster} has no quorum, so its controllers cannot be released; nothing was changed",
+            f"{reason}, so the controllers cannot be released; nothing was changed",
             next=advise("inspect", request.cluster),
         )
     shares = tuple(each for each in build_fence_node_plans(request, seen, notes, prepare_thaw) if each.member in held)

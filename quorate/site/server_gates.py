@@ -9,6 +9,7 @@ from quorate.distributions.stored_nodes import ETCD_ROLE, StoredNode
 from quorate.engine.site_move import SiteMachine, SiteMove
 from quorate.node.certificates import normalize_address
 from quorate.node.controller_hold import HOLD_SETTINGS
+from quorate.site.addresses import get_kind
 from quorate.site.server_files import get_peer_host
 
 OWN_ADDRESS_SETTINGS = ("node-ip", "bind-address")
@@ -23,7 +24,8 @@ def list_server_misfits(settings: ServerSettings, own: SiteMachine, move: SiteMo
     peer_host, node_ip = get_peer_host(own), settings.get_value("node-ip").partition(",")[0].strip()
     if not normalize_address(peer_host):
         yield f"its peer URL has the name {peer_host}, but {settings.program} uses only an IP address there"
-    elif node_ip and normalize_address(node_ip) != normalize_address(peer_host):
+    # Of a list with both IP versions, the settings have only the last item.
+    elif get_kind(node_ip) == get_kind(peer_host) and normalize_address(node_ip) != normalize_address(peer_host):
         yield f"node-ip would be {node_ip}, but its peer URL has {peer_host}"
     if (node_name := settings.get_value("node-name").lower()) not in {"", own.node_name}:
         yield f"node-name would stay {node_name}, because Quorate cannot replace it in the old files"

@@ -216,6 +216,11 @@ def test_init_names_other_addresses_if_old_peers_had_a_network(old_host: str, ot
     assert list_usable_addresses("203.0.113.9", addresses, old) == ("203.0.113.9", *others)
 
 
+def test_old_address_of_the_other_ip_version_in_a_list_can_be_overridden() -> None:
+    plan = make_plan(build_survey(pack_server({CONFIG: 'node-ip: [10.0.0.1, "fd00::1"]'})))
+    assert [gate.id for gate in plan.refusals] == ["foreign-address"]
+
+
 def test_machine_on_which_k3s_has_run_is_not_blank() -> None:
     survey = build_survey(pack_server({}), paths={PROGRAM: FILE, f"{SERVER}/cred": FILE})
     assert f"x has {SERVER}/cred" in list_refusals(survey)["not-blank"]
@@ -286,6 +291,11 @@ def test_thaw_restarts_only_the_held_servers_one_after_another() -> None:
     plan = plan_release(HEALTHY, "b", "c")
     assert [step.key for step in plan.chosen.steps] == ["claim", "controllers-b", "controllers-c", "release"]
     assert plan.is_final(plan.get_step("controllers-b"))
+
+
+def test_thaw_says_so_if_the_only_held_server_does_not_answer() -> None:
+    with pytest.raises(Refusal, match="no held server answers"):
+        plan_release(replace(HEALTHY, etcd={**HEALTHY.etcd, "c": NoAnswer("refused")}), "c")
 
 
 def test_thaw_restarts_no_server_without_a_quorum() -> None:
