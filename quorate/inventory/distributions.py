@@ -32,7 +32,7 @@ class Distribution:
     api_ports: tuple[int, ...] = (API_PORT,)  # on which a server answers clients, agents and other servers
     metrics_url: str = ""  # of its etcd, unless the configuration has another
     runbooks: frozenset[str] = frozenset()
-    may_be_moved: bool = True  # its runbooks also work with another data directory
+    needs_root: bool = False  # it is stopped through files in its `data-dir`, which etcd's directory has to show
     has_site_restore: bool = False  # Quorate restores its backups onto new machines
     own_commands: Mapping[str, str] = field(default_factory=dict, hash=False)  # by runbook, other than `restore`
 
@@ -69,7 +69,7 @@ def build_rancher_distribution(
         api_ports=api_ports,
         metrics_url="http://127.0.0.1:2381",
         runbooks=SERVER_RUNBOOKS,
-        may_be_moved=name == "k3s",  # no lab has shown it for RKE2
+        needs_root=name == "rke2",
         has_site_restore=name == "k3s",
         own_commands={
             "freeze": f"systemctl stop {unit}",

@@ -16,6 +16,7 @@ from quorate.advice import advise
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.daemon_settings import Metrics, Notify, Records, Temporal
+from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.distributions import (
     DISTRIBUTION_BY_ID,
     Distribution,
@@ -61,10 +62,11 @@ def explain_unknown_layout(distribution: Distribution, etcd: EtcdSettings) -> st
             f"the inventory says that etcd runs in {etcd.process}, which is no unit of a server of "
             f"{distribution.title}; set etcd.unit to that unit, such as {distribution.unit}"
         )
-    if etcd.data_dir != distribution.data_dir and not distribution.may_be_moved:
+    files = locate_files(distribution.id, etcd.data_dir)
+    if distribution.needs_root and files.data_dir != etcd.data_dir:
         return (
-            f"Quorate stops {distribution.title} only if its data is in {distribution.data_dir}, "
-            f"but etcd.data_dir is {etcd.data_dir}"
+            f"etcd.data_dir is {etcd.data_dir}, which does not show the `data-dir` of {distribution.title}; "
+            f"set it to that directory, followed by {files.data_dir.removeprefix(files.root)}"
         )
     return ""
 

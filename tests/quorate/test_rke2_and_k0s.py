@@ -97,10 +97,11 @@ class TestFence:
         move, pods, _ = list_words(unit.fence(build_barred_node(unit, pid=5, path=manifest), 0))
         force, _ = list_words(unit.start(build_barred_node(unit, path=move[-1]), 0))
         assert (move[-2], "/srv/rke2/bin/crictl" in pods, force[-1]) == (manifest, True, "/srv/rke2/force-restart")
+        assert explain_unknown_layout(RKE2.distribution, etcd) == ""
 
-    def test_rke2_in_another_directory_is_not_stopped(self) -> None:
+    def test_rke2_with_an_unknown_data_dir_is_not_stopped(self) -> None:
         etcd = settings(distribution="rke2").etcd
-        assert f"only if its data is in {ROOT}/server/db/etcd" in explain_unknown_layout(RKE2.distribution, etcd)
+        assert "followed by /server/db/etcd" in explain_unknown_layout(RKE2.distribution, etcd)
 
 
 class TestStoppedK0s:
