@@ -8,12 +8,12 @@ from activities.drill.sandbox_api_server import run_for_output
 from activities.drill.sandbox_session import SandboxSession, build_session_ticket, ignore_progress
 from quorate.distributions.bootstrap_data import parse_bootstrap_files
 from quorate.distributions.server_token import BOOTSTRAP_PREFIX, parse_token_password
+from quorate.drill.site_listeners import SiteListeners
 from quorate.errors import Corrupt, Failed, Refusal
 from quorate.node.bootstrap_files import BOOTSTRAP_FILES
 from quorate.remote.command import Command
 from quorate.runbooks.prove import ProveStepInput
 from quorate.sandbox.etcd_server import parse_range_answer
-from quorate.sandbox.site_listeners import SiteListeners
 from quorate.sandbox.wording import describe_counts
 
 AUTHORITY_KEYS = tuple(path for name, path in BOOTSTRAP_FILES.items() if name.endswith("CAKey"))

@@ -6,13 +6,13 @@ import pytest
 
 from activities.adapters.x509 import X509Reader
 from activities.adapters.x509_issue import X509Issuer
+from quorate.drill.site_listeners import SiteListeners, require_known_certificate, select_tls_files
 from quorate.engine.site_move import SiteMachine
 from quorate.errors import Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.node.tar_archive import PackedFile
 from quorate.sandbox.etcd_server import SandboxTrial
-from quorate.sandbox.site_listeners import SiteListeners, require_known_certificate, select_tls_files
 from quorate.site.bundle_contents import BundledNode
 from quorate.site.certificates import Authorities
 from quorate.site.credentials import make_credentials
