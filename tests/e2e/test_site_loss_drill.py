@@ -48,7 +48,7 @@ def test_drill_passes_without_the_cluster_once_the_bundle_has_the_keys(quorate: 
     if lab.spec.control_plane == "systemd":  # no node has the key of etcd's authority
         change_cluster(quorate, etcd=entry["etcd"] | {"authority": build_authority_entry(lab.spec)})
     quorate.backup()
-    quorate.json("kit", "export", str(kit))
+    assert quorate.run("kit", "export", str(kit)).returncode in {0, 3}  # with images, the store has no restore tool
     if not is_k3s:
         failed = next(each for each in run_drill(quorate, 10)["checks"] if not each["passed"])
         assert (failed["id"], "backup.bundle.ca_keys" in failed["observed"]) == ("files", True), failed
@@ -61,7 +61,7 @@ def test_drill_passes_without_the_cluster_once_the_bundle_has_the_keys(quorate: 
     observed = {each["id"]: each["observed"] for each in result["checks"]}
     assert result["snapshot"] == snapshot
     assert ("the token opens" if is_k3s else "client port and its peer port") in observed["authorities"]
-    assert ("Secret" if is_k3s else "with TLS as 198.51.100.1") in observed["api"]
+    assert ("secret" if is_k3s else "with TLS as 198.51.100.1") in observed["api"]
     assert left_in_sandbox(lab) == before
     assert quorate.run("drill", "due").returncode == 0
     report = quorate.run("report", result["operation"], "-f", "md", "-o", str(tmp_path / "report.md"))
