@@ -19,7 +19,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.recovery_kit import KIT_FILES_FOLDER, KIT_INVENTORY_FILE, Kit
 from quorate.backup.signers import TrustedSigners
 from quorate.converge import Heartbeat
-from quorate.drill import site_proof
+from quorate.drill import site_listeners, site_proof
 from quorate.drill.site_listeners import SiteListeners
 from quorate.drill.site_proof import KitCluster
 from quorate.errors import QuorateError, Refusal
@@ -30,7 +30,6 @@ from quorate.remote.command import Ticket
 from quorate.runbooks.drill import DrillRequest, DrillStepInput, SiteProofResult
 from quorate.runbooks.prove import ProveRequest, ProveResult
 from quorate.runbooks.restore import build_snapshot_ref
-from quorate.sandbox import site_listeners
 from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents
 from quorate.site.certificates import find_certificates
