@@ -66,7 +66,7 @@ class SiteSession(SandboxSession):
             if result.wrong:
                 raise Failed("; ".join((result.wrong, *result.notes)))
         handshake = self.listeners.build_api_handshake()
-        self._run_commands("connect", task, filter(None, (handshake,)))
+        self._run_commands("connect-api", task, filter(None, (handshake,)))
         with_tls = f", and answers with TLS as {self.listeners.machine.host}" if handshake else ""
         self.observed["api"] = f"it has read {describe_counts(self.facts)}{with_tls}"
 
@@ -76,6 +76,10 @@ class SiteSession(SandboxSession):
         host.look()
         for command in commands:
             run_for_output(host, command, self.services.tick)
+
+    def _next(self, step: str, task: ProveStepInput) -> ProveStepInput:
+        """Name the steps apart from those of a drill, or its report would show `lay` and `watch` as a fault."""
+        return super()._next(f"sandbox-{step}", task)
 
     def _remove(self, task: ProveStepInput) -> None:
         """Remove everything, also after a cancel, which each heartbeat of the drill would raise again."""
