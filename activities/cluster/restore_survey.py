@@ -98,10 +98,13 @@ class RestoreSurveyor(ClusterSurveyor):
         return replace(plan, afterwards=(*notices, *plan.afterwards))
 
     def survey_backup(self, request: OperationRequest[RestoreOptions]) -> ClusterState:
-        """Survey the nodes, and test whether the requested backup can be read and its restore be verified."""
-        seen = self._sealed(
-            request, self._afresh(request, self.survey(request.cluster, request.settings, request.store))
-        )
+        """Survey the nodes, and test whether the requested backup can be read and its restore be verified.
+
+        The settings are those of the new machines, so they do not tell whether the store has a change log.
+        """
+        seen = self.survey(request.cluster, request.settings, request.store)
+        seen = self.add_stored_moment(request.cluster, request.settings, request.store, seen)
+        seen = self._sealed(request, self._afresh(request, seen))
         return self.with_forwarding(request.cluster, request.settings, seen)
 
     def _plan_surveyed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:

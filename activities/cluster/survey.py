@@ -224,11 +224,15 @@ class ClusterSurveyor:
         return self.add_latest_moment(name, cluster, store, whole) if may_need_restore else whole
 
     def add_latest_moment(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
-        """Add the newest moment of the change log. A log that cannot be listed prevents no restore of a backup.
+        """Add the newest moment of the change log, if the cluster has continuous backup."""
+        return self.add_stored_moment(name, cluster, store, seen) if cluster.backup.continuous else seen
+
+    def add_stored_moment(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
+        """Add the newest moment in the store. A log that cannot be listed prevents no restore of a backup.
 
         A late listing goes on in its thread. So a cluster has one at a time, or a daemon would pile them up.
         """
-        if not cluster.backup.continuous or seen.is_log_asked or seen.store or not seen.counting:
+        if seen.is_log_asked or seen.store or not seen.counting:
             return seen
         limit_s = min(self.patience.store_s or math.inf, max(self.patience.log_s, self.patience.timeout_s))
         lock = self.log_listing_locks.setdefault(name, Lock())

@@ -6,6 +6,7 @@ from dataclasses import replace
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import ClusterState
+from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.distributions.server_state import ServerState
 from quorate.engine.approved_plan import BundleRef, NodePlan, Step
 from quorate.engine.operation import OperationRequest
@@ -25,6 +26,7 @@ from quorate.restore.bootstrap_steps import SET_ASIDE_STEP, add_bootstrap_steps
 from quorate.restore.canary_writes import compute_revision_mark
 from quorate.restore.distribution_notes import require_no_other_servers
 from quorate.restore.gates import list_restore_gates
+from quorate.restore.moments import find_newer_moment
 from quorate.runbooks import restore
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.site.addresses import choose_templates, describe_machine
@@ -207,6 +209,7 @@ def build_base_plan(
         overridden=overridden,
         losses=(
             *restore.describe_backup_losses(manifest, seen),
+            *describe_logged_writes(manifest, seen),
             *restore.describe_open_ports(settings.members, seen),
         ),
         seen=tuple(describe_new_nodes(seen)),
@@ -216,6 +219,14 @@ def build_base_plan(
         incident=request.incident,
         reason=request.reason,
     )
+
+
+def describe_logged_writes(manifest: Manifest, seen: ClusterState) -> Iterator[str]:
+    if moment := find_newer_moment(seen, manifest.revision):
+        yield (
+            f"the change log of {manifest.cluster} has later writes, up to {describe_moment_in_utc(moment)}; this "
+            f"restore does not apply them, and they stay in the store (`{advise('page', SITE_PAGE)}`)"
+        )
 
 
 def foresee_node(settings: Cluster, seen: NodeState, node: NewNode) -> NodeState:

@@ -14,6 +14,7 @@ from activities.adapters.x509_issue import X509Issuer
 from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
+from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
@@ -250,6 +251,19 @@ def test_distribution_is_refused(survey: SiteSurvey) -> None:
 def test_options_that_a_lost_site_does_not_have_are_bad_input(survey: SiteSurvey, options: RestoreOptions) -> None:
     with pytest.raises(BadInput):
         check_restore_options(options, "new", survey.settings)
+
+
+def test_plan_says_that_the_change_log_has_later_writes(survey: SiteSurvey) -> None:
+    latest = Moment(MANIFEST.id, "chain", MANIFEST.revision + 100, "", 1.0, 2.0)
+    logged = replace(survey, seen=replace(survey.seen, latest_moment=latest))
+    assert "change log" not in "".join(plan_site_restore(build_request(survey), survey).losses)
+    assert "has later writes" in "".join(plan_site_restore(build_request(logged), logged).losses)
+
+
+def test_refusal_of_a_moment_names_the_next_command(survey: SiteSurvey) -> None:
+    with pytest.raises(BadInput) as refused:
+        check_restore_options(RestoreOptions("demo/latest", moment=MomentChoice()), "new", survey.settings)
+    assert str(refused.value.next).endswith("plan restore new --snapshot demo/latest")
 
 
 def test_bundle_without_an_inventory_is_corrupt() -> None:

@@ -168,7 +168,8 @@ def check_site_options(options: RestoreOptions, cluster: str, other_cluster: str
         raise BadInput(f"{cluster} has no snapshot {options.snapshot}", next=advise("snapshots ls", cluster))
     if options.moment:
         raise BadInput(
-            f"the change log of {other_cluster} cannot be restored onto {cluster}: omit --at and --revision"
+            f"the change log of {other_cluster} cannot be restored onto {cluster}: omit --at and --revision",
+            next=advise("plan restore", cluster, "--snapshot", options.snapshot),
         )
     if options.without or options.powered_off:
         raise BadInput(
