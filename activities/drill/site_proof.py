@@ -22,7 +22,7 @@ from quorate.converge import Heartbeat
 from quorate.drill import site_listeners, site_proof
 from quorate.drill.site_listeners import SiteListeners
 from quorate.drill.site_proof import KitCluster
-from quorate.errors import QuorateError, Refusal
+from quorate.errors import Denied, QuorateError, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.parser import parse_inventory
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
@@ -60,6 +60,8 @@ class SiteProofActivities:
         with tempfile.TemporaryDirectory(prefix="quorate-kit-") as folder:
             try:
                 proof.prove_kit(proof.open_kit(self.read_kit, Path(folder)))
+            except Denied as error:
+                problem = f"{error}; next: {error.advice}" if error.advice else str(error)
             except QuorateError as error:
                 problem = str(error)
         checks = tuple(site_proof.list_site_checks(proof.observed, problem))

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from activities.cluster.start_survey import decrypt_bootstrap
 from activities.drill.sandbox_api_server import run_for_output
-from activities.drill.sandbox_session import SandboxSession, build_session_ticket, ignore_progress
+from activities.drill.sandbox_session import SandboxSession, build_session_ticket, ignore_progress, retry_unreachable
 from quorate.distributions.bootstrap_data import parse_bootstrap_files
 from quorate.distributions.server_token import BOOTSTRAP_PREFIX, parse_token_password
 from quorate.drill.site_listeners import SiteListeners
@@ -27,6 +27,14 @@ class SiteSession(SandboxSession):
     token: bytes = field(repr=False)  # that a new server of a distribution would get
     observed: dict[str, str]
     facts: dict[str, str] = field(default_factory=dict)
+    is_reached: bool = False
+
+    def _claim(self, task: ProveStepInput) -> None:
+        """Look first: a machine that was never reached has nothing to remove."""
+        node, probe = task.request.node, task.request.trial.claim.look()
+        retry_unreachable(self.services.clock, lambda: self.services.hosts.survey(node, probe))
+        self.is_reached = True
+        super()._claim(task)
 
     def _start(self, task: ProveStepInput) -> None:
         task = replace(task, restored=self._run_step("restore", self.sandbox.restore, task))
@@ -83,6 +91,8 @@ class SiteSession(SandboxSession):
 
     def _remove(self, task: ProveStepInput) -> None:
         """Remove everything, also after a cancel, which each heartbeat of the drill would raise again."""
+        if not self.is_reached:
+            return
         self.sandbox = replace(self.sandbox, services=replace(self.services, tick=ignore_progress))
         super()._remove(task)
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import paramiko
 import pytest
 import yaml
 from pyrage import x25519
@@ -18,7 +19,7 @@ from activities.drill.site_session import require_authority_keys
 from activities.site.bundle_opening import BundleOpener
 from activities.streams.compression import compress_zstd
 from quorate.backup.bundle import write_bundle_tar
-from quorate.backup.catalogue import Encryption, ManifestBundle
+from quorate.backup.catalogue import Encryption, ManifestBundle, ManifestHash
 from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.recovery_kit import KIT_CONTENTS_FILE, KIT_INVENTORY_FILE, Kit
 from quorate.drill.authorization import build_drill_request
@@ -29,6 +30,7 @@ from quorate.inventory.parser import parse_inventory
 from quorate.node.bootstrap_files import BOOTSTRAP_FILES
 from quorate.remote.command import Ticket
 from quorate.runbooks.drill import DrillRequest, SiteProofResult
+from tests.fakes.sshd import sshd
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.demo_cluster import SNAPSHOT_BYTES
 from tests.support.journal import MemoryJournal
@@ -37,6 +39,7 @@ from tests.support.lost_site import OLD, build_entry, pack_node
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.services import memory_services
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
+from worker.runtime.wiring import build_ssh_hosts
 from worker.scenarios import find_scenario
 from worker.service.kit_archive import describe_content, read_kit_settings
 
@@ -52,11 +55,12 @@ class Site:
     kit_fields: dict[str, Any] = field(default_factory=dict)
     kit_key_path: str = "age.key"
     has_ca_key: bool = True
+    sandbox: dict[str, Any] | None = None  # of a server that the test runs
 
     def format_inventory(self, key_path: str = "age.key", **fields: object) -> str:
         entry = build_entry(OLD) | {
             "trust": [SIGNING_KEY.public_key],
-            "sandbox": {"host": "10.0.0.99"},
+            "sandbox": self.sandbox or {"host": "10.0.0.99"},
             "drills": {"kit": f"{self.folder}/kit.zip"},
             "backup": {
                 "store": "here",
@@ -81,10 +85,11 @@ class Site:
             archive.writestr(KIT_CONTENTS_FILE, kit.encode())
 
     def run_drill(self) -> SiteProofResult:
-        """Store a backup whose manifest has no digest, so that the drill ends before it claims the sandbox."""
+        """Store a backup. Without `sandbox` it has no digest, so that the drill ends before it asks a machine."""
         (self.folder / "age.key").write_text(str(AGE_KEY))
         store = MemoryStore()
-        services = memory_services(lambda _: MemoryJournal(), stores=MemoryStores(store))
+        hosts = build_ssh_hosts(LocalSecrets({}), lambda _: False) if self.sandbox else None
+        services = memory_services(lambda _: MemoryJournal(), hosts=hosts, stores=MemoryStores(store))
         nodes = (pack_node(name, host, OLD, has_ca_key=self.has_ca_key) for name, host in OLD.items())
         tar = b"".join(write_bundle_tar(self.format_inventory(), nodes))
         stored = b"".join(services.cipher.encrypted(compress_zstd((tar,)), RECIPIENTS))
@@ -97,7 +102,8 @@ class Site:
             files={},
         )
         fields = {"bundle": bundle, "encryption": Encryption(recipients=RECIPIENTS), "key": f"{manifest().key}.age"}
-        backup = sign_manifest(manifest().model_copy(update=fields), SIGNING_KEY)
+        digest = {"hash_kv": ManifestHash(hash=7, revision=41, compact_revision=-1)} if self.sandbox else {}
+        backup = sign_manifest(manifest().model_copy(update={**fields, **digest}), SIGNING_KEY)
         store.objects |= {backup.manifest_key: backup.encode(), backup.key: SNAPSHOT_BYTES, bundle.key: stored}
         opener = BundleOpener(services.cipher, LocalSecrets({}), services.certificates, X509Issuer(), time)
         activities = SiteProofActivities(services, opener, read_kit_settings)
@@ -144,6 +150,16 @@ def test_drill_fails_if_the_kit_needs_a_key_from_the_state_directory(tmp_path: P
 def test_drill_fails_without_the_file_of_the_kit(tmp_path: Path) -> None:
     (failed,) = Site(tmp_path).run_drill().checks
     assert (failed.id, failed.observed, failed.passed) == ("kit", f"{tmp_path}/kit.zip does not exist", False)
+
+
+def test_unpinned_sandbox_leads_to_hosts_trust_and_needs_no_cleaning(tmp_path: Path) -> None:
+    key = paramiko.ECDSAKey.generate()
+    key.write_private_key_file(f"{tmp_path}/id")
+    with sshd(key) as server:
+        ssh = {"user": "root", "identity": f"file:{tmp_path}/id", "known_hosts": f"{tmp_path}/known_hosts"}
+        failure = get_failure(Site(tmp_path, sandbox={"host": "127.0.0.1", "ssh": ssh | {"port": server.port}}))
+    assert "nothing was sent to it; next: quorate hosts trust sandbox --fingerprint" in failure
+    assert "remove" not in failure
 
 
 def test_kit_without_trust_is_a_finding(tmp_path: Path) -> None:
