@@ -48,6 +48,14 @@ class DiagnosisContext:
         return self.newest is not None and self.newest.cluster_id not in self.seen.related()
 
     @property
+    def awaits_site_restore(self) -> bool:
+        """Tell whether the cluster replaces a lost one, is still blank, and has no backup of its own."""
+        seen = self.seen
+        if not self.settings.backup.restore_from or seen.answering or seen.manifests or seen.store or self.claim:
+            return False
+        return all(self.wiped(member.name) for member in self.settings.members)
+
+    @property
     def gone(self) -> dict[str, str]:
         """Members whose etcd does not answer, with a description of what was observed instead."""
         return {

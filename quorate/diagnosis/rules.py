@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import Literal
 
 from quorate.advice import advise
+from quorate.backup.catalogue import LATEST
 from quorate.cluster.late_answers import list_undecided
 from quorate.cluster.outage_causes import advise_freeing_space, list_etcd_certificates
 from quorate.diagnosis import (
@@ -227,12 +228,24 @@ ADVICE_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
 )
 
 
+def report_awaited_restore(case: DiagnosisContext) -> Finding:
+    old = case.settings.backup.restore_from
+    message = f"the machines are blank, and wait for a backup of {old}"
+    evidence = (
+        f"`backup.restore_from` names {old}; no machine has etcd data, and {case.name} has no backup of its own"
+    )
+    advice = advise("restore", case.name, "--snapshot", f"{old}/{LATEST}")
+    return Finding("not-restored", "FAIL", message, evidence, advice)
+
+
 def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     """Collect all findings: a claim or a freeze first, then failures, then warnings.
 
     While an operation claims the nodes, every next command is to watch it. Frozen processes are not started by hand,
-    since their bar would refuse it.
+    since their bar would refuse it. Blank machines of a lost site have one finding, since all others follow from it.
     """
+    if case.awaits_site_restore:
+        return (report_awaited_restore(case),)
     members = membership.select_members(case)
     findings = [
         *left_out_nodes.diagnose_left_out_nodes(case),

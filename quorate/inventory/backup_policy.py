@@ -14,6 +14,7 @@ from quorate.inventory.fields import (
     Period,
     Recipient,
     Reference,
+    ResourceName,
     StrictModel,
     list_repeated,
 )
@@ -177,7 +178,7 @@ class Backup(StrictModel):
     Without a `schedule` nothing is taken by itself; `every` alone says when one is late. A `preset` fills in what is
     left out: `daily-7` is a backup a day, proved again every day, kept for seven. With `first_at_once` the schedule
     starts its first run immediately if the store has no backup of the cluster. With `continuous` the daemon also
-    stores every write between two backups.
+    stores every write between two backups. `restore_from` names the lost cluster that this one replaces.
     """
 
     preset: Literal["daily-7"] | None = None
@@ -186,6 +187,7 @@ class Backup(StrictModel):
     every: Period = 3600.0
     schedule: Annotated[Schedule | None, BeforeValidator(expand_switch, json_schema_input_type=ScheduleSwitch)] = None
     first_at_once: bool = Field(default=False, exclude_if=not_)  # older versions refuse a payload that has it
+    restore_from: ResourceName | None = Field(default=None, exclude_if=not_)
     continuous: Annotated[
         Continuous | None, BeforeValidator(expand_switch, json_schema_input_type=ContinuousSwitch)
     ] = Field(default=None, exclude_if=not_)

@@ -9,6 +9,7 @@ from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 
 if TYPE_CHECKING:
+    from quorate.diagnosis.finding import Finding
     from worker.inventory_file import Settings
 
 DetachOption = Annotated[
@@ -69,4 +70,9 @@ def print_running_daemon(cli: CliContext, settings: "Settings", output: OutputFo
     for warning in warnings:
         print_text(f"warning: {warning}")
     first_backups = wait_for_first_backups(settings, print_text)
-    print_text(render_next_steps(first_backups, list(settings.inventory.clusters), cli.format_advice))
+    clusters, restores = settings.inventory.clusters, list["Finding"]()
+    if any(each.backup.restore_from for each in clusters.values()):
+        from worker.service.cluster_health import find_awaited_restores  # it loads the adapters
+
+        restores += find_awaited_restores(cli.build_wiring())
+    print_text(render_next_steps(first_backups, restores, list(clusters), cli.format_advice))

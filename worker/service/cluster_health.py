@@ -17,7 +17,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.remedy_wait import add_remedy_wait
-from quorate.diagnosis.rules import collect_advice, collect_findings
+from quorate.diagnosis.rules import collect_advice, collect_findings, report_awaited_restore
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import Failed, NoAnswer
@@ -129,6 +129,16 @@ def read_cluster_health(wiring: Wiring, name: str, all_drills: tuple[DrillCovera
     return build_cluster_health(
         wiring, name, survey_cluster(wiring, name, shorten_timeouts(wiring.settings.get_cluster(name))), all_drills
     )
+
+
+def find_awaited_restores(wiring: Wiring) -> Iterator[Finding]:
+    """Survey the clusters that replace a lost one, and report those that are still blank."""
+    for name, cluster in wiring.settings.inventory.clusters.items():
+        if cluster.backup.restore_from:
+            survey = survey_cluster(wiring, name, shorten_timeouts(cluster))
+            context = DiagnosisContext(name, cluster, survey, datetime.now(UTC))
+            if context.awaits_site_restore:
+                yield report_awaited_restore(context)
 
 
 def await_starting_processes(wiring: Wiring, name: str, report_progress: Callable[[str], None]) -> None:

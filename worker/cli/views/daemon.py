@@ -9,6 +9,7 @@ from worker.runtime.daemon_status import DaemonState
 from worker.runtime.first_backup_status import CHECKING, NOT_STARTED, RUNNING, FirstBackup
 
 if TYPE_CHECKING:
+    from quorate.diagnosis.finding import Finding
     from worker.runtime.inventory_status import InventoryStatus
 
 
@@ -18,11 +19,13 @@ def format_daemon_state(daemon: DaemonState) -> str:
 
 
 def render_next_steps(
-    first_backups: Sequence[FirstBackup], clusters: Sequence[str], format_advice: AdviceFormat
+    first_backups: Sequence[FirstBackup],
+    restores: Sequence["Finding"],
+    clusters: Sequence[str],
+    format_advice: AdviceFormat,
 ) -> str:
-    """Show the result of each first backup with its next command. If there is none, show how to take a backup."""
-    if first_backups:
-        results = map(describe_first_backup, first_backups)
+    """Show each first backup and each awaited restore with its next command, or else how to take a backup."""
+    if results := [*map(describe_first_backup, first_backups), *((each.message, each.advice) for each in restores)]:
         return "\n".join(f"{sentence}\nnext: {format_advice(advice)}" for sentence, advice in results)
     # Formatted here, because `Advice.then` would not repeat `--timeout`.
     backup = format_advice(advise("backup", clusters[0] if len(clusters) == 1 else "CLUSTER"))

@@ -30,10 +30,11 @@ def render_cluster(health: ClusterHealth, style: ViewStyle) -> str:
     ]
     if health.context.settings.control_plane:
         parts.append(format_terminal_table(build_unit_rows(health, paint), columns=columns))
+    why_none = f"{health.name} has none of its own" if health.context.awaits_site_restore else "the store is empty"
     parts.append(
         format_terminal_table(build_backup_rows(health), columns=columns)
         if survey.manifests
-        else (f"backups are unknown: {survey.store}" if survey.store else "no backups: the store is empty")
+        else (f"backups are unknown: {survey.store}" if survey.store else f"no backups: {why_none}")
     )
     if not health.findings:
         parts.append("no problems found")

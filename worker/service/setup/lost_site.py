@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -14,7 +15,7 @@ from quorate.discovery.backup_settings import Protection, build_trust_entries
 from quorate.discovery.credential_files import TLS_FILES
 from quorate.discovery.inventory_draft import InventoryDraft, build_inventory_entries
 from quorate.errors import BadInput, Denied, Refusal
-from quorate.inventory.fields import list_repeated
+from quorate.inventory.fields import format_setting_duration, list_repeated, parse_duration_s
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import InventoryEntry, build_entry
 from quorate.node.diagnostics import DiagnosticsRequest
@@ -41,6 +42,8 @@ from worker.service.setup.discovery import (
 from worker.service.setup.files import write_secret_files
 from worker.service.setup.keys import create_signing_key, record_signer
 from worker.service.setup.protection import ProtectionPlan
+
+SWITCHES = ("schedule", "continuous", "bundle")
 
 
 def create_site_inventory(
@@ -153,16 +156,32 @@ def draft_site_inventory(options: InitOptions, entry: Mapping[str, Any], protect
     assert options.plan.newest
     dropped = {"first_at_once", *(() if protection.store.service else ("lock",))}
     backup = {name: value for name, value in entry["backup"].items() if name not in dropped}
-    backup["store"] = protection.store_name
+    backup |= {"store": protection.store_name, "restore_from": options.plan.cluster}
     if backup.get("recipients"):
         backup["identities"] = protection.identities
-    fields = [build_entry(*each) for each in {**entry, "backup": backup}.items() if each[0] != "trust"]
+    values = {**entry, "backup": backup}
+    fields = [build_entry(name, format_setting(name, value)) for name, value in values.items() if name != "trust"]
     source = f"These are the settings of {options.plan.newest.id}, with the new machines."
     cluster = InventoryEntry(options.cluster.value, fields=(*fields, *build_trust_entries(protection)), source=source)
     entries = build_inventory_entries(
         cluster, inventory_id=make_inventory_id(options), state_dir=str(options.state_dir), protection=protection
     )
     return InventoryDraft(entries)
+
+
+def format_setting(name: str, value: Any) -> Any:
+    """Format a dumped value as a person writes it: `1h` and `on`. Every float of a cluster is a duration."""
+    if name in SWITCHES and value == {}:
+        return "on"
+    if isinstance(value, dict):
+        return {key: format_setting(key, each) for key, each in value.items()}
+    if isinstance(value, tuple | list):
+        return tuple(format_setting(name, each) for each in value)
+    if isinstance(value, float) and value:
+        with suppress(ValueError):  # a number with many digits stays a number
+            if parse_duration_s(text := format_setting_duration(value)) == value:
+                return text
+    return value
 
 
 def list_unreadable_secrets(settings: Cluster) -> Iterator[str]:
