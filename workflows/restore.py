@@ -54,7 +54,8 @@ class Restore(PlannedOperation):
             findings = tuple(dict.fromkeys((*result.findings, *leftovers)))
             result = replace(result, moment=plan.chosen.moment.moment, findings=findings)
         if plan.chosen.shares[0].site and outcome == Outcome.UNDONE and result.error and not result.error.next:
-            again = advise("plan restore", plan.chosen.cluster, "--snapshot", result.snapshot)
+            revision = ("--revision", str(result.moment.revision)) if result.moment else ()
+            again = advise("plan restore", plan.chosen.cluster, "--snapshot", result.snapshot, *revision)
             return replace(result, error=replace(result.error, next=str(again)))
         if outcome != self.runbook.success:
             return result

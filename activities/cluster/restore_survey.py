@@ -113,7 +113,7 @@ class RestoreSurveyor(ClusterSurveyor):
         if request.options.without:
             seen = self._listed(request, seen)
         if request.options.moment and not seen.store:
-            seen = self._add_moment_survey(request, request.options.moment, seen)
+            seen = self.add_moment_survey(request, request.options.moment, seen)
         else:
             seen = self.add_latest_moment(request.cluster, request.settings, request.store, seen)
             if not (request.options.from_member or request.options.from_kept):
@@ -132,7 +132,7 @@ class RestoreSurveyor(ClusterSurveyor):
         plan = replace(plan_restore(request, seen), ways=ways)
         return add_leave_gate(plan, self, context, self.fold_directory)
 
-    def _add_moment_survey(
+    def add_moment_survey(
         self, request: OperationRequest[RestoreOptions], choice: MomentChoice, seen: ClusterState
     ) -> ClusterState:
         """Find the moment, and check its backup like one that is restored itself."""

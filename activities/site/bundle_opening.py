@@ -26,7 +26,9 @@ class BundleOpener:
     def read_contents(
         self, store: ObjectStore, bundle: ManifestBundle | BundleRef, snapshot: SnapshotRef
     ) -> BundleContents:
-        chunks = read_verified_bundle(store, self.cipher, bundle, snapshot.recipients, snapshot.identities)
+        # The snapshot of a moment may be encrypted although its backup is not.
+        recipients = snapshot.recipients if bundle.key.endswith(".age") else ()
+        chunks = read_verified_bundle(store, self.cipher, bundle, recipients, snapshot.identities)
         return parse_bundle(b"".join(chunks), bundle.key)
 
     def collect_authorities(self, contents: BundleContents, move: SiteMove) -> Authorities:

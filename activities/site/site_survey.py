@@ -23,7 +23,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.missing_files import build_checksum_command, parse_checksums
 from quorate.node.probe import NodeState, Probe
 from quorate.remote.command import Command, Node, build_node
-from quorate.runbooks.restore import RestoreContext, build_snapshot_ref
+from quorate.runbooks.restore import build_snapshot_ref
 from quorate.site import plan
 from quorate.site.addresses import AddressRewrite
 from quorate.site.bundle_contents import BundleContents
@@ -43,6 +43,10 @@ class SiteSurveyor:
     def plan_restore(self, request: OperationRequest[RestoreOptions]) -> Plan:
         seen, manifest = self._survey_backup(request)
         plan.require_new_machines(request, seen, manifest)
+        seen = self._add_moment_survey(request, seen)
+        if seen.moment_survey:
+            manifest = seen.moment_survey.backup
+            plan.require_new_machines(request, seen, manifest)
         nodes = {each.name: build_node(request.cluster, request.settings, each) for each in request.settings.members}
         # The survey has read the claims under the lost cluster's name.
         looks = self._look_at_all({name: nodes[name] for name in seen.reachable}, Probe(texts=(plan.HOSTNAME_FILE,)))
@@ -56,9 +60,9 @@ class SiteSurveyor:
 
     def _survey_backup(self, request: OperationRequest[RestoreOptions]) -> tuple[ClusterState, Manifest]:
         """Survey the new machines under the lost cluster's name, so that its backups and revisions are known."""
-        old, wanted = request.options.get_other_cluster(request.cluster), request.options.snapshot
-        wanted = LATEST if wanted == f"{old}/{LATEST}" else wanted
-        seen = self.surveyor.survey_backup(replace(request, cluster=old, options=RestoreOptions(wanted)))
+        old_request = rename_to_lost_cluster(request)
+        old, wanted = old_request.cluster, old_request.options.snapshot
+        seen = self.surveyor.survey_backup(old_request)
         if not seen.manifests and not seen.store:
             raise BadInput(
                 f"{request.cluster} has no snapshot {request.options.snapshot}, and {request.store.url} has no "
@@ -67,6 +71,17 @@ class SiteSurveyor:
             )
         lineage = replace(seen, etcd={}).related()
         return seen, find_backup(seen.manifests, wanted, old, lineage, seen.discounted, seen.store)
+
+    def _add_moment_survey(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+        """Find the requested moment in the lost cluster's log. The advice of a BadInput names the new cluster."""
+        if request.options.moment is None:
+            return seen
+        try:
+            return self.surveyor.add_moment_survey(rename_to_lost_cluster(request), request.options.moment, seen)
+        except BadInput as error:
+            offered = error.advice.arguments[1:] if "--revision" in error.advice.arguments else ()
+            source = offered if "--snapshot" in offered else ("--snapshot", request.options.snapshot, *offered)
+            raise BadInput(str(error), next=advise("plan restore", request.cluster, *source)) from error
 
     def _survey_site(
         self,
@@ -115,8 +130,7 @@ class SiteSurveyor:
         states = {node.name: state for node in survey.nodes if (state := plan.foresee_server(node))}
         if not states:
             return survey
-        snapshot = build_snapshot_ref(manifest, settings.backup.identities)
-        context = RestoreContext(request, survey.seen, settings.members, (), None, manifest, snapshot)
+        context = plan.build_site_context(request, survey.seen, manifest)
         data, unknown = None, list[str]()
         try:
             with open_planned_database(self.surveyor, context, directory) as chunks:
@@ -161,6 +175,11 @@ class SiteSurveyor:
         if silent := [look.reason for look in looks.values() if isinstance(look, NoAnswer)]:
             raise Unreachable(f"{'; '.join(silent)}; nothing was changed")
         return {name: look for name, look in looks.items() if isinstance(look, NodeState)}
+
+
+def rename_to_lost_cluster(request: OperationRequest[RestoreOptions]) -> OperationRequest[RestoreOptions]:
+    old, wanted = request.options.get_other_cluster(request.cluster), request.options.snapshot
+    return replace(request, cluster=old, options=RestoreOptions(LATEST if wanted == f"{old}/{LATEST}" else wanted))
 
 
 def accepts_connection(target: str) -> bool:

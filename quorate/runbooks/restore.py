@@ -312,7 +312,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
     shares = tuple(build_node_plan(request, member, seen, aim.source or trial, aim.gone) for member in aim.staying)
     steps = select_restore_steps(settings, aim.source, aim.gone, shares, trial, lifts=has_earlier_block(aim))
     if seen.moment_survey:
-        steps = insert_after("claim", moments.FOLD_STEP, insert_after("compare", moments.DISCARD_FOLD_STEP, steps))
+        steps = add_fold_steps(steps)
     if settings.has_server_token:
         steps = add_bootstrap_steps(steps, request.overrides)
     for step in list_correction_steps(aim):
@@ -339,6 +339,10 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         absent=build_blocked_addresses(settings, aim.gone, shares, lifts=has_earlier_block(aim)),
         moment=moments.build_moment_source(seen.moment_survey) if seen.moment_survey else None,
     )
+
+
+def add_fold_steps(steps: tuple[Step, ...]) -> tuple[Step, ...]:
+    return insert_after("claim", moments.FOLD_STEP, insert_after("compare", moments.DISCARD_FOLD_STEP, steps))
 
 
 def list_correction_steps(aim: RestoreContext) -> Iterator[Step]:

@@ -6,7 +6,6 @@ from dataclasses import replace
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import ClusterState
-from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.distributions.server_state import ServerState
 from quorate.engine.approved_plan import BundleRef, NodePlan, Step
 from quorate.engine.operation import OperationRequest
@@ -26,7 +25,7 @@ from quorate.restore.bootstrap_steps import SET_ASIDE_STEP, add_bootstrap_steps
 from quorate.restore.canary_writes import compute_revision_mark
 from quorate.restore.distribution_notes import require_no_other_servers
 from quorate.restore.gates import list_restore_gates
-from quorate.restore.moments import find_newer_moment
+from quorate.restore.moments import build_moment_snapshot_ref
 from quorate.runbooks import restore
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.site.addresses import choose_templates, describe_machine
@@ -187,6 +186,18 @@ def describe_server_risks(survey: SiteSurvey) -> Iterator[str]:
         yield f"the data has Nodes named like new machines ({', '.join(names)}): their pods start before a thaw"
 
 
+def build_site_context(
+    request: OperationRequest[RestoreOptions], seen: ClusterState, manifest: Manifest
+) -> restore.RestoreContext:
+    """Build the context of the backup, or of the surveyed moment that is folded from it."""
+    settings = request.settings
+    if survey := seen.moment_survey:
+        origin, snapshot = survey.origin, build_moment_snapshot_ref(survey, settings)
+    else:
+        origin, snapshot = manifest, restore.build_snapshot_ref(manifest, settings.backup.identities)
+    return restore.RestoreContext(request, seen, settings.members, (), None, origin, snapshot)
+
+
 def build_base_plan(
     request: OperationRequest[RestoreOptions],
     seen: ClusterState,
@@ -196,11 +207,11 @@ def build_base_plan(
 ) -> Plan:
     """Plan the data as every restore does: tools, revision, and the gates that hold for blank machines too."""
     settings = request.settings
-    snapshot = restore.build_snapshot_ref(manifest, settings.backup.identities)
-    context = restore.RestoreContext(request, seen, settings.members, (), None, manifest, snapshot)
+    context = build_site_context(request, seen, manifest)
     chosen = restore.approve_restore_plan(context)
-    steps = tuple(restore.extend_step_times(restore.add_node_steps(SITE_STEPS, chosen.shares), context))
-    shared_gates = (gate for gate in list_restore_gates(settings, seen, manifest) if gate.id in shared_gate_ids)
+    steps = restore.add_fold_steps(SITE_STEPS) if chosen.moment else SITE_STEPS
+    steps = tuple(restore.extend_step_times(restore.add_node_steps(steps, chosen.shares), context))
+    shared_gates = (gate for gate in list_restore_gates(settings, seen, context.origin) if gate.id in shared_gate_ids)
     refusals, overridden = split_gates((*site_gates, *shared_gates), request.overrides)
     return Plan(
         operation=request.operation,
@@ -208,8 +219,7 @@ def build_base_plan(
         refusals=refusals,
         overridden=overridden,
         losses=(
-            *restore.describe_backup_losses(manifest, seen),
-            *describe_logged_writes(manifest, seen),
+            *restore.describe_losses(context.origin, None, seen),
             *restore.describe_open_ports(settings.members, seen),
         ),
         seen=tuple(describe_new_nodes(seen)),
@@ -219,14 +229,6 @@ def build_base_plan(
         incident=request.incident,
         reason=request.reason,
     )
-
-
-def describe_logged_writes(manifest: Manifest, seen: ClusterState) -> Iterator[str]:
-    if moment := find_newer_moment(seen, manifest.revision):
-        yield (
-            f"the change log of {manifest.cluster} has later writes, up to {describe_moment_in_utc(moment)}; this "
-            f"restore does not apply them, and they stay in the store (`{advise('page', SITE_PAGE)}`)"
-        )
 
 
 def foresee_node(settings: Cluster, seen: NodeState, node: NewNode) -> NodeState:

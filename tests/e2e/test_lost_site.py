@@ -13,9 +13,12 @@ from deploy.lab.quorate_yaml import build_authority_entry, build_member_entry
 from deploy.lab.s3 import REGION
 from deploy.lab.wreck import run_checked
 from quorate.ssh_signatures import format_fingerprint
+from tests.support.e2e.backup_policy import change_backup_policy, find_stored_objects
+from tests.support.e2e.etcd_keys import find_highest_revision, put_key
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.fast_command import run_quorate
+from tests.support.waiting import wait_until
 from worker.service.setup.keys import read_signing_key
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -169,5 +172,45 @@ def test_lost_cluster_serves_on_new_machines_and_controllers_wait_for_a_thaw(
         assert quorate.json("backup", NEW)["outcome"] in {"verified", "degraded"}
         again = quorate.run("restore", NEW, "--snapshot", latest, "--confirm", NEW)
         assert (again.returncode, "only onto blank machines" in again.stderr) == (2, True)
+    finally:
+        quorate.down()
+
+
+def write_after_backup(lab: Lab) -> int:
+    """Create a Secret that only the change log has, and return a revision that contains it."""
+    change_backup_policy(lab, continuous={"every": "1s"}, bundle={"ca_keys": True})
+    quorate = QuorateCli(lab, Path(lab.config))
+    inventory = yaml.safe_load(quorate.config.read_text())
+    inventory["clusters"][lab.name]["etcd"]["authority"] = build_authority_entry(lab.spec)
+    quorate.config.write_text(yaml.safe_dump(inventory))
+    try:
+        quorate.up()
+        quorate.backup()
+        assert run_kubectl(lab, lab.nodes[0], "create", "secret", "generic", "late", "--from-literal=a=b")
+        revision = find_highest_revision(quorate)
+        put_key(quorate, "/later")
+        verify = ("snapshots", "verify", lab.name, "--revision", str(revision + 1))
+        wait_until(lambda: quorate.run(*verify).returncode == 0, poll_s=1)
+        return revision
+    finally:
+        quorate.down()
+
+
+@pytest.mark.parametrize("lab", ["systemd-1-1"], indirect=True)
+def test_writes_after_the_backup_come_back_from_the_change_log_of_the_lost_cluster(lab: Lab) -> None:
+    revision = write_after_backup(lab)
+    wreck(lab, "stop-node", lab.nodes[0].name)
+    quorate, restore = install_at_new_site(lab), ("restore", NEW, "--snapshot", f"{lab.name}/latest")
+    try:
+        quorate.up()
+        assert "`--at latest` would save" in "".join(quorate.json("plan", *restore)["losses"])
+        assert "log continues" in "".join(quorate.json("plan", *restore, "--revision", str(revision))["losses"])
+        beyond = quorate.run("plan", *restore, "--revision", str(revision + 10**6))
+        assert (beyond.returncode, f"{' '.join(restore)} --revision" in beyond.stderr) == (2, True), beyond.stderr
+        result = quorate.json(*restore, "--at", "latest", "--confirm", NEW)
+        assert (result["outcome"], result["moment"]["revision"] > revision) == ("restored", True)
+        assert result["moment"]["chain"], "the moment is no plain backup"
+        assert run_kubectl(lab, lab.spares[0], "get", "secret", "late", "-o", "jsonpath={.data.a}") == "Yg=="
+        assert not find_stored_objects(lab, "folded/*/*")
     finally:
         quorate.down()

@@ -15,7 +15,9 @@ from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
 from quorate.continuous.changes import Moment
+from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.moment_survey import survey_moment
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
@@ -244,7 +246,6 @@ def test_distribution_is_refused(survey: SiteSurvey) -> None:
     "options",
     [
         RestoreOptions("demo/latest", without=("x",)),
-        RestoreOptions("demo/latest", moment=MomentChoice(revision=7)),
         RestoreOptions("../latest"),
     ],
 )
@@ -256,14 +257,23 @@ def test_options_that_a_lost_site_does_not_have_are_bad_input(survey: SiteSurvey
 def test_plan_says_that_the_change_log_has_later_writes(survey: SiteSurvey) -> None:
     latest = Moment(MANIFEST.id, "chain", MANIFEST.revision + 100, "", 1.0, 2.0)
     logged = replace(survey, seen=replace(survey.seen, latest_moment=latest))
-    assert "change log" not in "".join(plan_site_restore(build_request(survey), survey).losses)
-    assert "has later writes" in "".join(plan_site_restore(build_request(logged), logged).losses)
+    assert "--at latest" not in "".join(plan_site_restore(build_request(survey), survey).losses)
+    assert "`--at latest` would save 100 revisions" in "".join(
+        plan_site_restore(build_request(logged), logged).losses
+    )
 
 
-def test_refusal_of_a_moment_names_the_next_command(survey: SiteSurvey) -> None:
-    with pytest.raises(BadInput) as refused:
-        check_restore_options(RestoreOptions("demo/latest", moment=MomentChoice()), "new", survey.settings)
-    assert str(refused.value.next).endswith("plan restore new --snapshot demo/latest")
+def test_moment_is_folded_first_and_the_revision_passes_the_end_of_the_log(survey: SiteSurvey) -> None:
+    options = RestoreOptions("demo/latest", moment=MomentChoice(revision=MANIFEST.revision + 1))
+    assert check_restore_options(options, "new", survey.settings) == options
+    moment = Moment(MANIFEST.id, "chain", MANIFEST.revision + 1, "a" * 64, 1.0, 2.0)
+    found = survey_moment(ResolvedMoment(moment, MANIFEST), earlier=(), later=(), shrink_percent=50)
+    seen = replace(survey.seen, moment_survey=found, latest_moment=replace(moment, revision=5 * 10**9))
+    chosen = plan_site_restore(replace(build_request(survey), options=options), replace(survey, seen=seen)).chosen
+    keys = [step.key for step in chosen.steps]
+    assert (keys[:2], keys[keys.index("compare") + 1]) == (["claim", "fold"], "discard-fold")
+    assert chosen.snapshot.revision == moment.revision
+    assert moment.revision + chosen.bump > 5 * 10**9
 
 
 def test_bundle_without_an_inventory_is_corrupt() -> None:

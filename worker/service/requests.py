@@ -166,11 +166,6 @@ def check_site_options(options: RestoreOptions, cluster: str, other_cluster: str
     """Raise BadInput for options that a restore of another cluster's backup does not have."""
     if not re.fullmatch(r"\w[\w.-]*", other_cluster, re.ASCII):
         raise BadInput(f"{cluster} has no snapshot {options.snapshot}", next=advise("snapshots ls", cluster))
-    if options.moment:
-        raise BadInput(
-            f"the change log of {other_cluster} cannot be restored onto {cluster}: omit --at and --revision",
-            next=advise("plan restore", cluster, "--snapshot", options.snapshot),
-        )
     if options.without or options.powered_off:
         raise BadInput(
             f"a backup of {other_cluster} is restored onto all members of {cluster}: omit --without and "
