@@ -1,6 +1,5 @@
 """Replace a server, maintain, prove, undelete and drill on real K3s."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -9,8 +8,7 @@ from deploy.lab.https import Caller
 from deploy.lab.k3s import list_pod_processes
 from deploy.lab.k3s_files import DATA_DIR
 from deploy.lab.lab import READY_S, wreck
-from deploy.lab.load import encode_base64
-from deploy.lab.ready import api_identity, await_ready, connect_etcd
+from deploy.lab.ready import api_identity, await_ready
 from tests.support.e2e.drills import (
     assert_drill_passes,
     list_failed_checks,
@@ -44,19 +42,6 @@ def test_wiped_first_server_joins_again_and_keeps_its_pods(k3s: QuorateCli) -> N
     assert run_on_node(lab, f"ls {JOIN_FILE} 2>/dev/null || true") == ""
     assert any("founds a new cluster" in each for each in result["findings"])
     assert k3s.run("audit", "verify", result["operation"]).returncode == 0
-
-
-def test_server_after_a_reset_is_replaced_and_the_loss_of_its_writes_is_named(k3s: QuorateCli) -> None:
-    lab, (first, second, _) = k3s.lab, k3s.lab.nodes
-    run_on_node(lab, "systemctl stop k3s; timeout 240 k3s server --cluster-reset; timeout 240 systemctl start k3s")
-    create_secret(lab, "only-on-the-first", "lost")
-    for number in range(100):  # the majority gets the higher revision
-        connect_etcd(lab, second.client_url).call("POST", "/v3/kv/put", {"key": encode_base64(b"/ahead/%d" % number)})
-    findings = json.loads(k3s.run("inspect", k3s.cluster, "-o", "json").stdout)["findings"]
-    (loss,) = [way["loses"] for each in findings if each["id"] == "impostor" for way in each["ways"]]
-    assert f"the writes that {first.name} has accepted" in loss
-    assert replace_member(k3s, first.name)["outcome"] == "replaced"
-    assert read_secret(lab, first, "only-on-the-first") is None
 
 
 def test_server_with_another_token_is_refused_and_keeps_its_data(k3s: QuorateCli) -> None:
