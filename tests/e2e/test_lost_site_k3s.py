@@ -13,6 +13,8 @@ from deploy.lab.ready import api_identity, api_ready
 from deploy.lab.s3 import REGION
 from deploy.lab.wreck import run_checked
 from quorate.ssh_signatures import format_fingerprint
+from tests.support.e2e.backup_policy import change_backup_policy
+from tests.support.e2e.etcd_keys import find_highest_revision
 from tests.support.e2e.k3s_lab import (
     HEALTHY,
     K3S_MARKS,
@@ -168,5 +170,33 @@ def test_lost_k3s_serves_on_blank_machines_and_controllers_wait_for_a_thaw(lab: 
         Caller(first.api_url, api_identity(lab)).call("DELETE", f"{SECRETS}/kept")
         assert quorate.json("restore", NEW, "--confirm", NEW, *HEALTHY)["outcome"] == "restored"
         assert read_secret(lab, first, "kept") == "kept"
+    finally:
+        quorate.down()
+
+
+def test_secret_that_only_the_change_log_has_comes_back_on_blank_machines(lab: Lab, tmp_path: Path) -> None:
+    change_backup_policy(lab, continuous={"every": "1s"})
+    old = QuorateCli(lab, Path(lab.config))
+    try:
+        old.up()
+        old.backup()
+        create_secret(lab, "late", "late")
+        verify = ("snapshots", "verify", lab.name, "--revision", str(find_highest_revision(old)))
+        wait_until(lambda: old.run(*verify).returncode == 0, poll_s=1)
+    finally:
+        old.down()
+    for node in (*lab.nodes, *lab.agents):
+        wreck(lab, "stop-node", node.name)
+    quorate, restore = (
+        install_at_new_site(lab, tmp_path / "new"),
+        ("restore", NEW, "--snapshot", f"{lab.name}/latest"),
+    )
+    try:
+        quorate.up()
+        assert "`--at latest` would save" in "".join(quorate.json("plan", *restore)["losses"])
+        assert "the data needs are unknown" not in "".join(quorate.json("plan", *restore, "--at", "latest")["losses"])
+        assert quorate.json(*restore, "--at", "latest", "--confirm", NEW)["outcome"] == "restored"
+        assert [read_secret(lab, node, "late") for node in lab.spares] == ["late"] * 3
+        wait_until(lambda: list_nodes(lab) == {each.name for each in (*lab.spares, *lab.agents)}, WAIT_S, 1)
     finally:
         quorate.down()
