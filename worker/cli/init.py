@@ -177,7 +177,7 @@ HostOption = Annotated[
         "--host",
         metavar="MEMBER=ADDRESS",
         help="Reach this member at this SSH address instead of the host of its peer URL. With --from, name each"
-        " further machine so; without MEMBER=, the member gets the host name of the machine.",
+        " further machine here. Without MEMBER=, the member gets the host name of the machine.",
     ),
 ]
 FetchPkiOption = Annotated[
