@@ -1,5 +1,6 @@
 """Copy a published snapshot to the other stores of its policy, and verify each copy."""
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from temporalio import activity
@@ -11,6 +12,8 @@ from activities.engine.step_ticket import build_ticket
 from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.pipeline import prefetch_chunks, run_with_heartbeat
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, join_key, parse_manifest, read_small_object
+from quorate.backup.restore_tools import format_tools_prefix, list_object_sizes, read_signed_tools
+from quorate.backup.signers import TrustedSigners
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Corrupt, QuorateError
 from quorate.ports import ObjectStore, UploadRegistry
@@ -35,7 +38,8 @@ class CopyActivities:
         source = self.services.stores.at(task.request.store, ticket)
         key = join_key(task.streamed.directory, MANIFEST_FILE)
         manifest = parse_manifest(read_small_object(source, key), key)
-        findings: list[str] = []
+        signers = self.services.find_signers(task.request.cluster)
+        findings, notes = list[str](), list(task.result.notes)
         for name, settings in task.request.copies.items():
             try:
                 target = self.services.stores.at(settings, ticket)
@@ -48,9 +52,12 @@ class CopyActivities:
                     findings += (
                         f"the copy in {name}: {why}" for why in lock_objects(target, task.request.lock, manifest)
                     )
+                version = manifest.source.version
+                if task.request.tool and (problem := copy_restore_tools(source, target, version, signers, tick)):
+                    notes.append(f"the restore tool was not copied to {name}: {problem}")
             except QuorateError as error:
                 findings.append(f"it was not copied to {name}: {error}")
-        return add_findings(task.result, tuple(findings))
+        return add_findings(replace(task.result, notes=tuple(notes)), tuple(findings))
 
 
 def copy_snapshot(source: ObjectStore, target: ObjectStore, manifest: Manifest, tick: Heartbeat) -> tuple[str, ...]:
@@ -75,6 +82,25 @@ def copy_bundle(source: ObjectStore, target: ObjectStore, manifest: Manifest, ti
     except QuorateError as error:
         return (f"its bundle was not copied ({error}) to",)
     return ()
+
+
+def copy_restore_tools(
+    source: ObjectStore, target: ObjectStore, version: str, signers: TrustedSigners, tick: Heartbeat
+) -> str:
+    """Copy the signed tools that the target lacks, since a restore reads only one store. Return why that failed."""
+    prefix = format_tools_prefix(version)
+    try:
+        present = list_object_sizes(target, prefix)
+        for tool in read_signed_tools(source, list_object_sizes(source, prefix), signers):
+            if tool.signed_key not in present:
+                copy_object(source, target, tool.key, tool.stored_sha256, tick)
+                with suppress(AlreadyThere):
+                    target.put(tool.manifest_key, (tool.encode(),), tick)
+                with suppress(AlreadyThere):
+                    target.put(tool.signed_key, (read_small_object(source, tool.signed_key),), tick)
+    except QuorateError as error:
+        return str(error)
+    return ""
 
 
 def copy_object(source: ObjectStore, target: ObjectStore, key: str, sha256: str, tick: Heartbeat) -> None:

@@ -8,6 +8,7 @@ import pytest
 from activities.adapters.directory_store import DirectoryStore
 from activities.backup.snapshot_copy import CopyActivities
 from quorate.backup.catalogue import load_manifests
+from quorate.backup.restore_tools import format_tools_prefix, list_object_sizes
 from quorate.errors import BadInput, Denied, QuorateError, Unreachable
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.stores import Store
@@ -15,6 +16,7 @@ from quorate.ports import ObjectStore as StorePort
 from quorate.runbooks.backup import BackupResult
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster
+from tests.support.backup_with_tool import BackupWithTool
 from tests.support.demo_cluster import INVENTORY
 from tests.support.services import memory_services
 
@@ -33,9 +35,9 @@ class Places:
 
 
 class CopyRun:
-    def __init__(self, second: StorePort) -> None:
+    def __init__(self, second: StorePort, make_run=BackupRun) -> None:
         self.first, self.second, self.third = MemoryStore(), second, MemoryStore()
-        self.backup_run = BackupRun(filled_cluster(), self.first)
+        self.backup_run = make_run(filled_cluster(), self.first)
         places = Places(first=self.first, second=self.second, third=self.third)
         services = memory_services(self.backup_run.journal, stores=places, clock=self.backup_run.clock)
         self.copying = CopyActivities(services, self.backup_run.uploads)
@@ -104,3 +106,20 @@ def test_invalid_copy_setting_is_refused_with_line_number(tmp_path: Path, policy
     text = INVENTORY.format(state=tmp_path / "state", store=tmp_path / "store")
     with pytest.raises(BadInput, match=f"quorate.yaml:[0-9]+: clusters.demo.backup.*{message}"):
         parse_inventory(text.replace("{store: here}", policy), "quorate.yaml")
+
+
+def test_copy_gets_the_restore_tool_with_its_manifest_and_signature() -> None:
+    copy_run, prefix = CopyRun(MemoryStore(), BackupWithTool), format_tools_prefix("3.6.14")
+    for _attempt in range(2):
+        result = copy_run.copy()
+        assert (result.outcome, result.notes) == ("verified", ())
+    stored = list_object_sizes(copy_run.first, prefix)
+    assert sorted(key.rpartition(".")[2] for key in stored) == ["json", "signed", "zst"]
+    for key in stored:
+        assert b"".join(copy_run.second.get(key)) == b"".join(copy_run.first.get(key))
+
+
+def test_copy_that_refuses_the_restore_tool_is_a_note() -> None:
+    second = MemoryStore(refuses=lambda key, _: Denied("no right") if key.startswith("tools/") else None)
+    result = CopyRun(second, BackupWithTool).copy()
+    assert (result.outcome, result.notes) == ("verified", ("the restore tool was not copied to second: no right",))
