@@ -18,11 +18,9 @@ from deploy.lab.age import OURS
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
 from deploy.lab.lab import LabSpec, wreck
+from deploy.lab.lost_site import NEW, build_init_arguments
 from deploy.lab.ready import api_identity
-from deploy.lab.s3 import REGION
 from deploy.year.inventory import edit_cluster
-from quorate.ssh_signatures import format_fingerprint
-from worker.service.setup.keys import read_signing_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -33,7 +31,6 @@ if TYPE_CHECKING:
 
 SERVED_S = 300.0
 MEMBERS = 3
-NEW = "new"
 
 
 def measure_lost_site(say: Say, sizes: Sizes) -> Iterator[Row]:
@@ -71,26 +68,13 @@ def time_site_restore(shape: Shape, say: Say) -> float:
 
 def set_up_new_machine(lab: Lab, work: Path, say: Say) -> Quorate:
     """Write an inventory from the store and the age key, as somebody does who has lost the old one."""
-    ssh, config, (first, *others) = lab.folder / "ssh", work / "quorate.yaml", lab.spares
-    options = {
-        "--from": lab.name,
-        "--cluster": NEW,
-        "--store": f"s3://{lab.s3.bucket}/quorate",
-        "--s3-endpoint": lab.s3.endpoint,
-        "--s3-region": REGION,
-        "--age-key": lab.folder / OURS,
-        "--trust": format_fingerprint(read_signing_key(lab.folder / "state")),
-        "--identity": ssh / "id_ed25519",
-        "--known-hosts": ssh / "known_hosts",
-        "--out": config,
-    }
-    words = [f"{name}={value}" for name, value in options.items()] + [f"--host={each.address}" for each in others]
+    config = work / "quorate.yaml"
     environment = {
         "AWS_EC2_METADATA_DISABLED": "true",
         "AWS_ACCESS_KEY_ID": Path(lab.folder, "s3/access_key").read_text().strip(),
         "AWS_SECRET_ACCESS_KEY": Path(lab.folder, "s3/secret_key").read_text().strip(),
     }
-    argv = [str(PROGRAM), "init", f"{lab.spec.account}@{first.address}", *words]
+    argv = [str(PROGRAM), *build_init_arguments(lab, age_key=lab.folder / OURS, config=config)]
     ran = subprocess.run(argv, env={**os.environ, **environment}, check=False, capture_output=True, text=True)
     if ran.returncode:
         raise LabError(f"`quorate init` ended with {ran.returncode}: {ran.stdout}{ran.stderr}")

@@ -6,29 +6,24 @@ from pathlib import Path
 import pytest
 import yaml
 
-from deploy.lab.age import OURS
 from deploy.lab.lab import Lab, Node, node_exec, wreck
+from deploy.lab.lost_site import NEW
 from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import build_authority_entry, build_member_entry
-from deploy.lab.s3 import REGION
 from deploy.lab.wreck import run_checked
-from quorate.ssh_signatures import format_fingerprint
 from tests.support.e2e.backup_policy import change_backup_policy, find_stored_objects
 from tests.support.e2e.etcd_keys import find_highest_revision, put_key
 from tests.support.e2e.labs import run_lab
+from tests.support.e2e.new_site import check_undo_of_failed_swap, init_at_new_site
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.fast_command import run_quorate
 from tests.support.waiting import wait_until
-from worker.service.setup.keys import read_signing_key
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-NEW = "new"
 UNITS = "/etc/systemd/system/etcd.service /etc/systemd/system/kube-*.service"
 BLANK = f"rm -rf /etc/etcd /etc/kubernetes /var/lib/etcd {UNITS} {UNITS.replace('/etc/', '/usr/lib/')}"
 LAID = "/etc/etcd /etc/kubernetes /var/lib/quorate/fence /etc/systemd/system/*/etcd.service"
-FAILING_MV = "/usr/local/sbin/mv"
-FAILING_MV_SCRIPT = '#!/bin/sh\ncase "$2" in /var/lib/etcd*-g1) echo no rename >&2; exit 1;; esac; exec /bin/mv "$@"'
+LIST_FILES = f"find {LAID} ! -type d ! -name '.*' 2>/dev/null"
 WAIT_S = 240
 
 
@@ -76,34 +71,6 @@ def install_at_new_site(lab: Lab) -> QuorateCli:
     return QuorateCli(lab, home / "quorate.yaml")
 
 
-def init_at_new_site(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> QuorateCli:
-    """Let `init --from` write the inventory. A systemd node has no admin.conf, so the kubeconfig is named."""
-    home, (first, *others) = lab.folder / "new", lab.spares
-    home.mkdir()
-    (home / "age.key").write_bytes((lab.folder / OURS).read_bytes())
-    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    monkeypatch.setenv("AWS_ACCESS_KEY_ID", lab.s3.access_key)
-    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", lab.s3.secret_key)
-    options = {
-        "--from": lab.name,
-        "--cluster": NEW,
-        "--store": f"s3://{lab.s3.bucket}/quorate",
-        "--s3-endpoint": lab.s3.endpoint,
-        "--s3-region": REGION,
-        "--age-key": home / "age.key",
-        "--trust": format_fingerprint(read_signing_key(lab.folder / "state")),
-        "--kubeconfig": lab.kubeconfig,
-        "--identity": lab.folder / "ssh/id_ed25519",
-        "--known-hosts": lab.folder / "ssh/known_hosts",
-        "--state-dir": home / "state",
-        "--out": home / "quorate.yaml",
-    }
-    words = [f"{name}={value}" for name, value in options.items()] + [f"--host={each.address}" for each in others]
-    done = run_quorate("init", f"{lab.spec.account}@{first.address}", *words, timeout_s=WAIT_S)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return QuorateCli(lab, home / "quorate.yaml")
-
-
 def run_kubectl(lab: Lab, node: Node, *words: str) -> str:
     """Return the output of kubectl on a node, as the lab's administrator; "" if it fails."""
     assert lab.kubeconfig
@@ -122,24 +89,14 @@ def list_refusals(quorate: QuorateCli, snapshot: str) -> set[str]:
     return {gate["id"] for gate in refused["refusals"]}
 
 
-def check_undo_of_failed_swap(quorate: QuorateCli, snapshot: str) -> None:
-    """Let the last step before etcd's start fail on one machine. All machines are blank afterwards."""
-    lab = quorate.lab
-    run_checked(lab, lab.spares[0], "sh", "-c", f'echo "$0" > {FAILING_MV}; chmod +x {FAILING_MV}', FAILING_MV_SCRIPT)
-    try:
-        undone = quorate.json("restore", NEW, "--snapshot", snapshot, "--confirm", NEW, exit_code=9)
-    finally:
-        run_checked(lab, lab.spares[0], "rm", FAILING_MV)
-    assert "no rename" in undone["error"]["message"], undone["error"]
-    for node in lab.spares:
-        assert node_exec(lab, node, ["sh", "-c", f"find {LAID} ! -type d ! -name '.*' 2>/dev/null"])[1] == ""
-
-
 def test_lost_cluster_serves_on_new_machines_and_controllers_wait_for_a_thaw(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keyless, whole = back_up_old_site(lab)
-    quorate = init_at_new_site(lab, monkeypatch) if len(lab.spares) > 1 else install_at_new_site(lab)
+    if len(lab.spares) > 1:  # a systemd node has no admin.conf, so the kubeconfig is named
+        quorate = init_at_new_site(lab, lab.folder / "new", monkeypatch, f"--kubeconfig={lab.kubeconfig}")
+    else:
+        quorate = install_at_new_site(lab)
     latest, first = f"{lab.name}/latest", lab.spares[0]
     assert "no-ca-keys" in list_refusals(quorate, keyless)
     assert list_refusals(quorate, latest) == {"old-site-answers"}
@@ -148,7 +105,7 @@ def test_lost_cluster_serves_on_new_machines_and_controllers_wait_for_a_thaw(
     try:
         quorate.up()
         assert "afterwards load balancer and DNS" in quorate.run("plan", "restore", NEW, "--snapshot", latest).stdout
-        check_undo_of_failed_swap(quorate, latest)
+        check_undo_of_failed_swap(quorate, latest, data_dir_pattern="/var/lib/etcd", find_command=LIST_FILES)
         result = quorate.json("restore", NEW, "--snapshot", latest, "--confirm", NEW)
         assert (result["outcome"], result["snapshot"]) == ("restored", whole)
         assert [each for each in result["findings"] if "has not got" in each or "delete node ls" in each] == []

@@ -5,14 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from deploy.lab.age import OURS
 from deploy.lab.https import Caller
 from deploy.lab.k3s_files import CONFIG, SERVER_UNIT
 from deploy.lab.lab import Lab, Node, node_exec, wreck
+from deploy.lab.lost_site import NEW
 from deploy.lab.ready import api_identity, api_ready
-from deploy.lab.s3 import REGION
 from deploy.lab.wreck import run_checked
-from quorate.ssh_signatures import format_fingerprint
 from tests.support.e2e.backup_policy import change_backup_policy
 from tests.support.e2e.etcd_keys import find_highest_revision
 from tests.support.e2e.k3s_lab import (
@@ -25,22 +23,18 @@ from tests.support.e2e.k3s_lab import (
     run_k3s_lab,
 )
 from tests.support.e2e.labs import run_daemon
+from tests.support.e2e.new_site import check_undo_of_failed_swap, init_at_new_site, list_spare_files
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.fast_command import run_quorate
 from tests.support.waiting import wait_until
-from worker.service.setup.keys import read_signing_key
 
 pytestmark = K3S_MARKS
 
-NEW = "new"
 WAIT_S = 240
 CONTROLLER_PORTS = "ss -Hltn '( sport = :10257 or sport = :10259 )'"
 LIST_FILES = (
     "find /etc/rancher /var/lib/rancher/k3s/server /var/lib/quorate/fence /etc/systemd/system/k3s* "
     "/etc/systemd/system/*/k3s* ! -type d 2>/dev/null"
 )
-FAILING_MV = "/usr/local/sbin/mv"
-FAILING_MV_SCRIPT = '#!/bin/sh\ncase "$2" in */db/etcd*-g1) echo no rename >&2; exit 1;; esac; exec /bin/mv "$@"'
 # The servers of other installations have their settings in other places, and may have a token from before a rotation.
 OTHER_SETTINGS = (
     f"sed -i '/^node-ip:/d; /^token:/d' {CONFIG}",
@@ -50,12 +44,8 @@ OTHER_SETTINGS = (
 
 
 @pytest.fixture
-def lab(monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
-    for made in run_k3s_lab("lk", spares=3):
-        monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-        monkeypatch.setenv("AWS_ACCESS_KEY_ID", made.s3.access_key)
-        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", made.s3.secret_key)
-        yield made
+def lab() -> Iterator[Lab]:
+    yield from run_k3s_lab("lk", spares=3)
 
 
 def back_up_old_site(lab: Lab) -> None:
@@ -66,30 +56,6 @@ def back_up_old_site(lab: Lab) -> None:
     for quorate in run_daemon(lab):
         quorate.backup()
         assert "this cluster would survive the loss of all its machines" in quorate.run("doctor", lab.name).stdout
-
-
-def install_at_new_site(lab: Lab, home: Path) -> QuorateCli:
-    """Run `init --from` with nothing of the old site but the bucket and the age key."""
-    home.mkdir()
-    quorate, (first, *others) = QuorateCli(lab, home / "quorate.yaml"), lab.spares
-    (home / "age.key").write_bytes((lab.folder / OURS).read_bytes())
-    options = {
-        "--from": lab.name,
-        "--cluster": NEW,
-        "--store": f"s3://{lab.s3.bucket}/quorate",
-        "--s3-endpoint": lab.s3.endpoint,
-        "--s3-region": REGION,
-        "--age-key": home / "age.key",
-        "--trust": format_fingerprint(read_signing_key(lab.folder / "state")),
-        "--identity": lab.folder / "ssh/id_ed25519",
-        "--known-hosts": lab.folder / "ssh/known_hosts",
-        "--state-dir": home / "state",
-        "--out": quorate.config,
-    }
-    words = [f"{name}={value}" for name, value in options.items()] + [f"--host={each.address}" for each in others]
-    done = run_quorate("init", f"{lab.spec.account}@{first.address}", *words, timeout_s=WAIT_S)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return quorate
 
 
 def list_nodes(lab: Lab) -> set[str]:
@@ -105,32 +71,15 @@ def has_pod(lab: Lab, node: Node) -> bool:
     return node_exec(lab, node, ["pgrep", "--exact", "pause"])[0] == 0
 
 
-def list_files(lab: Lab) -> str:
-    return "".join(node_exec(lab, node, ["sh", "-c", LIST_FILES])[1] for node in lab.spares)
-
-
-def check_undo_of_failed_swap(quorate: QuorateCli, snapshot: str) -> None:
-    """Let the last step before the start fail on one machine. All machines are blank afterwards."""
-    lab = quorate.lab
-    run_checked(lab, lab.spares[0], "sh", "-c", f'echo "$0" > {FAILING_MV}; chmod +x {FAILING_MV}', FAILING_MV_SCRIPT)
-    try:
-        undone = quorate.json("restore", NEW, "--snapshot", snapshot, "--confirm", NEW, exit_code=9)
-    finally:
-        run_checked(lab, lab.spares[0], "rm", FAILING_MV)
-    assert "no rename" in undone["error"]["message"], undone["error"]
-    assert f"plan restore {NEW} --snapshot {lab.name}/" in undone["error"]["next"]
-    assert list_files(lab) == ""
-
-
 def check_rollback_after_start(quorate: QuorateCli, snapshot: str) -> None:
     """Let the first step after the start fail. K3s has written its keys by then, and the rollback removes them."""
     obstacle = quorate.config.parent / "pki/client.key"
     obstacle.mkdir()
     held = quorate.json("restore", NEW, "--snapshot", snapshot, "--confirm", NEW, exit_code=10)
     obstacle.rmdir()
-    assert "/server/tls/" in list_files(quorate.lab)
+    assert "/server/tls/" in list_spare_files(quorate.lab, LIST_FILES)
     assert quorate.json("rollback", held["operation"], exit_code=9)["outcome"] == "undone"
-    assert list_files(quorate.lab) == ""
+    assert list_spare_files(quorate.lab, LIST_FILES) == ""
 
 
 def check_held_cluster(quorate: QuorateCli) -> None:
@@ -141,9 +90,12 @@ def check_held_cluster(quorate: QuorateCli) -> None:
     assert "the controllers stay stopped until you release them" in quorate.run("inspect", NEW).stdout
 
 
-def test_lost_k3s_serves_on_blank_machines_and_controllers_wait_for_a_thaw(lab: Lab, tmp_path: Path) -> None:
+def test_lost_k3s_serves_on_blank_machines_and_controllers_wait_for_a_thaw(
+    lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     back_up_old_site(lab)
-    quorate, latest, first = install_at_new_site(lab, tmp_path / "new"), f"{lab.name}/latest", lab.spares[0]
+    quorate = init_at_new_site(lab, tmp_path / "new", monkeypatch)
+    latest, first = f"{lab.name}/latest", lab.spares[0]
     restore = ("restore", NEW, "--snapshot", latest, "--confirm", NEW)
     try:
         quorate.up()
@@ -151,7 +103,8 @@ def test_lost_k3s_serves_on_blank_machines_and_controllers_wait_for_a_thaw(lab: 
         for node in (*lab.nodes, *lab.agents):
             wreck(lab, "stop-node", node.name)
         assert "afterwards agents: install new ones" in quorate.run("plan", *restore[:4]).stdout
-        check_undo_of_failed_swap(quorate, latest)
+        error = check_undo_of_failed_swap(quorate, latest, data_dir_pattern="*/db/etcd", find_command=LIST_FILES)
+        assert f"plan restore {NEW} --snapshot {lab.name}/" in error["next"]
         check_rollback_after_start(quorate, latest)
 
         result = quorate.json(*restore)
@@ -174,7 +127,9 @@ def test_lost_k3s_serves_on_blank_machines_and_controllers_wait_for_a_thaw(lab: 
         quorate.down()
 
 
-def test_secret_that_only_the_change_log_has_comes_back_on_blank_machines(lab: Lab, tmp_path: Path) -> None:
+def test_secret_that_only_the_change_log_has_comes_back_on_blank_machines(
+    lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     change_backup_policy(lab, continuous={"every": "1s"})
     old = QuorateCli(lab, Path(lab.config))
     try:
@@ -187,10 +142,8 @@ def test_secret_that_only_the_change_log_has_comes_back_on_blank_machines(lab: L
         old.down()
     for node in (*lab.nodes, *lab.agents):
         wreck(lab, "stop-node", node.name)
-    quorate, restore = (
-        install_at_new_site(lab, tmp_path / "new"),
-        ("restore", NEW, "--snapshot", f"{lab.name}/latest"),
-    )
+    quorate = init_at_new_site(lab, tmp_path / "new", monkeypatch)
+    restore = ("restore", NEW, "--snapshot", f"{lab.name}/latest")
     try:
         quorate.up()
         assert "`--at latest` would save" in "".join(quorate.json("plan", *restore)["losses"])
