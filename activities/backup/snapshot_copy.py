@@ -1,19 +1,20 @@
 """Copy a published snapshot to the other stores of its policy, and verify each copy."""
 
-from contextlib import suppress
+from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import cache
 
 from temporalio import activity
 
 from activities.backup.snapshot_upload import CHUNKS_AHEAD, lock_objects
+from activities.backup.tool_upload import write_tool_manifests
 from activities.backup.upload_cleanup import clean_up_uploads
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
 from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.pipeline import prefetch_chunks, run_with_heartbeat
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, join_key, parse_manifest, read_small_object
-from quorate.backup.restore_tools import format_tools_prefix, list_object_sizes, read_signed_tools
-from quorate.backup.signers import TrustedSigners
+from quorate.backup.restore_tools import ToolManifest, format_tools_prefix, list_object_sizes, read_signed_tools
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Corrupt, QuorateError
 from quorate.ports import ObjectStore, UploadRegistry
@@ -39,6 +40,8 @@ class CopyActivities:
         key = join_key(task.streamed.directory, MANIFEST_FILE)
         manifest = parse_manifest(read_small_object(source, key), key)
         signers = self.services.find_signers(task.request.cluster)
+        tools_prefix = format_tools_prefix(manifest.source.version)
+        read_tools = cache(lambda: tuple(read_signed_tools(source, list_object_sizes(source, tools_prefix), signers)))
         findings, notes = list[str](), list(task.result.notes)
         for name, settings in task.request.copies.items():
             try:
@@ -52,8 +55,9 @@ class CopyActivities:
                     findings += (
                         f"the copy in {name}: {why}" for why in lock_objects(target, task.request.lock, manifest)
                     )
-                version = manifest.source.version
-                if task.request.tool and (problem := copy_restore_tools(source, target, version, signers, tick)):
+                if task.request.tool and (
+                    problem := copy_restore_tools(source, target, tools_prefix, read_tools, tick)
+                ):
                     notes.append(f"the restore tool was not copied to {name}: {problem}")
             except QuorateError as error:
                 findings.append(f"it was not copied to {name}: {error}")
@@ -85,19 +89,19 @@ def copy_bundle(source: ObjectStore, target: ObjectStore, manifest: Manifest, ti
 
 
 def copy_restore_tools(
-    source: ObjectStore, target: ObjectStore, version: str, signers: TrustedSigners, tick: Heartbeat
+    source: ObjectStore,
+    target: ObjectStore,
+    prefix: str,
+    read_tools: Callable[[], tuple[ToolManifest, ...]],
+    tick: Heartbeat,
 ) -> str:
     """Copy the signed tools that the target lacks, since a restore reads only one store. Return why that failed."""
-    prefix = format_tools_prefix(version)
     try:
         present = list_object_sizes(target, prefix)
-        for tool in read_signed_tools(source, list_object_sizes(source, prefix), signers):
+        for tool in read_tools():
             if tool.signed_key not in present:
                 copy_object(source, target, tool.key, tool.stored_sha256, tick)
-                with suppress(AlreadyThere):
-                    target.put(tool.manifest_key, (tool.encode(),), tick)
-                with suppress(AlreadyThere):
-                    target.put(tool.signed_key, (read_small_object(source, tool.signed_key),), tick)
+                write_tool_manifests(target, tool, read_small_object(source, tool.signed_key), tick)
     except QuorateError as error:
         return str(error)
     return ""

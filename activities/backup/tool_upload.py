@@ -61,6 +61,13 @@ def abandon_dead_uploads(store: ObjectStore, prefix: str, clock: Clock) -> None:
             abandon_upload(store, each)
 
 
+def write_tool_manifests(store: ObjectStore, tool: ToolManifest, signed_copy: bytes, tick: Heartbeat) -> None:
+    """Write the plain manifest of a stored program, then its signed copy. An object that exists is kept."""
+    for key, content in ((tool.manifest_key, tool.encode()), (tool.signed_key, signed_copy)):
+        with suppress(AlreadyThere):
+            store.put(key, (content,), tick)
+
+
 @dataclass(frozen=True)
 class RestoreToolUpload:
     services: Services
@@ -129,10 +136,7 @@ class RestoreToolUpload:
             operation=ticket.operation,
             created_at=datetime.fromtimestamp(int(self.services.clock.time()), UTC),
         )
-        signed = made.sign(self.services.load_key())
-        for key, content in ((made.manifest_key, made.encode()), (made.signed_key, signed)):
-            with suppress(AlreadyThere):
-                upload.store.put(key, (content,), drop_progress)
+        write_tool_manifests(upload.store, made, made.sign(self.services.load_key()), drop_progress)
 
 
 @dataclass(frozen=True, slots=True)

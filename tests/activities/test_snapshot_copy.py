@@ -116,10 +116,23 @@ def test_copy_gets_the_restore_tool_with_its_manifest_and_signature() -> None:
     stored = list_object_sizes(copy_run.first, prefix)
     assert sorted(key.rpartition(".")[2] for key in stored) == ["json", "signed", "zst"]
     for key in stored:
-        assert b"".join(copy_run.second.get(key)) == b"".join(copy_run.first.get(key))
+        assert b"".join(copy_run.second.get(key)) == copy_run.third.objects[key] == copy_run.first.objects[key]
 
 
 def test_copy_that_refuses_the_restore_tool_is_a_note() -> None:
     second = MemoryStore(refuses=lambda key, _: Denied("no right") if key.startswith("tools/") else None)
     result = CopyRun(second, BackupWithTool).copy()
     assert (result.outcome, result.notes) == ("verified", ("the restore tool was not copied to second: no right",))
+
+
+def test_unreadable_restore_tool_of_the_first_store_is_a_note_for_each_copy() -> None:
+    def refuse_tools(key: str, data: bytes) -> bytes:
+        if key.startswith("tools/"):
+            raise Denied("no right")
+        return data
+
+    copy_run = CopyRun(MemoryStore(), BackupWithTool)
+    copy_run.first.gives_back = refuse_tools
+    result = copy_run.copy()
+    notes = tuple(f"the restore tool was not copied to {name}: no right" for name in ("second", "third"))
+    assert (result.outcome, result.notes) == ("verified", notes)
