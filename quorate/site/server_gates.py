@@ -24,7 +24,8 @@ def list_server_misfits(settings: ServerSettings, own: SiteMachine, move: SiteMo
     peer_host, node_ip = get_peer_host(own), settings.get_value("node-ip").partition(",")[0].strip()
     if not normalize_address(peer_host):
         yield f"its peer URL has the name {peer_host}, but {settings.program} uses only an IP address there"
-    # Of a list with both IP versions, the settings have only the last item.
+    # If node-ip is a list with an IPv4 and an IPv6 address, `settings` keeps only the last one.
+    # So it is compared only if it has the IP version of the peer URL.
     elif get_kind(node_ip) == get_kind(peer_host) and normalize_address(node_ip) != normalize_address(peer_host):
         yield f"node-ip would be {node_ip}, but its peer URL has {peer_host}"
     if (node_name := settings.get_value("node-name").lower()) not in {"", own.node_name}:
@@ -40,9 +41,9 @@ def list_server_misfits(settings: ServerSettings, own: SiteMachine, move: SiteMo
 def list_foreign_settings(settings: ServerSettings, own: SiteMachine, addresses: Collection[str]) -> Iterator[str]:
     """List the addresses in the settings that the machine does not have."""
     for name in (*OWN_ADDRESS_SETTINGS, *OUTER_ADDRESS_SETTINGS):
-        known = {*addresses, *ANY_ADDRESS, *(own.hosts if name in OUTER_ADDRESS_SETTINGS else ())}
+        allowed_addresses = {*addresses, *ANY_ADDRESS, *(own.hosts if name in OUTER_ADDRESS_SETTINGS else ())}
         for address in filter(None, map(normalize_address, settings.get_value(name).replace(",", " ").split())):
-            if address not in known:
+            if address not in allowed_addresses:
                 yield f"{own.name} does not have the address {address}, which {settings.program} would get as {name}"
 
 

@@ -58,9 +58,11 @@ def describe_survival(name: str, cluster: Cluster, survey: ClusterState, newest:
 
 def find_missing_tool(cluster: Cluster, survey: ClusterState) -> str:
     """Say why a server gets no restore tool, which no distribution ships; "" if it or the store has one."""
-    asked = (node for node in survey.reachable.values() if node.architecture)
-    bare = (node for node in asked if not find_restore_tool(cluster.etcd, node).version)
-    return next((describe_missing_tool(cluster.etcd, node) for node in bare), "")
+    nodes_with_architecture = (node for node in survey.reachable.values() if node.architecture)
+    nodes_without_tool = (
+        node for node in nodes_with_architecture if not find_restore_tool(cluster.etcd, node).version
+    )
+    return next((describe_missing_tool(cluster.etcd, node) for node in nodes_without_tool), "")
 
 
 def list_bundle_lines(name: str, cluster: Cluster) -> tuple[InventoryLine, ...]:
