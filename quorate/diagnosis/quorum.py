@@ -45,6 +45,8 @@ def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
     if lone := list_lone_servers(case.settings, case.seen):
         message = f"{', '.join(lone)} runs as a cluster of its own, and its clients get other data"
         reason = "it lists no other member, as after a wipe or a reset; a majority serves the original cluster"
+        if warning := format_reset_warning(case, lone):
+            reason += f". {warning}"
         ways = find_recovery_options(case)
         advice = ways[0].advice if ways else advise("page", "impostor", comment="says how to choose the data to keep")
         yield Finding("impostor", "FAIL", message, reason, advice, ways)
@@ -53,6 +55,17 @@ def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
         meant = f"If you replaced the cluster on purpose: `quorate backup {case.name} --accept 'why'`"
         stop = f"{evidence}. {format_freeze_advice(case)}. {meant}"
         yield Finding("impostor", "FAIL", message, stop, advise("freeze", case.name))
+
+
+def format_reset_warning(case: DiagnosisContext, lone_servers: tuple[str, ...]) -> str:
+    """Warn that a reset server tells the others that they are removed; "" if the distribution has no such reset."""
+    distribution, names = case.settings.own_distribution, ", ".join(lone_servers)
+    if distribution is None or "--cluster-reset" not in distribution.restore:
+        return ""
+    return (
+        f"If `--cluster-reset` was run on {names}, it can make the other servers delete their data. "
+        f"To keep their data, stop {distribution.title} on {names} at once"
+    )
 
 
 def diagnose_mixed_cluster_ids(case: DiagnosisContext) -> Iterator[Finding]:

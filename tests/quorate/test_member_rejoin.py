@@ -217,5 +217,12 @@ def test_lone_server_that_is_ahead_is_reported_but_not_offered_for_replacement(t
     assert "member-healthy" in {gate.id for gate in plan.refusals}
 
 
+@pytest.mark.parametrize("revision", [2, 42])
+def test_finding_of_lone_server_warns_that_a_reset_can_delete_the_other_data(tmp_path: Path, revision: int) -> None:
+    finding, _plan = diagnose_lone_server(tmp_path, revision=revision, cluster_id="c1")
+    assert "`--cluster-reset` was run on a, it can make the other servers delete their data" in finding.evidence
+    assert "stop K3s on a at once" in finding.evidence
+
+
 def test_digest_of_other_replacements_has_no_join_file() -> None:
     assert "join_file" not in replacement_plan().chosen.dump_approved_fields()["replaced"]
