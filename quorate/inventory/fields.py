@@ -67,6 +67,19 @@ def check_member_name(value: str) -> str:
     return value
 
 
+def check_label_name(value: str) -> str:
+    if not re.fullmatch(r"\w[\w./-]{0,252}", value):
+        raise ValueError("expected letters, digits and _ . - / in the name of a label, such as region")
+    return value
+
+
+def check_label_value(value: str) -> str:
+    """Refuse what a filter such as `region=eu,team=db` could not name."""
+    if not re.fullmatch(r"[^,=]{1,63}", value) or not value.isprintable() or value != value.strip():
+        raise ValueError("expected 1 to 63 printable characters, without a comma, = or a space at either end")
+    return value
+
+
 def check_host(value: str) -> str:
     if not re.fullmatch(r"(?!-)[A-Za-z0-9_.:-]{1,253}", value):
         raise ValueError("expected a host name or an IP address, without brackets, user or scheme")
@@ -111,6 +124,7 @@ def is_unset(value: object) -> bool:
 
 ResourceName = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$")]
 MemberName = Annotated[str, AfterValidator(check_member_name)]
+Labels = dict[Annotated[str, AfterValidator(check_label_name)], Annotated[str, AfterValidator(check_label_value)]]
 UnitName = Annotated[str, Field(pattern=r"^[A-Za-z0-9@_.-]{1,200}\.service$")]
 AbsolutePath = Annotated[str, AfterValidator(check_absolute_path)]
 Url = Annotated[str, AfterValidator(check_url)]

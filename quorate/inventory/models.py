@@ -1,5 +1,6 @@
 """The inventory: clusters, how to reach them, and where their backups are stored."""
 
+from operator import not_
 from typing import Annotated, Literal, Self
 
 from pydantic import (
@@ -25,7 +26,7 @@ from quorate.inventory.distributions import (
     find_unit_distribution,
 )
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
-from quorate.inventory.fields import AbsolutePath, Period, ResourceName, StrictModel, is_unset, list_repeated
+from quorate.inventory.fields import AbsolutePath, Labels, Period, ResourceName, StrictModel, is_unset, list_repeated
 from quorate.inventory.machines import (
     MEMBER_SANDBOX,
     ApiServer,
@@ -73,6 +74,7 @@ def explain_unknown_layout(distribution: Distribution, etcd: EtcdSettings) -> st
 
 class Cluster(StrictModel):
     environment: Literal["production", "staging"] = "production"
+    labels: Labels = Field(default_factory=dict, exclude_if=not_)  # only for filters
     distribution: DistributionId | None = None  # one that starts and stops etcd itself
     ssh: SharedSsh
     etcd: EtcdSettings

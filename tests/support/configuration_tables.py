@@ -52,6 +52,8 @@ def type_text(field: Mapping[str, Any]) -> str:
         return f"list of {type_text(field['items'])}s"
     if "env:" in field.get("pattern", ""):
         return "reference"
+    if field.get("additionalProperties") == {"type": "string"}:
+        return "strings by name"
     names = {"object": "objects by name", "number": "duration"}
     return "object" if "$ref" in field else names.get(field["type"], field["type"])
 
