@@ -16,6 +16,7 @@ from quorate.diagnosis.change_log import diagnose_change_log, diagnose_quarantin
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
+from quorate.diagnosis.quorum import get_quorum_state
 from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings, report_awaited_restore
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
@@ -28,6 +29,14 @@ from quorate.monitoring.metrics import estimate_snapshot_loss
 from quorate.node.probe import NodeState
 from worker.runtime.open_regressions import find_regression_findings
 from worker.runtime.wiring import Wiring
+from worker.service.cluster_summary import (
+    ChangeLogSummary,
+    ClusterSummary,
+    NewestBackup,
+    QuorumSummary,
+    StoreSummary,
+    format_quorum,
+)
 from worker.service.operation_history import read_drill_coverage
 from worker.service.stored_log import read_stored_log
 from worker.state.follower_states import read_follower_states
@@ -110,13 +119,64 @@ class ClusterHealth:
         return EndingCertificate(first[0], round(first[1].days_left(node.now), 1))
 
 
-def choose_urgent_finding(findings: Iterable[Finding]) -> Finding | None:
-    """Choose the finding whose command a person should run first; None if nothing is wrong.
+def summarize_health(health: ClusterHealth, quorum: QuorumSummary | None = None) -> ClusterSummary:
+    """Reduce a diagnosis to the figures of an overview. `quorum` replaces that of the survey."""
+    context, objectives = health.context, health.context.settings.objectives
+    return ClusterSummary(
+        health.name,
+        context.settings.environment,
+        context.settings.labels,
+        quorum or summarize_quorum(context),
+        summarize_store(context),
+        health.loss,
+        summarize_change_log(health) if context.settings.backup.continuous else None,
+        rpo_objective_s=objectives.rpo if objectives else None,
+        proof_objective_s=health.proof_objective_s,
+        drills=health.drills,
+        findings=health.findings,
+        surveyed_at=context.now.timestamp(),
+    )
 
-    The findings of one cluster are sorted by urgency already.
-    """
-    first = min(findings, key=lambda each: each.level != "FAIL", default=None)
-    return first if first and first.level != "NOTE" else None
+
+def summarize_quorum(context: DiagnosisContext) -> QuorumSummary:
+    survey, present = context.seen, select_members(context)
+    member_count = max(present.seen.voters, len(present.seen.etcd))
+    return QuorumSummary(
+        get_quorum_state(context),
+        holds=survey.has_quorum,
+        answering=len(survey.answering),
+        needed=survey.quorum,
+        voters=survey.voters,
+        text=format_quorum(get_quorum_state(present), answering=len(present.seen.answering), members=member_count),
+        observed_at=context.now.timestamp(),
+    )
+
+
+def summarize_store(context: DiagnosisContext) -> StoreSummary:
+    survey, newest = context.seen, None
+    if manifest := context.newest:
+        newest = NewestBackup(
+            manifest.id,
+            revision=manifest.revision,
+            size_bytes=manifest.size_bytes,
+            outcome=manifest.outcome,
+            created_at=manifest.created_at,
+            findings=manifest.findings,
+            has_other_id=manifest.cluster_id not in survey.related(),
+        )
+    return StoreSummary(not survey.store, newest, survey.proved, survey.compared or context.now.timestamp())
+
+
+def summarize_change_log(health: ClusterHealth) -> ChangeLogSummary:
+    follower, now = health.follower, health.context.now.timestamp()
+    stored = health.stored_log if isinstance(health.stored_log, StoredLog) else StoredLog()
+    behind_s = (follower or stored).compute_behind_s(now)
+    return ChangeLogSummary(
+        behind_s=None if behind_s is None else round(behind_s, 3),
+        stored_revision=(follower.stored_revision if follower else stored.revision) or None,
+        spooled_bytes=follower.spooled_bytes if follower else None,
+        reported_s=round(now - follower.published_at, 3) if follower else None,
+    )
 
 
 def get_process_state(node: NodeState, process: str) -> str:

@@ -7,7 +7,8 @@ from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.quorum import get_quorum_state
 from quorate.text.quantities import format_seconds
 from worker.cli.views.format import ViewStyle
-from worker.service.cluster_health import ClusterHealth, choose_urgent_finding
+from worker.service.cluster_health import ClusterHealth
+from worker.service.cluster_summary import choose_urgent_finding
 
 
 def render_first_command(findings: Sequence[Finding], style: ViewStyle) -> str:

@@ -1,0 +1,149 @@
+"""The summary of one cluster: its row in an overview, and the words for its figures.
+
+It is small, and it loads no adapter. Times are Unix times; 0 means that the figure has not been observed.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from quorate.diagnosis.finding import Finding
+from quorate.drill.coverage import DrillCoverage
+from quorate.etcd.revision_clock import LossEstimate
+from quorate.text.quantities import format_seconds
+
+UNKNOWN = "unknown"
+STATES = ("FAIL", UNKNOWN, "WARN", "OK")  # the worst first
+
+
+@dataclass(frozen=True, slots=True)
+class QuorumSummary:
+    state: str = UNKNOWN  # holds | lost | impostor | unknown
+    holds: bool = False
+    answering: int = 0
+    needed: int = 0
+    voters: int = 0
+    text: str = UNKNOWN  # such as "holds, 3 of 3 answer"; without the members that a restore has left out
+    observed_at: float = field(default=0.0, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class NewestBackup:
+    id: str
+    revision: int
+    size_bytes: int
+    outcome: str
+    created_at: datetime
+    findings: tuple[str, ...] = ()  # why it is degraded
+    has_other_id: bool = False  # no restore on record links its cluster id with the present one
+
+
+@dataclass(frozen=True, slots=True)
+class StoreSummary:
+    """The contents of the cluster's first store."""
+
+    is_known: bool = False
+    newest: NewestBackup | None = None
+    proved_at: datetime | None = None  # when a backup was last proved by a restore
+    observed_at: float = field(default=0.0, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeLogSummary:
+    """The state of the change log. A field that is unknown is None."""
+
+    behind_s: float | None = None
+    stored_revision: int | None = None
+    spooled_bytes: int | None = None
+    reported_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSummary:
+    """Two summaries are equal if they differ only in what changes with the time alone."""
+
+    name: str
+    environment: str = ""
+    labels: dict[str, str] = field(default_factory=dict)
+    quorum: QuorumSummary = QuorumSummary()
+    store: StoreSummary = StoreSummary()
+    loss: LossEstimate | None = field(default=None, compare=False)  # of a restore at `quorum.observed_at`
+    change_log: ChangeLogSummary | None = field(default=None, compare=False)  # None if the cluster has none
+    rpo_objective_s: float | None = None
+    proof_objective_s: float | None = None
+    drills: tuple[DrillCoverage, ...] = field(default=(), compare=False)
+    findings: tuple[Finding, ...] = ()
+    unknown_reasons: tuple[str, ...] = ()  # what has not been observed yet, or too long ago
+    surveyed_at: float = field(default=0.0, compare=False)  # when the nodes were last inspected
+
+    @property
+    def state(self) -> str:
+        """One of STATES. Something unknown may be a failure, so it hides a warning."""
+        if any(each.level == "FAIL" for each in self.findings):
+            return "FAIL"
+        return UNKNOWN if self.unknown_reasons else "WARN" if self.findings else "OK"
+
+    @property
+    def urgent_finding(self) -> Finding | None:
+        return choose_urgent_finding(self.findings)
+
+    def format_newest_backup(self, now: float) -> str:
+        if (newest := self.store.newest) is None:
+            return "none" if self.store.is_known else UNKNOWN
+        age = format_time_ago(newest.created_at.timestamp(), now)
+        if newest.has_other_id:
+            return f"{age}, other id"
+        return age if newest.outcome == "verified" else f"{age}, {newest.outcome}"
+
+    def format_rpo_objective(self) -> str:
+        return format_seconds(self.rpo_objective_s) if self.rpo_objective_s else "none set"
+
+    def format_loss(self) -> str:
+        """Format the loss as a range, because etcd does not record when it has written."""
+        if self.loss is None:
+            return UNKNOWN
+        least, most = format_seconds(self.loss.least_s), format_seconds(self.loss.most_s)
+        return f"{least} to {most}" if self.loss.least_s else f"at most {most}"
+
+    def format_restore_proof(self, now: float) -> str:
+        """Say when a backup was last proved by a restore, and the highest permitted age of that proof."""
+        if proved_at := self.store.proved_at:
+            age = format_time_ago(proved_at.timestamp(), now)
+        else:
+            age = "never" if self.store.is_known else UNKNOWN
+        return f"{age} of {format_seconds(self.proof_objective_s)}" if self.proof_objective_s else age
+
+    def format_last_drill(self, now: float) -> str:
+        """Describe the last drill of any scenario; drills that are due are among the findings."""
+        drills = [(each.held.timestamp(), each) for each in self.drills if each.held]
+        if not drills:
+            return "never"
+        held_at, last = max(drills, key=lambda each: each[0])
+        return f"{last.scenario} {last.verdict}, {format_time_ago(held_at, now)}"
+
+
+def format_time_ago(timestamp: float, now: float) -> str:
+    return f"{format_seconds(max(0.0, now - timestamp))} ago" if timestamp else "not yet"
+
+
+def format_quorum(state: str, *, answering: int, members: int) -> str:
+    return f"{'LOST' if state == 'lost' else state}, {answering} of {members} answer"
+
+
+def sort_worst_first(clusters: Iterable[ClusterSummary]) -> tuple[ClusterSummary, ...]:
+    """Sort by state. Within one state, clusters without a quorum come first."""
+    return tuple(sorted(clusters, key=lambda each: (STATES.index(each.state), each.quorum.holds, each.name)))
+
+
+def count_states(clusters: Iterable[ClusterSummary]) -> dict[str, int]:
+    states = [each.state for each in clusters]
+    return {state: states.count(state) for state in STATES}
+
+
+def choose_urgent_finding(findings: Iterable[Finding]) -> Finding | None:
+    """Choose the finding whose command a person should run first; None if nothing is wrong.
+
+    The findings of one cluster are sorted by urgency already.
+    """
+    first = min(findings, key=lambda each: each.level != "FAIL", default=None)
+    return first if first and first.level != "NOTE" else None
