@@ -233,6 +233,7 @@ METRICS = (
     Metric("quorate_audit_last_seal_timestamp_seconds", "Time when an audit trail was last sealed; 0 if never.", ()),
 )
 
+FEW_CLUSTERS = 100  # with more, the daemon exports fewer series that are 0, and reads stores less often
 FENCED_OUTCOME = "fenced"  # by the daemon: a returned node that a restore had left out
 BACKUP_STATES = ("verified", "degraded", "suspect", "quarantined", "doubted", "damaged")
 
