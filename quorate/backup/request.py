@@ -149,7 +149,7 @@ def build_bundle_request(inventory: Inventory, name: str) -> BundleRequest | Non
 
 
 def dump_cluster_inventory(inventory: Inventory, name: str, cluster: Cluster) -> str:
-    """Format the inventory reduced to one cluster; references stay as they are."""
+    """Format the inventory reduced to one cluster, without the console; references stay as they are."""
     stores = {each: inventory.stores[each] for each in cluster.backup.stores}
-    only = inventory.model_copy(update={"clusters": {name: cluster}, "stores": stores})
+    only = inventory.model_copy(update={"clusters": {name: cluster}, "stores": stores, "console": None})
     return yaml.safe_dump(only.model_dump(mode="json", exclude_unset=True), sort_keys=False, width=110)

@@ -16,6 +16,7 @@ from pydantic import (
 from quorate.advice import advise
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.backup_policy import Backup
+from quorate.inventory.console_settings import ConsoleSetting
 from quorate.inventory.daemon_settings import Metrics, Notify, Records, Temporal
 from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.distributions import (
@@ -213,6 +214,7 @@ class Inventory(StrictModel):
     state_dir: AbsolutePath
     temporal: Temporal = Temporal()
     metrics: Metrics | None = None
+    console: ConsoleSetting = Field(default=None, exclude_if=is_unset)
     notify: Notify = Notify()
     records: Records | None = Field(default=None, exclude_if=is_unset)
     stores: dict[ResourceName, Store] = Field(min_length=1)
