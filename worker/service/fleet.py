@@ -93,8 +93,7 @@ class Fleet:
     open_operations: "tuple[OperationStatus, ...]" = ()  # empty unless `are_operations_known`
     operations_observed_at: float = 0.0
     temporal_silent_since: float | None = None
-    schedules: ENVIRONMENTS: tuple[str, ...] = get_args(Cluster.model_fields["environment"].annotation)
-SchedulesById = field(default_factory=dict)
+    schedules: SchedulesById = field(default_factory=dict)
     schedules_observed_at: float = 0.0
     drills: tuple[DrillCoverage, ...] = ()
     finished_operations: "Mapping[str, FinishedOperation]" = field(default_factory=dict)  # by id
