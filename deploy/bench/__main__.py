@@ -27,14 +27,17 @@ from deploy.bench import (
     maintenance,
     member_sandbox,
     moment,
+    thousand_daemon,
     undelete,
     wave,
     write_gaps,
 )
 from deploy.bench.backup_and_restore import KINDS, Figures, Shape, measure_shape
 from deploy.bench.rows import HEAD, JUDGED_MIB, format_table, list_rows
+from deploy.bench.simulation.fleet import CLUSTERS, DATABASE_MIB, FleetSize
 from deploy.bench.sizes import Sizes
 from deploy.demo.narration import StoryError
+from deploy.lab.cache import get_cache
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError
 
@@ -51,6 +54,8 @@ JUDGED = (Shape(100), Shape(700), Shape(700, "static-pods"))  # their targets ar
 SIZES = tuple(Shape(mib, members=1) for mib in (700, 2048, 7400))  # the last is as much as etcd's 8 GiB take
 ONLY = ("restore", "backup", "latency", "memory", "ssh", "lost")  # of one lab
 UNDELETE_MIB, ROUNDS = 100, 5
+TWO_HOURS = "thousand-hours"  # it runs only if it is asked for
+SHORT_MINUTES = 10
 NEEDED = ("ssh", "scp", "zstd")
 
 
@@ -66,7 +71,7 @@ def main() -> int:
     everything = not (asked.only or asked.mib or asked.control_plane)
     try:
         for name, (title, measurement) in separate.items():
-            if everything or asked.only == name:
+            if (everything and name != TWO_HOURS) or asked.only == name:
                 show_rows(title, measurement(say))
         if asked.only in separate:
             return 0
@@ -85,7 +90,9 @@ def main() -> int:
 def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Measurement]]:
     """Title and measurement of what has clusters of its own."""
     mib = asked.mib[0] if asked.mib else JUDGED_MIB
-    sizes = Sizes(mib, asked.log_mib or mib, asked.times or ROUNDS, asked.seconds, asked.clusters, asked.rate)
+    sizes = Sizes(
+        mib, asked.log_mib or mib, asked.times or ROUNDS, asked.seconds, asked.clusters or fleet.CLUSTERS, asked.rate
+    )
     small = sizes if asked.mib else replace(sizes, mib=UNDELETE_MIB)
     return {
         "catalogue": ("ten thousand backups", catalogue.measure_catalogue),
@@ -103,6 +110,18 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
         "undelete": (f"a deleted namespace, {small.mib} MiB", partial(undelete.measure_undelete, sizes=small)),
         "k3s": (f"K3s, three servers, {small.mib} MiB", partial(k3s.measure_k3s, sizes=small)),
         "lost-site": (f"a lost site, {small.mib} MiB", partial(lost_site.measure_lost_site, sizes=small)),
+        **list_fleet_measurements(asked),
+    }
+
+
+def list_fleet_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Measurement]]:
+    """Title and measurement of what runs on the simulated fleet."""
+    size = FleetSize(asked.clusters or CLUSTERS, asked.hanging, asked.mib[0] if asked.mib else DATABASE_MIB)
+    title = f"{size.clusters} simulated clusters of {size.mib} MiB, of which {size.hanging} hang"
+    daemon = partial(thousand_daemon.measure_daemon, size=size, samples_path=asked.samples)
+    return {
+        "thousand-daemon": (title, partial(daemon, minutes=asked.minutes or SHORT_MINUTES)),
+        TWO_HOURS: (title, partial(daemon, minutes=asked.minutes or thousand_daemon.JUDGED_MINUTES)),
     }
 
 
@@ -116,7 +135,11 @@ def build_parser() -> argparse.ArgumentParser:
     top.add_argument("--log-mib", type=int, help="moment: the size of the log; default: that of the database")
     top.add_argument("--seconds", type=float, default=60, help="follower, heartbeats: the length of a round")
     top.add_argument("--rate", type=int, default=500, help="follower: writes a second")
-    top.add_argument("--clusters", type=int, default=fleet.CLUSTERS, help="heartbeats: the number of etcds")
+    top.add_argument("--clusters", type=int, help="heartbeats, thousand-*: the number of clusters")
+    top.add_argument("--hanging", type=int, default=0, help="thousand-*: so many of the clusters never answer")
+    top.add_argument("--minutes", type=float, help="thousand-daemon, thousand-hours: the length of the run")
+    samples = get_cache() / "logs" / "bench-samples.jsonl"
+    top.add_argument("--samples", type=Path, default=samples, help="the same: the file for a sample every 30 s")
     top.add_argument("--only", choices=(*ONLY, *separate_measurements(top.parse_args([]))), default="")
     return top
 
@@ -143,9 +166,13 @@ def print_figures(figures: Figures) -> None:
 
 
 def show_rows(title: str, measured: Iterable[Row]) -> None:
-    """What is no comparison with the script."""
-    lines = [row.cells for row in measured]
-    say(f"\n{title} (load average afterwards {load_average()})\n\n{format_table([HEAD, *lines])}")
+    """What is no comparison with the script. After a failure, the rows that were measured are still shown."""
+    lines: list[tuple[str, ...]] = []
+    try:
+        lines.extend(row.cells for row in measured)
+    finally:
+        if lines:
+            say(f"\n{title} (load average afterwards {load_average()})\n\n{format_table([HEAD, *lines])}")
 
 
 def describe_machine() -> str:

@@ -8,26 +8,30 @@ import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from deploy.demo.narration import StoryError
 
-if TYPE_CHECKING:
-    from deploy.lab.lab import Lab
-
 PROGRAM = Path(sys.executable).with_name("quorate")
+TREE = Path(__file__).parents[2]  # a copy of the tree measures its own code
+
+
+class HasInventory(Protocol):
+    @property
+    def config(self) -> str:
+        """The path of the inventory."""
 
 
 @dataclass(frozen=True, slots=True)
 class Quorate:
-    """`quorate`, with the inventory of one lab."""
+    """`quorate`, with the inventory of a lab or of a simulated fleet."""
 
-    lab: Lab
+    site: HasInventory
 
     def read(self, *words: str, fine: tuple[int, ...] = (0,)) -> dict[str, Any]:
         """The object that it prints for scripts."""
         ran = subprocess.run(
-            [PROGRAM, *words, "--output", "json"], env=self._env(), check=False, capture_output=True, text=True
+            [PROGRAM, *words, "--output", "json"], env=self.environment, check=False, capture_output=True, text=True
         )
         self._fine(ran.returncode, words, fine, ran.stderr + ran.stdout)
         found = json.loads(ran.stdout)
@@ -35,10 +39,11 @@ class Quorate:
         return found
 
     def down(self) -> None:
-        subprocess.run([PROGRAM, "down"], env=self._env(), check=False, capture_output=True)
+        subprocess.run([PROGRAM, "down"], env=self.environment, check=False, capture_output=True)
 
-    def _env(self) -> dict[str, str]:
-        return {**os.environ, "QUORATE_CONFIG": self.lab.config}
+    @property
+    def environment(self) -> dict[str, str]:
+        return {**os.environ, "QUORATE_CONFIG": self.site.config, "PYTHONPATH": str(TREE)}
 
     def _fine(self, code: int, words: tuple[str, ...], fine: tuple[int, ...], said: str = "") -> None:
         if code not in fine:

@@ -38,7 +38,7 @@ def measure_k3s(say: Say, sizes: Sizes) -> Iterator[Row]:
         fill_lab(lab, shape, say)
         quorate.read("up", "--detach")
         for _round in range(sizes.times):
-            own_s.append(time_own_restore(quorate, work, say))
+            own_s.append(time_own_restore(lab, quorate, work, say))
             require_all_keys(lab, shape)
             reset_s.append(time_cluster_reset(lab, work, say))
             require_all_keys(lab, shape)
@@ -46,8 +46,7 @@ def measure_k3s(say: Say, sizes: Sizes) -> Iterator[Row]:
     yield compare_times(what, RESET_RATIO, statistics.median(own_s), statistics.median(reset_s))
 
 
-def time_own_restore(quorate: Quorate, work: Path, say: Say) -> float:
-    lab = quorate.lab
+def time_own_restore(lab: Lab, quorate: Quorate, work: Path, say: Say) -> float:
     snapshot = quorate.read("backup", lab.name)["snapshot"]
     with run_prober(lab, work, API_ONLY) as probes:
         result = quorate.read("restore", lab.name, "--snapshot", snapshot, "--confirm", lab.name, *WHY)

@@ -48,8 +48,8 @@ def measure_moment(say: Say, sizes: Sizes) -> Iterator[Row]:
         revision = write_log(lab, writes)
         say(f"bench: {writes} writes are in the log")
         for _round in range(sizes.times):
-            backups.append(time_restore(quorate, say, "--snapshot", snapshot))
-            moments.append(time_restore(quorate, say, "--revision", str(revision)))
+            backups.append(time_restore(lab, quorate, say, "--snapshot", snapshot))
+            moments.append(time_restore(lab, quorate, say, "--revision", str(revision)))
             require_all_keys(lab, shape)
             require_last_write(lab, writes - 1, revision)
     (moment_s, moment_mib), (backup_s, backup_mib) = (
@@ -86,9 +86,8 @@ def build_transaction(backup_revision: int, number: int) -> Transaction:
     return Transaction(backup_revision + 1 + number, (change,), now, now)
 
 
-def time_restore(quorate: Quorate, say: Say, *words: str) -> tuple[float, float]:
+def time_restore(lab: Lab, quorate: Quorate, say: Say, *words: str) -> tuple[float, float]:
     """Return the seconds of the whole command, and the most MiB that the daemon holds meanwhile."""
-    lab = quorate.lab
     os.sync()
     with sample_memory(lab) as sampled:
         began = time.monotonic()
