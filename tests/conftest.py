@@ -56,3 +56,28 @@ def pytest_collection_finish() -> None:
     """What was loaded and collected stays to the end: looking for garbage in it takes a sixth of the fast tests."""
     gc.freeze()
     gc.set_threshold(YOUNG)
+
+
+@pytest.fixture(scope="session")
+async def console_chromium():
+    from playwright.async_api import async_playwright, expect
+
+    from deploy.lab.chromium import make_chromium
+    from tests.support.browser import TIMEOUT_MS
+
+    expect.set_options(timeout=TIMEOUT_MS)
+    options = make_chromium(print).build_launch_options()
+    async with async_playwright() as playwright, await playwright.chromium.launch(**options) as chromium:
+        yield chromium
+
+
+@pytest.fixture
+async def browser(console_chromium):
+    """A Chromium for the console. A dialog, an error of a script or a request to another host fails the test."""
+    from tests.support.browser import ConsoleBrowser
+
+    browser = ConsoleBrowser(console_chromium)
+    yield browser
+    for context in browser.contexts:
+        await context.close()
+    assert browser.problems == []

@@ -1,4 +1,4 @@
-"""Chromium, from Debian's packages: unpacked into the cache, not installed; a test looks at reports with it."""
+"""Chromium, from Debian's packages: unpacked into the cache, not installed; tests look at pages with it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from deploy.lab import apt
 from deploy.lab.cache import get_cache, lock_cache
@@ -47,6 +47,17 @@ class Chromium:
         return subprocess.run(
             words, capture_output=True, text=True, check=False, env=self.environment(), timeout=PATIENCE_S
         )
+
+    def build_launch_options(self) -> dict[str, Any]:
+        """Return the options with which Playwright starts it. It resolves no name but those of loopback."""
+        return {
+            "executable_path": self.root / BROWSER,
+            "env": self.environment(),
+            "args": [
+                "--disable-gpu",
+                "--host-resolver-rules=MAP *localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+            ],
+        }
 
     def program(self, name: str, *argv: str) -> str:
         """One of poppler's, which read what was printed."""

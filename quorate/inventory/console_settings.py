@@ -11,6 +11,7 @@ from quorate.ssh_signatures import parse_public_key
 
 SOCKET_PREFIX = "unix:"
 PASSKEY_TYPE = "sk-ecdsa-sha2-nistp256@openssh.com"
+NAME_LENGTH_MAX = 64
 ORIGIN = re.compile(r"(?P<site>https://[a-z0-9.-]+|http://localhost)(?::(?P<port>[1-9][0-9]{0,4}))?/?")
 
 
@@ -80,7 +81,7 @@ class ConsoleProxy(StrictModel):
 class ConsolePerson(StrictModel):
     """A person who may log in. A name may stand several times, each with another passkey."""
 
-    name: str = Field(min_length=1, max_length=64)
+    name: str = Field(min_length=1, max_length=NAME_LENGTH_MAX)
     may: Literal["view", "operate"] = "view"
     key: Annotated[str, AfterValidator(parse_passkey)] | None = None  # without one, only the proxy logs them in
 

@@ -3,7 +3,6 @@
 import base64
 import os
 import secrets
-import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -16,10 +15,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from activities.adapters.local_secrets import LocalSecrets
-from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.pki import create_authority
-from deploy.lab.process import last_line, poll_until, run_program
+from deploy.lab.process import last_line, poll_until
 from quorate.inventory.stores import Azure
+from tests.support.npm import install_npm_packages
 from worker.runtime.azure_extra import load_azure_stores
 from worker.runtime.temporal_server import find_free_port
 
@@ -58,17 +57,7 @@ class Azurite:
 
 
 def install_azurite() -> Path:
-    """Return the program, installed unless the cache has it. No script of a package is run."""
-    folder = get_cache() / "azurite" / VERSION
-    with lock_cache("build-azurite"):
-        if not folder.is_dir():
-            work = get_cache() / "work" / "azurite"
-            shutil.copytree(PACKAGE, work, dirs_exist_ok=True)
-            argv = ["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"]
-            run_program(argv, get_cache() / "logs" / "azurite.log", print, cwd=work)
-            folder.parent.mkdir(exist_ok=True)
-            work.rename(folder)
-    return folder / PROGRAM
+    return install_npm_packages("azurite", VERSION, PACKAGE) / PROGRAM
 
 
 @contextmanager

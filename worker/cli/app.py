@@ -21,7 +21,7 @@ COMMANDS = (
     "defrag", "tidy", "lay", "maintain", "rotate-certificates", "rotate-authority", "preflight", "scale",
     "update-member", "migrate", "upgrade", "start-member", "undelete", "approve", "watch", "retry", "skip",
     "rollback", "abort", "cancel", "adopt", "accept", "operations", "snapshots", "drill", "keys", "kit", "schedule",
-    "audit", "report", "hosts", "config", "page", "doctor", "up", "reload", "down", "help", "version",
+    "audit", "report", "hosts", "config", "page", "doctor", "console", "up", "reload", "down", "help", "version",
 )  # fmt: skip
 TIMEOUT_S_MAX = 120.0  # a node that needs longer fails the steps of every operation
 OUTPUT_PARAMETERS = ("output", "form")  # names of the parameters that select a command's output format

@@ -18,6 +18,7 @@ from quorate.errors import Busy, Unreachable
 from quorate.inventory.daemon_settings import Metrics
 from worker.daemon import monitor
 from worker.daemon.chain_backups import ChainBackups
+from worker.daemon.console_endpoint import ConsoleEndpoint
 from worker.daemon.first_backup import FirstBackups
 from worker.daemon.followers import run_followers
 from worker.daemon.health import DaemonReadiness, watch_health
@@ -76,6 +77,9 @@ async def serve_inventory(inventory_watch: InventoryWatch, *, standby: bool) -> 
         readiness = stack.enter_context(
             watch_health(settings, lambda: temporal_connection.read_retention_s(settings, client))
         )
+        console = ConsoleEndpoint(Wiring(settings, make_chain_name()), operations, readiness)
+        stack.enter_context(inventory_watch.inventory.keep_current(console.wiring))
+        await stack.enter_async_context(console.run_in_background())
         if is_shared(settings):
             identity = build_worker_identity(settings, ownership)
             leadership = await stack.enter_async_context(run_candidate(client, ownership.names, identity))
@@ -90,13 +94,14 @@ async def serve_inventory(inventory_watch: InventoryWatch, *, standby: bool) -> 
                 stop,
                 followers=followers,
                 readiness=readiness,
+                console=console,
                 standby=standby,
             )
         else:
             wiring = Wiring(settings, make_chain_name())
             async with (
                 run_followers(wiring, ChainBackups(operations).take_backup),
-                run_active_daemon(wiring, inventory_watch, operations, ownership, readiness),
+                run_active_daemon(wiring, inventory_watch, operations, ownership, readiness, console),
             ):
                 await stop.wait()
                 announce_stop(settings)
@@ -129,6 +134,7 @@ async def work_while_active(
     *,
     followers: SharedFollowers,
     readiness: DaemonReadiness,
+    console: ConsoleEndpoint,
     standby: bool,
 ) -> None:
     """Work whenever this daemon is the active one. Busy if another one is active and `standby` is not set."""
@@ -158,7 +164,7 @@ async def work_while_active(
         )
         await followers.start()
         async with (
-            run_active_daemon(wiring, inventory_watch, operations, ownership, readiness),
+            run_active_daemon(wiring, inventory_watch, operations, ownership, readiness, console),
             exchange.run_in_background(),
         ):
             await wait_unless_stopped(lease.end_event.wait(), stop)
@@ -196,6 +202,7 @@ async def run_active_daemon(
     operations: OperationsClient,
     ownership: NamespaceOwnership,
     readiness: DaemonReadiness,
+    console: ConsoleEndpoint,
 ) -> AsyncIterator[None]:
     """Run everything that only the active daemon does. A reload leaves the workers and their operations alone."""
     async with AsyncExitStack() as stack:

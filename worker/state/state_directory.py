@@ -20,6 +20,7 @@ OWN_FILES = (
     "operations",
     "uploads",
     "spool",
+    "console",
     "signing.key",
     "*.db*",
     "*.json",

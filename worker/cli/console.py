@@ -1,0 +1,92 @@
+"""`quorate console`: open the daemon's web pages, or invite a person to make a passkey."""
+
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.options import ActorOption, OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.service.inputs import get_actor
+from worker.service.json.values import success_json
+
+if TYPE_CHECKING:
+    from worker.service.console_access import ConsoleLink
+
+
+def console(
+    ctx: typer.Context,
+    *,
+    invite: Annotated[
+        str | None,
+        typer.Option(
+            "--invite",
+            metavar="NAME",
+            help="Print a link on which this person makes a passkey. It works for one day, and opens no other page.",
+        ),
+    ] = None,
+    no_browser: Annotated[bool, typer.Option("--no-browser", help="Only print the link.")] = False,
+    actor_option: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Open the console in a browser.
+
+    The command prints a link that logs you in as an operator. The link works once, for one minute, on this machine or
+    through an SSH tunnel to it. The daemon has to run, and the inventory needs `console`.
+    """
+    from worker.service.console_access import make_invitation, make_login_link
+
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, dict.fromkeys(("url", "name", "expires_at"))):
+        settings = cli.open_settings()
+        link = (
+            make_login_link(settings, get_actor(actor_option))
+            if invite is None
+            else make_invitation(settings, invite)
+        )
+    if output is OutputForm.JSON:
+        print_json(success_json({"url": link.url, "name": link.name, "expires_at": link.expires_at}))
+    elif invite:
+        print_text(render_invitation(link))
+    else:
+        has_desktop = bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
+        print_text(render_login_link(link, has_desktop=has_desktop))
+        if has_desktop and sys.stdout.isatty() and not no_browser:
+            open_browser(link, settings.state)
+    return 0
+
+
+def render_invitation(link: "ConsoleLink") -> str:
+    return (
+        f"{link.url}\n\n"
+        f"Send this link to {link.name}. It works for one day, and opens only the page that makes a passkey.\n"
+        f"That page shows a line for the inventory. Make sure that the line comes from {link.name} before you add it."
+    )
+
+
+def render_login_link(link: "ConsoleLink", *, has_desktop: bool) -> str:
+    from urllib.parse import urlsplit
+
+    text = f"{link.url}\n\nThis link logs you in as {link.name}. It works once, for one minute."
+    if has_desktop:
+        return text
+    address = urlsplit(link.url).netloc
+    return (
+        f"{text}\nIf your browser is on another machine, first open a tunnel there:\n"
+        f"  ssh -N -L {address}:{address} {os.uname().nodename}"
+    )
+
+
+def open_browser(link: "ConsoleLink", state: Path) -> None:
+    """Hand the link over in a private file, because every account can read the command line of a browser."""
+    import webbrowser
+    from contextlib import suppress
+
+    from worker.state.console_logins import ConsoleLogins
+
+    page = f'<!doctype html><meta http-equiv="refresh" content="0; url={link.url}">'
+    with suppress(OSError):  # the link is printed
+        webbrowser.open(ConsoleLogins(state).write_file("login.html", page.encode()).as_uri())

@@ -1,0 +1,81 @@
+"""The templates, and what they may call. Every value is escaped, and its invisible characters are shown."""
+
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+
+import jinja2
+from markupsafe import Markup
+
+from quorate.advice import advise
+from quorate.report.html_markup import SafeMarkup
+from quorate.text.control_characters import show_invisible
+from quorate.text.quantities import format_seconds, format_size
+
+# A sign and a word always say what a colour says.
+SIGN_BY_TONE = {"good": "✓", "warn": "!", "bad": "✕", "ask": "?", "run": "▸", "note": "i", "soft": "?"}
+WORDS_BY_TONE = {
+    "good": ("ok", "met", "verified", "passed", "restored", "proved"),
+    "warn": ("warn", "degraded", "due", "paused", "never", "skipped", "undone", "refused"),
+    "bad": ("fail", "failed", "suspect", "held", "missed"),
+    "ask": ("approve",),
+    "run": ("running",),
+    "soft": ("unknown",),
+}
+TONE_BY_WORD = {word: tone for tone, words in WORDS_BY_TONE.items() for word in words}
+STATE_MARK = Markup('<span class="mark {}"><span class="sign" aria-hidden="true">{}</span> {}</span>')
+
+
+def render_state_mark(word: str, tone: str = "") -> Markup:
+    tone = tone or TONE_BY_WORD.get(word.lower(), "note")
+    return STATE_MARK.format(tone, SIGN_BY_TONE[tone], show_invisible(word))
+
+
+def prepare_value(value: object) -> object:
+    if isinstance(value, Markup):
+        return value
+    if isinstance(value, SafeMarkup):
+        return Markup(value)  # noqa: S704 - the reports' builder has escaped all text in it
+    return show_invisible(str(value))
+
+
+def convert_to_utc(moment: datetime | float) -> datetime:
+    return moment.astimezone(UTC) if isinstance(moment, datetime) else datetime.fromtimestamp(moment, UTC)
+
+
+def format_whole_seconds(seconds: float) -> str:
+    """Format a duration as `console.js` does when it keeps it up to date."""
+    return format_seconds(seconds) if seconds >= 10 else f"{max(0, int(seconds))} s"
+
+
+def format_page_time(moment: datetime | float) -> str:
+    """Format a time, with its date unless it is today's."""
+    moment = convert_to_utc(moment)
+    return f"{moment:%H:%M:%S}Z" if moment.date() == datetime.now(UTC).date() else f"{moment:%Y-%m-%d %H:%M:%S}Z"
+
+
+def build_environment() -> jinja2.Environment:
+    """Read all templates at once, so that an upgrade of the files does not change the daemon that runs."""
+    files = Path(__file__).with_name("templates").glob("*.html")
+    environment = jinja2.Environment(
+        loader=jinja2.DictLoader({path.name: path.read_text("utf-8") for path in files}),
+        autoescape=True,
+        undefined=jinja2.StrictUndefined,
+        finalize=prepare_value,
+        trim_blocks=True,
+        lstrip_blocks=True,
+        auto_reload=False,
+    )
+    environment.filters.update(
+        iso=lambda moment: f"{convert_to_utc(moment):%Y-%m-%dT%H:%M:%SZ}",
+        ago=lambda moment: format_whole_seconds(time.time() - convert_to_utc(moment).timestamp()),
+        left=lambda moment: format_whole_seconds(convert_to_utc(moment).timestamp() - time.time()),
+        clock=format_page_time,
+        duration=format_seconds,
+        size=format_size,
+    )
+    environment.globals.update(mark=render_state_mark, advise=advise)
+    return environment
+
+
+TEMPLATES = build_environment()

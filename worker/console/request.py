@@ -1,0 +1,151 @@
+"""What the handler of a page or an action gets: a request that has passed the guards, and the daemon's services."""
+
+import re
+import time
+from collections.abc import Awaitable, Callable, Hashable, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from http import HTTPStatus
+from typing import TypeVar
+from urllib.parse import quote, urlencode
+
+import structlog
+from starlette.datastructures import QueryParams
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+
+from quorate.advice import NO_ADVICE, Advice
+from quorate.ssh_signatures import format_fingerprint
+from worker.console.events import EventStreams
+from worker.console.guards import Sender
+from worker.console.limits import RateLimits
+from worker.console.read_cache import ReadCache
+from worker.console.rendering import TEMPLATES
+from worker.console.sessions import Sessions
+from worker.inventory_file import Settings
+from worker.runtime.operations_client import OperationsClient, get_version
+from worker.runtime.wiring import Wiring
+from worker.service.console_access import LINK, PROXY, ConsolePeople, Person
+from worker.service.fleet import Fleet, FleetSource
+from worker.service.sandbox_advice import complete_advice
+from worker.state.console_logins import ConsoleLogins, LoginGrant
+
+T = TypeVar("T")
+OWN_PATH = re.compile(r"/(?![/\\])[!-~]*")  # a browser takes `//` and `/\` for the beginning of another host
+log = structlog.get_logger("quorate.console")
+
+
+class ConsoleBackend:
+    """What all requests share. The daemon replaces `fleet_source` when it becomes active or stands by."""
+
+    def __init__(self, wiring: Wiring, operations: OperationsClient, fleet_source: FleetSource) -> None:
+        self.wiring, self.operations, self.fleet_source = wiring, operations, fleet_source
+        self.is_standby = False
+        self.version = get_version()
+        self.sessions = Sessions(ConsoleLogins(self.settings.state))
+        self.rates, self.cache, self.events = RateLimits(), ReadCache(), EventStreams()
+        self._people = ConsolePeople(self.settings.inventory)
+
+    @property
+    def settings(self) -> Settings:
+        return self.operations.settings
+
+    @property
+    def people(self) -> ConsolePeople:
+        """The people of the inventory in force."""
+        if self._people.inventory is not (inventory := self.settings.inventory):
+            self._people = ConsolePeople(inventory)
+        return self._people
+
+
+@dataclass
+class ConsoleRequest:
+    http: Request
+    backend: ConsoleBackend
+    sender: Sender
+    path: Mapping[str, str] = field(default_factory=dict)  # the parameters in the route's path
+    form: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def query(self) -> QueryParams:
+        return self.http.query_params
+
+    @property
+    def wiring(self) -> Wiring:
+        return self.backend.wiring
+
+    @property
+    def operations(self) -> OperationsClient:
+        return self.backend.operations
+
+    @property
+    def fleet_source(self) -> FleetSource:
+        return self.backend.fleet_source
+
+    @cached_property
+    def settings(self) -> Settings:
+        return self.backend.settings
+
+    @cached_property
+    def fleet(self) -> Fleet:
+        return self.fleet_source.get_fleet()
+
+    @cached_property
+    def visitor(self) -> Person | None:
+        """The person, on a route that needs no login; None if nobody has logged in."""
+        return self.identify_person()
+
+    @property
+    def person(self) -> Person:
+        assert self.visitor, "the route needs a login"
+        return self.visitor
+
+    @property
+    def next_path(self) -> str:
+        """The page that a person wanted before they were asked to log in."""
+        path = self.form.get("next") or self.query.get("next", "")
+        return path if OWN_PATH.fullmatch(path) else "/"
+
+    def read_session(self) -> LoginGrant | None:
+        return self.backend.sessions.read_session(self.http.cookies, self.sender.origin)
+
+    def identify_person(self) -> Person | None:
+        people = self.backend.people
+        if self.sender.proxy_user and (person := people.find_person(self.sender.proxy_user, PROXY)):
+            return person
+        session = self.read_session()
+        if session is None or (session.login == LINK and not self.sender.is_local):
+            return None
+        return people.find_person(session.name, session.login, session.key)
+
+    def log_in(self, *, name: str, login: str, key: str = "", path: str = "") -> Response:
+        """Start a session, and go to `path` or to the page that the person wanted. `key` is their public passkey."""
+        response, fingerprint = self.redirect(path or self.next_path), format_fingerprint(key) if key else ""
+        self.backend.sessions.start_session(
+            response, origin=self.sender.origin, name=name, login=login, fingerprint=fingerprint
+        )
+        log.info("login", person=name, login=login, key=fingerprint, address=self.sender.address)
+        return response
+
+    def render(self, template: str, /, **values: object) -> Response:
+        """Render a template. It also gets `request` and `now`."""
+        page = TEMPLATES.get_template(template).render({"request": self, "now": time.time(), **values})
+        return HTMLResponse(page.encode(errors="backslashreplace"))
+
+    def redirect(self, path: str) -> Response:
+        return RedirectResponse(path, HTTPStatus.SEE_OTHER)
+
+    def build_link(self, **changes: object) -> str:
+        """Return the address of this page with other parameters. An empty value removes a parameter."""
+        kept = [(name, value) for name, value in self.query.multi_items() if name not in changes]
+        query = urlencode([(name, value) for name, value in (*kept, *changes.items()) if value])
+        return quote(self.http.scope["path"]) + (f"?{query}" if query else "")
+
+    def format_advice(self, advice: Advice) -> str:
+        """Format a command that works in any directory of the daemon's machine."""
+        config = self.settings.source or self.settings.path
+        return complete_advice(advice, self.settings.inventory, NO_ADVICE).format_line(config=str(config))
+
+    async def read_cached(self, key: Hashable, max_age_s: float, read: Callable[[], Awaitable[T]]) -> T:
+        """Share a read with all other requests. Every action empties the cache."""
+        return await self.backend.cache.read_value(key, max_age_s, read)

@@ -1,0 +1,118 @@
+"""Who may use the console, and the links that log a person in."""
+
+import time
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from quorate.advice import advise
+from quorate.errors import BadInput, Failed, NoDaemon, Unreachable
+from quorate.inventory.console_settings import NAME_LENGTH_MAX, PASSKEY_TYPE
+from quorate.inventory.models import Inventory
+from quorate.ssh_signatures import Signer, format_fingerprint
+from worker.inventory_file import Settings
+from worker.runtime.daemon_status import is_daemon_running, read_daemon_record
+from worker.state.console_logins import ConsoleLogins, LoginGrant
+
+# The methods of a login.
+LINK, PASSKEY, PROXY, INVITATION = "link", "passkey", "proxy", "invitation"
+LINK_S, INVITATION_S = 60.0, 86400.0
+OPEN_S = 5.0  # for the daemon to notice an edit of the inventory, and to open the port
+
+
+@dataclass(frozen=True, slots=True)
+class Person:
+    """A person who has logged in to the console."""
+
+    name: str
+    login: str  # the method
+    can_operate: bool = False
+
+    @property
+    def actor(self) -> str:
+        """The name with the method of the login, for a record that has one field for both."""
+        return f"{self.name} (console, {self.login})"
+
+    @property
+    def can_view(self) -> bool:
+        """An invited person may only make a passkey."""
+        return self.login != INVITATION
+
+
+@dataclass(frozen=True, slots=True)
+class ConsoleLink:
+    url: str
+    name: str
+    expires_at: str  # in ISO 8601
+
+
+class ConsolePeople:
+    """The people of one inventory: those of `console.people`, and the approvers of all clusters, who may view."""
+
+    def __init__(self, inventory: Inventory) -> None:
+        self.inventory = inventory
+        people = inventory.console.people if inventory.console else ()
+        approvers = dict.fromkeys(
+            each for cluster in inventory.clusters.values() for each in cluster.approval.approvers
+        )
+        keys = [*((each.name, each.key) for each in people), *((each.name, each.ssh_key) for each in approvers)]
+        self.passkeys = tuple(
+            Signer(name, key) for name, key in dict.fromkeys(keys) if key and key.startswith(PASSKEY_TYPE)
+        )
+        self._names = {name for name, _ in keys}
+        self._fingerprints = {(each.name, format_fingerprint(each.key)) for each in self.passkeys}
+        self._operators = {each.name for each in people if each.may == "operate"}
+
+    def find_person(self, name: str, login: str, fingerprint: str = "") -> Person | None:
+        """Return the person with the rights that the inventory gives now; None if they or their key have left it.
+
+        Whoever could make a link can use the state directory, and so is an operator.
+        """
+        if login in {LINK, INVITATION}:
+            return Person(name, login, can_operate=login == LINK)
+        is_listed = name in self._names if login == PROXY else (name, fingerprint) in self._fingerprints
+        return Person(name, login, can_operate=name in self._operators) if is_listed else None
+
+
+def make_login_link(settings: Settings, name: str) -> ConsoleLink:
+    """Make a link that logs an operator in once, over loopback."""
+    return store_link(settings, read_local_address(settings), LoginGrant(name, LINK, time.time() + LINK_S))
+
+
+def make_invitation(settings: Settings, name: str) -> ConsoleLink:
+    """Make a link to the page on which a new person makes a passkey. It opens nothing else."""
+    console = settings.inventory.console
+    if not (console and console.url):
+        raise BadInput(
+            f"a passkey is bound to the console's address, so write `console.url` in {settings.path} first"
+        )
+    read_local_address(settings)
+    return store_link(settings, console.url, LoginGrant(name, INVITATION, time.time() + INVITATION_S))
+
+
+def store_link(settings: Settings, address: str, grant: LoginGrant) -> ConsoleLink:
+    if not (grant.name.strip() and grant.name.isprintable() and len(grant.name) <= NAME_LENGTH_MAX):
+        raise BadInput(f"{grant.name!r} is not a name: expected 1 to {NAME_LENGTH_MAX} printable characters")
+    try:
+        token = ConsoleLogins(settings.state).add_link(grant)
+    except OSError as error:
+        raise Failed(f"the link cannot be stored in {settings.state}: {error.strerror}") from error
+    expires_at = datetime.fromtimestamp(int(grant.expires_at), UTC).isoformat()
+    return ConsoleLink(f"{address}/login?token={token}", grant.name, expires_at)
+
+
+def read_local_address(settings: Settings) -> str:
+    """Return the loopback address that the daemon has published.
+
+    The inventory's address would not do: if another account has taken that port, it would receive the link.
+    """
+    if settings.inventory.console is None:
+        raise BadInput(f"the console is off; add the line `console: on` to {settings.path}", next=advise("reload"))
+    if not is_daemon_running(settings):
+        raise NoDaemon("the daemon serves the console, and no daemon runs", next=advise("up", "--detach"))
+    deadline = time.monotonic() + OPEN_S
+    while not (record := read_daemon_record(settings)).get("console") and time.monotonic() < deadline:
+        time.sleep(0.1)
+    if not (address := record.get("console")):
+        reason = record.get("console_error") or "it is starting, or it has not read `console` in the inventory yet"
+        raise Unreachable(f"the daemon does not serve the console: {reason}", next=advise("reload"))
+    return str(address)
