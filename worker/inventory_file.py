@@ -3,16 +3,21 @@
 import os
 import re
 import shlex
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from functools import partial
 from pathlib import Path
 
 from activities.user_files import read_user_file
 from quorate.advice import Advice, advise
 from quorate.errors import BadInput
+from quorate.inventory.fields import join_some
 from quorate.inventory.models import Cluster, Inventory
-from quorate.inventory.parser import parse_with_warnings
+from quorate.inventory.parser import parse_files, parse_inventory
 from quorate.inventory.stores import Store
 from quorate.text.encoding import decode_file_text
+from worker.included_files import read_included
 
 CONFIG_PLACES = ("quorate.yaml", "/etc/quorate/quorate.yaml")
 STATE_DIR_LINE = re.compile(r"""^state_dir:[ \t]*(["']?)(/.*?)\1[ \t]*(?:[ \t]#.*)?$""", re.MULTILINE)
@@ -20,12 +25,19 @@ STATE_DIR_LINE = re.compile(r"""^state_dir:[ \t]*(["']?)(/.*?)\1[ \t]*(?:[ \t]#.
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """An inventory, and the file that it was read from."""
+    """An inventory, and the files that it was read from."""
 
     path: Path
     inventory: Inventory
-    warnings: tuple[str, ...] = ()  # what is valid but probably not meant, each as `FILE:LINE: field: what`
+    list_warnings: Callable[[], tuple[str, ...]] = field(default=tuple, compare=False)
     source: Path | None = None  # the path as it was given: a symbolic link may later lead to another file
+    include: tuple[str, ...] = ()
+    cluster_files: Mapping[str, str] = field(default_factory=dict)  # of the clusters that are not in the main file
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """What is valid but probably not meant, each as `FILE:LINE: field: what`."""
+        return self.list_warnings()
 
     @property
     def state(self) -> Path:
@@ -36,11 +48,16 @@ class Settings:
         return self.state / "operations"
 
     def get_cluster(self, name: str) -> Cluster:
-        """Return a cluster. BadInput lists the existing ones."""
+        """Return a cluster. BadInput lists the existing ones, the most similar first."""
         if name not in self.inventory.clusters:
-            names = ", ".join(sorted(self.inventory.clusters))
+            known = sorted(self.inventory.clusters)
+            names = join_some(list(dict.fromkeys([*get_close_matches(name, known, 1), *known])))
             raise BadInput(f"there is no cluster {name!r} in {self.path}; clusters: {names}")
         return self.inventory.clusters[name]
+
+    def get_cluster_file(self, name: str) -> Path:
+        """Return the file in which a cluster is written."""
+        return Path(self.cluster_files.get(name, self.path))
 
     def get_store(self, cluster: str, name: str = "") -> Store:
         """Return the primary store, or the copy of this name. BadInput lists the stores of the cluster."""
@@ -69,13 +86,25 @@ def find_inventory_path(config_option: Path | None) -> Path:
 
 def load_settings(config_option: Path | None) -> Settings:
     path = find_inventory_path(config_option)
+    data = read_main_bytes(path)
+    parsed = parse_files(decode_file_text(data, str(path)), str(path), partial(read_included, path))
+    return Settings(
+        path.resolve(), parsed.inventory, parsed.list_warnings, path.absolute(), parsed.include, parsed.cluster_files
+    )
+
+
+def parse_edited_inventory(main: Path, edits: Mapping[Path, bytes]) -> Inventory:
+    """Parse the inventory as it would be with these contents. A new file among them counts as included."""
+    included = {str(path): data for path, data in edits.items() if path != main}
+    text = decode_file_text(edits.get(main) or read_main_bytes(main), str(main))
+    return parse_inventory(text, str(main), lambda pattern: read_included(main, pattern) | included)
+
+
+def read_main_bytes(path: Path) -> bytes:
     try:
-        data = read_user_file(path)
+        return read_user_file(path)
     except OSError as error:
         raise BadInput(f"{path}: {error.strerror}") from error
-    return Settings(
-        path.resolve(), *parse_with_warnings(decode_file_text(data, str(path)), str(path)), source=path.absolute()
-    )
 
 
 def salvage_settings(path: Path) -> Settings | None:

@@ -18,7 +18,7 @@ from quorate.inventory.writer import (
     list_decisions,
 )
 from quorate.text.encoding import decode_file_text
-from quorate.text.yaml_reader import YamlError, read_yaml
+from quorate.text.yaml_reader import YamlError, list_entries, read_yaml
 
 # The mark of UTF-32 comes first, because it begins like that of UTF-16.
 ENCODING_BY_MARK = {
@@ -97,7 +97,7 @@ def find_section_end(text: str, name: str, section: str) -> SectionEnd:
     """Find the end of a top-level section. Comments that introduce the next section stay with that one."""
     root = read_yaml(text).root
     assert root is not None, "the inventory is valid"
-    key, node = next((key, node) for key, node in reversed(root.value) if key.value == section)
+    key, node = next((key, node) for field, key, node in reversed([*list_entries(root)]) if field == section)
     place = f"{name}:{key.start_mark.line + 1}"
     if node.flow_style:
         raise BadInput(

@@ -1,8 +1,9 @@
 """Types of single values in an inventory, and how they are written."""
 
 import re
-from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from itertools import pairwise
 from pathlib import PurePosixPath
 from typing import Annotated, Literal
 from urllib.parse import urlsplit
@@ -15,6 +16,7 @@ DURATION_PART = re.compile(rf"({NUMBER}) ?(ms|[smhdw]) ?")
 # No character of it means anything in a shell word, a path, a label or etcd's --initial-cluster.
 MEMBER_NAME = r"\w[\w.:@-]*"
 NAME_BYTES_MAX = 253
+USUAL_URL = re.compile(r"https?://([a-z0-9.-]+):([1-9][0-9]{0,3}|[1-5][0-9]{4})")
 
 
 def parse_duration_s(value: object) -> float:
@@ -50,7 +52,17 @@ def format_setting_duration(seconds_: float) -> str:
     return f"{seconds_ / size:g}{unit}"
 
 
+def split_url(url: str) -> tuple[str, int | None]:
+    """Return host and port. A large inventory has thousands of URLs, and `urlsplit` is slow."""
+    if usual := USUAL_URL.fullmatch(url):
+        return usual[1], int(usual[2])
+    parts = urlsplit(url)
+    return parts.hostname or "", parts.port
+
+
 def check_url(value: str) -> str:
+    if USUAL_URL.fullmatch(value):
+        return value
     try:
         parts = urlsplit(value)
         valid = parts.scheme in {"http", "https"} and parts.hostname and parts.port and not parts.path.strip("/")
@@ -104,6 +116,7 @@ def check_account(value: str) -> str:
     return value
 
 
+@lru_cache(maxsize=256)  # most clusters have the same paths
 def check_absolute_path(value: str) -> str:
     """Check that a path is absolute and that neither a shell nor `..` can change its meaning."""
     path = PurePosixPath(value)
@@ -114,7 +127,13 @@ def check_absolute_path(value: str) -> str:
 
 def list_repeated(values: Iterable[str]) -> list[str]:
     """List the values that occur more than once, sorted."""
-    return sorted(value for value, count in Counter(values).items() if count > 1)
+    return sorted({first for first, second in pairwise(sorted(values)) if first == second})
+
+
+def join_some(texts: Sequence[str], separator: str = ", ", *, limit: int = 20) -> str:
+    """Join the first texts, and count the others."""
+    more = [f"and {len(texts) - limit:,} more"] if len(texts) > limit else []
+    return separator.join([*texts[:limit], *more])
 
 
 def is_unset(value: object) -> bool:

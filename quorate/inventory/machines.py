@@ -2,7 +2,6 @@
 
 from ipaddress import ip_address
 from typing import Annotated, Literal, Self
-from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, TypeAdapter, model_validator
 
@@ -20,22 +19,25 @@ from quorate.inventory.fields import (
     Url,
     User,
     is_unset,
+    split_url,
 )
 from quorate.inventory.proxy_command import ProxyCommand
 
 
 def is_loopback_host(host: str) -> bool:
     """Tell whether a host is `localhost` or a loopback address."""
+    if ":" not in host and not host.startswith("127."):
+        return host == "localhost"
     try:
         return ip_address(host).is_loopback
     except ValueError:
-        return host == "localhost"
+        return False
 
 
 def is_loopback_url(url: str) -> bool:
     """Tell whether a URL means, on each machine, that machine itself. An invalid URL does not."""
     try:
-        return is_loopback_host(urlsplit(url).hostname or "")
+        return is_loopback_host(split_url(url)[0])
     except ValueError:
         return False
 
@@ -235,7 +237,7 @@ class Member(StrictModel):
     @property
     def hosts(self) -> tuple[str, ...]:
         """All names and addresses of the member."""
-        urls = (urlsplit(each).hostname for each in self.peer_urls + self.remote_client_urls)
+        urls = (split_url(each)[0] for each in self.peer_urls + self.remote_client_urls)
         return tuple(dict.fromkeys((self.host, *filter(None, urls))))
 
 

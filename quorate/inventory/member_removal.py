@@ -1,18 +1,27 @@
 """Take members out of the text of an inventory. Comments and every other line stay."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
 import yaml
 
 from quorate.errors import BadInput
+from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
 
+PARSE_SINGLE_FILE = partial(parse_inventory, name="the inventory")
 
-def remove_members(text: str, cluster: str, names: Collection[str]) -> str:
-    """Remove the members and the URLs of their API servers; BadInput if that would change anything else."""
-    before = parse_inventory(text, "the inventory")
+
+def remove_members(
+    text: str, cluster: str, names: Collection[str], parse: Callable[[str], Inventory] = PARSE_SINGLE_FILE
+) -> str:
+    """Remove the members and the URLs of their API servers; BadInput if that would change anything else.
+
+    `parse` returns the whole inventory for a text of the file that has the cluster.
+    """
+    before = parse(text)
     settings, expected = before.cluster(cluster), before.model_dump()
     hosts = {host for each in settings.members if each.name in names for host in each.hosts}
     urls = settings.kubernetes.api_urls if settings.kubernetes else ()
@@ -25,7 +34,7 @@ def remove_members(text: str, cluster: str, names: Collection[str]) -> str:
             for key in path[:-1]:
                 parent = parent[key]
             parent[path[-1]] = parent[path[-1]][:index] + parent[path[-1]][index + 1 :]
-    if parse_inventory(text, "the changed inventory").model_dump() != expected:
+    if parse(text).model_dump() != expected:
         raise BadInput("other entries refer to these")
     return text
 
@@ -37,7 +46,7 @@ def remove_item(text: str, path: tuple[str, ...], index: int) -> str:
         for key in path:
             node = next(value for name, value in node.value if name.value == key)
     except (yaml.YAMLError, StopIteration) as error:
-        raise BadInput(f"{'.'.join(path)} is written with anchors") from error
+        raise BadInput(f"{'.'.join(path)} is written with anchors, or in `defaults`") from error
     items, item = node.value, node.value[index]
     if len(items) == 1:
         raise BadInput(f"{'.'.join(path)} would be empty")

@@ -55,9 +55,12 @@ def read_mapping(text: str, name: str, fields: str) -> YamlDocument:
 
 def raise_mistakes(name: str, document: YamlDocument, mistakes: Iterable[Mistake]) -> None:
     """Raise BadInput with these mistakes and the repeated keys, if there are any."""
-    repeated = [(line, path, "appears twice") for path, line in document.repeated_keys]
-    if lines := format_lines(name, [*repeated, *locate_mistakes(document, mistakes)]):
+    if lines := format_lines(name, [*list_repeated_keys(document), *locate_mistakes(document, mistakes)]):
         raise BadInput("\n".join(lines))
+
+
+def list_repeated_keys(document: YamlDocument) -> list[tuple[int, FieldPath, str]]:
+    return [(line, path, "appears twice") for path, line in document.repeated_keys]
 
 
 def locate_mistakes(document: YamlDocument, mistakes: Iterable[Mistake]) -> list[tuple[int, FieldPath, str]]:

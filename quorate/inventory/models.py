@@ -27,7 +27,16 @@ from quorate.inventory.distributions import (
     find_unit_distribution,
 )
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
-from quorate.inventory.fields import AbsolutePath, Labels, Period, ResourceName, StrictModel, is_unset, list_repeated
+from quorate.inventory.fields import (
+    AbsolutePath,
+    Labels,
+    Period,
+    ResourceName,
+    StrictModel,
+    is_unset,
+    join_some,
+    list_repeated,
+)
 from quorate.inventory.machines import (
     MEMBER_SANDBOX,
     ApiServer,
@@ -223,7 +232,7 @@ class Inventory(StrictModel):
     def cluster(self, name: str) -> Cluster:
         """Return a cluster; BadInput lists the known names."""
         if name not in self.clusters:
-            raise BadInput(f"there is no cluster {name}; known: {', '.join(sorted(self.clusters))}")
+            raise BadInput(f"there is no cluster {name}; known: {join_some(sorted(self.clusters))}")
         return self.clusters[name]
 
     @model_validator(mode="after")
@@ -243,6 +252,8 @@ class Inventory(StrictModel):
     @model_validator(mode="after")
     def check_sandboxes(self) -> Self:
         """Check that no sandbox is on a member's host: its etcd must not be confused with a member or disturb one."""
+        if not any(cluster.sandbox and cluster.sandbox.host for cluster in self.clusters.values()):
+            return self
         hosts = {
             host: name for name, cluster in self.clusters.items() for each in cluster.members for host in each.hosts
         }

@@ -1,58 +1,82 @@
 """Parse an inventory and report every mistake at once, each with its line."""
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
+from functools import cache, partial
 from typing import Any
 from urllib.parse import urlsplit
 from zoneinfo import available_timezones
 
 from pydantic import ValidationError
 
+from quorate.errors import BadInput
+from quorate.inventory.assembly import ReadIncluded, assemble_inventory
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.fields import list_repeated
+from quorate.inventory.file_schema import MainFile
 from quorate.inventory.machines import is_loopback_url
 from quorate.inventory.mistakes import (
     Mistake,
-    format_lines,
     list_field_mistakes,
-    locate_mistakes,
-    raise_mistakes,
-    read_mapping,
 )
 from quorate.inventory.models import Cluster, Inventory
-from quorate.inventory.same_cluster import apply_stricter_rules
+from quorate.inventory.same_cluster import apply_stricter_rules, group_same_clusters
 from quorate.inventory.warnings import list_warnings
+from quorate.text.yaml_reader import FieldPath
 
 
-def parse_inventory(text: str, name: str) -> Inventory:
-    """Parse an inventory; BadInput lists every mistake as `name:line: field: what`."""
-    return parse_with_warnings(text, name)[0]
+@dataclass(frozen=True, slots=True)
+class ParsedInventory:
+    inventory: Inventory
+    list_warnings: Callable[[], tuple[str, ...]]  # what is valid but probably not meant, in the form of mistakes
+    include: tuple[str, ...]
+    cluster_files: Mapping[str, str]  # the file of each cluster that is not in the main file
 
 
-def parse_with_warnings(text: str, name: str) -> tuple[Inventory, tuple[str, ...]]:
-    """Parse an inventory, and list what is valid but probably not meant, in the same form as mistakes."""
-    document = read_mapping(text, name, "apiVersion, state_dir, stores and clusters")
+def refuse_include(_pattern: str) -> Mapping[str, bytes]:
+    raise BadInput("this inventory has to be a single file")
+
+
+def parse_inventory(text: str, name: str, read_included: ReadIncluded = refuse_include) -> Inventory:
+    """Parse an inventory; BadInput lists every mistake as `file:line: field: what`."""
+    return parse_files(text, name, read_included).inventory
+
+
+def parse_files(text: str, name: str, read_included: ReadIncluded = refuse_include) -> ParsedInventory:
+    """Parse the main file of an inventory and the files that it includes."""
+    files = assemble_inventory(text, name, read_included)
     try:
-        inventory = Inventory.model_validate(document.data)
+        inventory = Inventory.model_validate(files.data)
     except ValidationError as error:
-        mistakes = list_field_mistakes(error, Inventory)
-        if between_fields := list(
-            find_cross_field_mistakes(document.data)
-        ):  # these have a line, unlike those of the root
-            mistakes = [*(each for each in mistakes if not is_repeated(each, between_fields)), *between_fields]
+        between_fields = list(find_cross_field_mistakes(files.data))  # these have a line, unlike those of the root
+        mistakes = [*drop_repeated(list_field_mistakes(error, MainFile), between_fields), *between_fields]
     else:
         mistakes = [*find_unknown_time_zones(inventory), *find_unattended_mistakes(inventory)]
-    raise_mistakes(name, document, mistakes)
-    warnings = locate_mistakes(document, list_warnings(inventory, document))
-    return apply_stricter_rules(inventory), format_lines(name, warnings)
+    if lines := files.format_mistakes(mistakes):
+        raise BadInput("\n".join(lines))
+    same_clusters = group_same_clusters(inventory.clusters)
 
+    def format_warnings() -> Iterator[str]:
+        """Few commands show warnings, so look for them on demand. A generator frees the documents when it ends."""
+        yield from files.format_mistakes(list_warnings(inventory, files, same_clusters))
 
-def is_repeated(mistake: Mistake, between_fields: list[Mistake]) -> bool:
-    """Tell whether a mistake that a model has found is also among those between fields, which have a better line."""
-    path, text = mistake
-    return not path or any(
-        tuple(field[: len(path)]) == tuple(path) and text.endswith(what) for field, what in between_fields
+    return ParsedInventory(
+        inventory=apply_stricter_rules(inventory, same_clusters),
+        list_warnings=cache(partial(tuple, format_warnings())),
+        include=files.include,
+        cluster_files={cluster: file for cluster, file in files.cluster_files.items() if file != name},
     )
+
+
+def drop_repeated(mistakes: list[Mistake], between_fields: list[Mistake]) -> list[Mistake]:
+    """Drop the mistakes of the models that are also among those between fields, which have a better line."""
+    texts_below: dict[FieldPath, set[str]] = defaultdict(set)
+    for path, text in between_fields:
+        for length in range(len(path) + 1):
+            texts_below[path[:length]].add(text if length else "")  # any of them replaces a mistake of the root
+    return [(path, text) for path, text in mistakes if not text.endswith(tuple(texts_below[path]))]
 
 
 def find_cross_field_mistakes(document: object) -> Iterator[Mistake]:

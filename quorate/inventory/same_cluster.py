@@ -5,8 +5,8 @@ Otherwise a copied entry that says `staging` would let a drill stop production, 
 
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_address
-from urllib.parse import urlsplit
 
+from quorate.inventory.fields import split_url
 from quorate.inventory.machines import is_loopback_host
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.people import Approval
@@ -40,23 +40,23 @@ def list_member_addresses(cluster: Cluster) -> Iterator[tuple[object, ...]]:
         network = ((last.host_name or last.host).lower(), last.port) if last else ssh.proxy_command
         machine = (network, (ssh.host_name or member.host).lower(), ssh.port)
         yield machine, cluster.etcd.data_dir
-        for url in map(urlsplit, (*member.peer_urls, *member.client_urls)):
-            is_local = cluster.ssh.forward or is_loopback(url.hostname or "")
-            yield machine if is_local else network, url.hostname, url.port
+        for host, port in map(split_url, (*member.peer_urls, *member.client_urls)):
+            is_local = cluster.ssh.forward or is_loopback(host)
+            yield machine if is_local else network, host, port
 
 
 def is_loopback(host: str) -> bool:
     """Tell whether a connection to this host stays on the machine. That includes `0.0.0.0` and `::`."""
     try:
-        return is_loopback_host(host) or ip_address(host).is_unspecified
+        return is_loopback_host(host) or (host.startswith(("0", ":")) and ip_address(host).is_unspecified)
     except ValueError:
         return False
 
 
-def apply_stricter_rules(inventory: Inventory) -> Inventory:
+def apply_stricter_rules(inventory: Inventory, same_clusters: Sequence[tuple[str, ...]]) -> Inventory:
     """Return the inventory in which all entries of one cluster have the strictest rules of any of them."""
     tightened: dict[str, Cluster] = {}
-    for names in group_same_clusters(inventory.clusters):
+    for names in same_clusters:
         entries = [inventory.clusters[name] for name in names]
         strictest = merge_rules(entries)
         tightened |= {name: tighten_entry(inventory.clusters[name], strictest) for name in names}

@@ -2,18 +2,18 @@
 
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 
 from pydantic import BaseModel
 
+from quorate.inventory.assembly import AssembledInventory
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.mistakes import Mistake
 from quorate.inventory.models import Cluster, Inventory
-from quorate.inventory.same_cluster import group_same_clusters
 from quorate.ssh_signatures import parse_public_key
-from quorate.text.yaml_reader import FieldPath, YamlDocument
+from quorate.text.yaml_reader import FieldPath
 
 # A fraction, as in `900.0`, is how Quorate itself writes seconds into the inventory of a bundle.
 BARE_NUMBER = re.compile(r"[-+]?(0x[0-9a-fA-F_]+|[0-9_]+(:[0-9]+)*)")
@@ -27,7 +27,10 @@ BECH32_ALPHABET = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 BECH32_GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
 
 
-def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mistake]:
+def list_warnings(
+    inventory: Inventory, document: AssembledInventory, same_clusters: Sequence[tuple[str, ...]]
+) -> Iterator[Mistake]:
+    yield from document.warnings
     for path, value in list_written_values(inventory, ()):
         spelling = document.find_spelling(path)
         if spelling is not None and (warning := judge_number(str(path[-1]), value, spelling)):
@@ -43,7 +46,7 @@ def list_warnings(inventory: Inventory, document: YamlDocument) -> Iterator[Mist
             if re.search("[,;]", approver.name):
                 warning = f"{approver.name!r} is one person: list several as [kim, lee], without quotes around both"
                 yield ("clusters", name, "approval", "approvers", index), warning
-    for first, *others in group_same_clusters(inventory.clusters):
+    for first, *others in same_clusters:
         for name in others:
             warning = (
                 f"has members of {first}, so they are one cluster, and the stricter environment, approval, drills "
@@ -92,8 +95,9 @@ def judge_number(field: str, value: object, spelling: str) -> str:
     return ""
 
 
-def list_backup_warnings(backup: Backup, path: FieldPath, document: YamlDocument) -> Iterator[Mistake]:
-    if document.find_spelling((*path, "bundle")) == "":
+def list_backup_warnings(backup: Backup, path: FieldPath, document: AssembledInventory) -> Iterator[Mistake]:
+    is_null = document.data["clusters"][path[1]]["backup"].get("bundle", {}) is None
+    if is_null and document.find_spelling((*path, "bundle")) == "":
         yield (*path, "bundle"), "is empty, which switches the bundle off: write on or off"
     if (retention := backup.retention) and retention.why_nothing_is_removed:
         yield (*path, "retention", "keep_within"), retention.why_nothing_is_removed

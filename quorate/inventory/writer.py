@@ -8,6 +8,7 @@ from typing import Any, Never
 
 import yaml
 
+from quorate.inventory.models import Inventory
 from quorate.text.control_characters import show_on_one_line
 
 DECISION_MARK = "# DECIDE:"
@@ -35,6 +36,11 @@ class OpenDecision:
     line: int
     field: str
     what: str
+
+
+def dump_inventory(inventory: Inventory) -> str:
+    """Format the fields that are set, without comments."""
+    return yaml.safe_dump(inventory.model_dump(mode="json", exclude_unset=True), sort_keys=False, width=110)
 
 
 def build_entry(name: str, value: Any) -> InventoryEntry:

@@ -6,6 +6,7 @@ No message of this module quotes the text, because any part of it may be a secre
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 
 import yaml
@@ -19,8 +20,11 @@ CHARACTERS_MAX = 64 << 20
 
 TAG_PREFIX = "tag:yaml.org,2002:"
 PLAIN_TAG = "?"  # of a value that has neither quotes nor a tag
+TEXT_TAG, MERGE_TAG = f"{TAG_PREFIX}str", f"{TAG_PREFIX}merge"
 LEADING_ZEROS = re.compile(r"[-+]?0[0-9]+")
 NO_BREAK_SPACE = "the line has a no-break space (U+00A0), as in text from a web page; use ordinary spaces"
+UNREADABLE_VALUE = "YAML cannot read this value: put it in quotes"
+UNKNOWN_ALIAS = "this alias refers to no complete value above it; put text that begins with * in quotes"
 SYNTAX_CAUSES = {  # by the beginning of a line
     r"[ -]*\t": "the line is indented with a tab; use spaces",
     r"[^:#]*:?\xa0": NO_BREAK_SPACE,
@@ -72,7 +76,7 @@ class LiteralLoader(SAFE_LOADER):  # type: ignore[misc]
         except (yaml.constructor.ConstructorError, ValueError, LookupError) as error:
             if isinstance(error, YamlError):
                 raise
-            raise YamlError(get_line(node), "YAML cannot read this value: put it in quotes") from None
+            raise YamlError(get_line(node), UNREADABLE_VALUE) from None
 
 
 for name in ("int", "float"):
@@ -88,14 +92,19 @@ class UntypedLoader(SAFE_LOADER):  # type: ignore[misc]
         return PLAIN_TAG if kind is yaml.ScalarNode and implicit[0] else super().resolve(kind, value, implicit)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class YamlDocument:
     """The values of a document, and where and how each is written. Keys are always text."""
 
     data: Any
-    root: yaml.Node | None
+    text: str
     repeated_keys: tuple[tuple[FieldPath, int], ...]  # with their lines; YAML accepts them and uses the last one
     _entries: dict[yaml.Node, dict[str | int, tuple[yaml.Node, yaml.Node]]] = field(default_factory=dict)
+
+    @cached_property
+    def root(self) -> yaml.Node | None:
+        """The nodes. They take longer to build than the values, and only a message or an edit needs them."""
+        return next((root for root in yaml.compose_all(self.text, LiteralLoader) if root.value != ""), None)
 
     def find_line(self, path: FieldPath) -> int:
         """Return the line of a field, or of the section in which it is missing."""
@@ -104,6 +113,17 @@ class YamlDocument:
 
     def find_spelling(self, path: FieldPath) -> str | None:
         """Return a single value as it is written; None if the document has none there."""
+        value = self.data
+        for part in path:
+            if isinstance(value, dict) and part not in value:
+                return None
+            value = (
+                value[part] if isinstance(value, dict) or (isinstance(value, list) and isinstance(part, int)) else {}
+            )
+        if isinstance(value, dict | list):
+            return None
+        if isinstance(value, str | WrittenNumber):
+            return str(value)
         steps = self._follow(path)
         node = steps[-1][1] if steps and len(steps) == len(path) else None
         return node.value if isinstance(node, yaml.ScalarNode) else None
@@ -123,17 +143,101 @@ class YamlDocument:
         return steps
 
 
+class ValueReader:
+    """Builds values straight from the parser's events. That is several times faster than PyYAML's way over nodes."""
+
+    def __init__(self, text: str) -> None:
+        self.events = read_events(text)
+        self.repeated_keys: list[tuple[FieldPath, int]] = []
+        self._anchors: dict[str, Any] = {}
+        self._plain_values: dict[str, Any] = {}  # by their spelling
+        self._loader = LiteralLoader("")
+
+    def read_value(self, event: Any, path: FieldPath) -> Any:
+        """Read the value that begins with this event."""
+        kind = type(event)
+        if kind is yaml.ScalarEvent:
+            value = self._read_scalar(event)
+        elif kind is yaml.AliasEvent:
+            if event.anchor not in self._anchors:
+                raise YamlError(get_line(event), UNKNOWN_ALIAS)
+            return self._anchors[event.anchor]
+        elif event.tag and event.tag.removeprefix(TAG_PREFIX) not in {"!", "map", "seq"}:
+            raise YamlError(get_line(event), UNREADABLE_VALUE)
+        else:
+            value = self._read_mapping(path) if kind is yaml.MappingStartEvent else self._read_list(path)
+        if event.anchor:
+            if event.anchor in self._anchors:
+                raise YamlError(get_line(event), "not YAML: another anchor has the same name")
+            self._anchors[event.anchor] = value
+        return value
+
+    def _read_scalar(self, event: Any) -> Any:
+        is_plain = event.implicit[0]
+        if is_plain and event.value in self._plain_values:
+            return self._plain_values[event.value]
+        tag, value = self._find_tag(event), event.value
+        if tag != TEXT_TAG:
+            value = self._loader.construct_object(yaml.ScalarNode(tag, value, event.start_mark), deep=True)
+        if is_plain:
+            self._plain_values[event.value] = value
+        return value
+
+    def _find_tag(self, event: Any) -> str:
+        is_open = event.tag in {None, "!"}
+        return str(self._loader.resolve(yaml.ScalarNode, event.value, event.implicit) if is_open else event.tag)
+
+    def _read_list(self, path: FieldPath) -> list[Any]:
+        items: list[Any] = []
+        while type(event := next(self.events)) is not yaml.SequenceEndEvent:
+            items.append(self.read_value(event, (*path, len(items))))
+        return items
+
+    def _read_mapping(self, path: FieldPath) -> dict[str, Any]:
+        """Read every key as text, so that `2024` and `no` can be names."""
+        fields: dict[str, Any] = {}
+        merged: dict[str, Any] | None = None
+        while type(key := next(self.events)) is not yaml.MappingEndEvent:
+            name = key.value if type(key) is yaml.ScalarEvent and not key.anchor else self._read_other_key(key, path)
+            if "\xa0" in name:
+                raise YamlError(get_line(key), NO_BREAK_SPACE)
+            if name in fields:
+                self.repeated_keys.append(((*path, name), get_line(key)))
+            fields[name] = self.read_value(next(self.events), (*path, name))
+            if name == "<<" and type(key) is yaml.ScalarEvent and self._find_tag(key) == MERGE_TAG:
+                merged = merge_mappings(fields[name], get_line(key))
+        if merged is None:
+            return fields
+        del fields["<<"]
+        return merged | fields
+
+    def _read_other_key(self, key: Any, path: FieldPath) -> str:
+        """Read a key that has an anchor or is an alias."""
+        if isinstance(value := self.read_value(key, path), dict | list):
+            problem = "a list or a mapping stands in place of a key: is a {{ template }} not filled in?"
+            raise YamlError(get_line(key), problem)
+        return str(getattr(key, "value", value))
+
+
+def merge_mappings(value: object, line: int) -> dict[str, Any]:
+    """Return the fields that `<<` brings. In a list of mappings, the first one wins."""
+    mappings = value if isinstance(value, list) else [value]
+    if not all(isinstance(each, dict) for each in mappings):
+        raise YamlError(line, "not YAML: expected a mapping or a list of mappings after <<")
+    return {name: inner for each in reversed(mappings) for name, inner in each.items()}
+
+
 def read_yaml(text: str) -> YamlDocument:
     """Read the only document of a text; empty documents around it are ignored. Raise YamlError otherwise."""
+    reader = ValueReader(text)
+    roots = (
+        each for each in reader.events if isinstance(each, yaml.NodeEvent) and getattr(each, "value", None) != ""
+    )
     try:
-        check_limits(text)
-        roots = [root for root in yaml.compose_all(text, LiteralLoader) if root.value != ""]
-        if len(roots) > 1:
-            raise YamlError(get_line(roots[1]), "a second document begins here: remove the line `---` above it")
-        if not roots:
-            return YamlDocument(None, None, ())
-        repeated = tuple(settle_keys(roots[0], (), set()))
-        return YamlDocument(LiteralLoader("").construct_document(roots[0]), roots[0], repeated)
+        data = reader.read_value(first, ()) if (first := next(roots, None)) else None
+        if second := next(roots, None):
+            raise YamlError(get_line(second), "a second document begins here: remove the line `---` above it")
+        return YamlDocument(data, text, tuple(reader.repeated_keys))
     except yaml.YAMLError as error:
         raise explain_syntax_error(error, text) from None
 
@@ -150,14 +254,21 @@ def compose_first_document(content: str | bytes) -> yaml.Node | None:
 
 def check_limits(text: str | bytes) -> None:
     """Refuse a text that is too deep or too large, before anything recurses into it or copies an alias."""
+    for _ in read_events(text):
+        pass
+
+
+def read_events(text: str | bytes) -> Iterator[Any]:
+    """Yield the parser's events. Raise YamlError in place of the first one that exceeds a limit."""
     values = characters = 0
     anchors: dict[str, tuple[int, int, int]] = {}  # values, characters and levels of what each refers to
     opened: list[tuple[str, int, int]] = []  # anchor, and the counts before, of each list or mapping around here
     deepest = [0]  # the deepest level so far inside each of them
-    for event in yaml.parse(text, SAFE_LOADER):
+    for event in iter(SAFE_LOADER(text).get_event, None):
         if isinstance(event, yaml.ScalarEvent):
             values, characters = values + 1, characters + len(event.value)
-            anchors[event.anchor or ""] = (1, len(event.value), 0)
+            if event.anchor:
+                anchors[event.anchor] = (1, len(event.value), 0)
         elif isinstance(event, yaml.CollectionStartEvent):
             opened.append((event.anchor or "", values, characters))
             deepest.append(len(opened))
@@ -168,8 +279,7 @@ def check_limits(text: str | bytes) -> None:
             deepest[-1] = max(deepest[-1], level)
         elif isinstance(event, yaml.AliasEvent):
             if event.anchor not in anchors:
-                problem = "this alias refers to no complete value above it; put text that begins with * in quotes"
-                raise YamlError(get_line(event), problem)
+                raise YamlError(get_line(event), UNKNOWN_ALIAS)
             more_values, more_characters, levels = anchors[event.anchor]
             values, characters = values + more_values, characters + more_characters
             deepest[-1] = max(deepest[-1], len(opened) + levels)
@@ -178,20 +288,7 @@ def check_limits(text: str | bytes) -> None:
         if values > VALUES_MAX or characters > CHARACTERS_MAX:
             limit = f"{VALUES_MAX:,} values" if values > VALUES_MAX else f"{CHARACTERS_MAX >> 20} MiB"
             raise YamlError(get_line(event), f"with its aliases written out, the file has more than {limit}")
-
-
-def settle_keys(node: yaml.Node, path: FieldPath, visited: set[yaml.Node]) -> Iterator[tuple[FieldPath, int]]:
-    """Make every key text, so that `2024` and `no` can be names; yield those that a mapping has twice."""
-    visited.add(node)
-    names = set()
-    for name, key, value in list_entries(node):
-        if name in names:
-            yield (*path, name), get_line(key)
-        names.add(name)
-        if isinstance(node, yaml.MappingNode) and key.tag != f"{TAG_PREFIX}merge":
-            key.tag = f"{TAG_PREFIX}str"
-        if isinstance(value, yaml.CollectionNode) and value not in visited:
-            yield from settle_keys(value, (*path, name), visited)
+        yield event
 
 
 def list_entries(node: yaml.Node) -> Iterator[tuple[str | int, yaml.Node, yaml.Node]]:
@@ -199,13 +296,8 @@ def list_entries(node: yaml.Node) -> Iterator[tuple[str | int, yaml.Node, yaml.N
     if isinstance(node, yaml.SequenceNode):
         yield from ((index, item, item) for index, item in enumerate(node.value))
     elif isinstance(node, yaml.MappingNode):
-        for key, value in node.value:
-            if not isinstance(key, yaml.ScalarNode):
-                problem = "a list or a mapping stands in place of a key: is a {{ template }} not filled in?"
-                raise YamlError(get_line(key), problem)
-            if "\xa0" in key.value:
-                raise YamlError(get_line(key), NO_BREAK_SPACE)
-            yield key.value, key, value
+        LiteralLoader("").flatten_mapping(node)  # puts the entries of `<<` in front
+        yield from ((key.value, key, value) for key, value in node.value)
 
 
 def explain_syntax_error(error: yaml.YAMLError, text: str) -> YamlError:

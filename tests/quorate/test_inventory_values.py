@@ -10,7 +10,7 @@ from quorate.errors import BadInput
 from quorate.inventory.fields import parse_duration_s
 from quorate.inventory.member_removal import remove_members
 from quorate.inventory.models import Cluster
-from quorate.inventory.parser import parse_inventory, parse_with_warnings
+from quorate.inventory.parser import parse_files, parse_inventory
 from tests.support.demo_cluster import INVENTORY
 from tests.support.in_process_cli import Capture, InProcessCli
 
@@ -184,16 +184,18 @@ def test_no_message_quotes_a_secret(text: str) -> None:
     ids=lambda value: value[-30:],
 )
 def test_doubtful_value_stays_valid_with_a_warning(text: str, warning: str) -> None:
-    assert warning in "\n".join(parse_with_warnings(text, "q.yaml")[1])
+    assert warning in "\n".join(parse_files(text, "q.yaml").list_warnings())
 
 
 def test_sound_inventory_and_its_copy_in_a_bundle_have_no_warning() -> None:
     text = with_backup(f"preset: daily-7, bundle: off, recipients: [{RECIPIENT}, {SSH_KEY} kim@laptop]")
     text = text.replace("etcd: {", "etcd: {grace_s: 2, ") + "    keep: 0\n    approval: {people: 2}\n"
-    inventory, warnings = parse_with_warnings(text, "q.yaml")
+    parsed = parse_files(text, "q.yaml")
+    inventory, warnings = parsed.inventory, parsed.list_warnings()
     copy = dump_cluster_inventory(inventory, "demo", inventory.clusters["demo"])
     assert warnings == ()
-    assert parse_with_warnings(copy, "q.yaml") == (inventory, ())
+    parsed_copy = parse_files(copy, "q.yaml")
+    assert (parsed_copy.inventory, parsed_copy.list_warnings()) == (inventory, ())
 
 
 def test_long_list_of_mistakes_is_cut() -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from quorate.drill.authorization import build_drill_request
 from quorate.errors import Refusal
-from quorate.inventory.parser import parse_inventory, parse_with_warnings
+from quorate.inventory.parser import parse_files, parse_inventory
 from quorate.inventory.people import Approval
 from quorate.inventory.remedy_policy import FaultKind
 from quorate.inventory.same_cluster import describe_shared_ids, group_same_clusters, merge_approvals
@@ -24,7 +24,8 @@ def format_entry(name: str, host: str, url: str, more: str = "environment: stagi
 
 def test_copied_staging_entry_allows_no_drill_on_production() -> None:
     text = DEMO + "  copy: {<<: *demo, environment: staging, drills: allowed}\n"
-    inventory, (warning,) = parse_with_warnings(text, "q.yaml")
+    parsed = parse_files(text, "q.yaml")
+    inventory, (warning,) = parsed.inventory, parsed.list_warnings()
     assert inventory.clusters["copy"].environment == "production"
     assert "are one cluster, and the stricter" in warning
     with pytest.raises(Refusal, match="copy and demo are one cluster, and not each of them is marked"):
@@ -88,7 +89,7 @@ def test_entries_are_one_cluster_if_they_share_a_member(one: tuple[str], other: 
 
 def test_second_etcd_on_the_same_machines_is_another_cluster() -> None:
     text = DEMO + format_entry("events", "127.0.0.1", "https://127.0.0.1", "etcd: {data_dir: /var/lib/events}")
-    assert parse_with_warnings(text, "q.yaml")[1] == ()
+    assert parse_files(text, "q.yaml").list_warnings() == ()
 
 
 def test_third_entry_joins_two_that_share_nothing() -> None:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from temporalio.client import ScheduleState
 
-from quorate.inventory.parser import parse_with_warnings
+from quorate.inventory.parser import parse_files
 from tests.support.edited_inventory import format_inventory, merge_fields
 from worker.inventory_file import Settings
 from worker.service.wanted_schedules import list_wanted_schedules
@@ -38,7 +38,8 @@ def test_schedule_that_cannot_run_is_left_out_with_a_warning(
     tmp_path: Path, edit: dict[str, Any], field: str
 ) -> None:
     text = format_inventory({"state_dir": str(tmp_path)}, **merge_fields(THREE_SCHEDULES, edit))
-    inventory, warnings = parse_with_warnings(text, "q.yaml")
+    parsed = parse_files(text, "q.yaml")
+    inventory, warnings = parsed.inventory, parsed.list_warnings()
     wanted = list_wanted_schedules(Settings(tmp_path / "q.yaml", inventory))
     assert len([each.build_temporal_schedule(ScheduleState()) for each in wanted.values()]) == 2
     assert any(f"demo.{field}.schedule: the daemon leaves this schedule out" in each for each in warnings)

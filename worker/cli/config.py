@@ -1,5 +1,7 @@
 """`quorate config`: validate the inventory, show it with defaults, print its schema."""
 
+from typing import Annotated
+
 import typer
 
 from worker.cli.common.context import get_cli_context
@@ -16,6 +18,7 @@ def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int
     Every mistake is reported with its line. The exit code is 2 if there is a mistake. Warnings do not change the exit
     code.
     """
+    from quorate.inventory.fields import join_some
     from worker.service.json.config import validation_json
 
     settings = get_cli_context(ctx).read_settings()
@@ -24,16 +27,21 @@ def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int
     else:
         for warning in settings.warnings:
             print_warning(f"warning: {warning}")
-        print_text(f"{settings.path} is valid; clusters: {', '.join(sorted(settings.inventory.clusters))}")
+        print_text(f"{settings.path} is valid; clusters: {join_some(sorted(settings.inventory.clusters))}")
     return 0
 
 
 @app.command()
-def schema() -> int:
+def schema(
+    *,
+    included: Annotated[
+        bool, typer.Option("--included", help="Print the schema of a file that `include` names.")
+    ] = False,
+) -> int:
     """Print the JSON schema of the inventory, for editors."""
     from worker.service.json.config import schema_json
 
-    print_json(schema_json())
+    print_json(schema_json(included=included))
     return 0
 
 

@@ -1,7 +1,6 @@
 """The inventory that is in force in the daemon, and how the daemon follows edits of the file."""
 
 import asyncio
-import hashlib
 import math
 import threading
 import time
@@ -9,18 +8,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Protocol
 
 import structlog
 
-from activities.user_files import read_user_file
 from quorate.admission.inventory_edits import (
     keep_start_fields,
     list_changed_fields,
     list_weakening_edits,
     merge_protections,
 )
+from worker.daemon.inventory_versions import FileVersions, WatchedFiles
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.inventory_status import (
     APPLIED,
@@ -39,7 +37,7 @@ from worker.state.removed_members import RemovedMemberNotes
 POLL_S = 0.5
 QUIET_POLLS = 2  # without a further change, so that an editor has finished writing
 WHOLE_FILE_S = 600.0  # an inventory that has been in force this long is not a half-saved file
-FileVersion = tuple[int, ...]
+FILES_PER_POLL = 100  # on average: the daemon looks at 1,000 files every 5 s
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -54,7 +52,8 @@ class InventoryInForce:
         self.settings = settings
         self.source = settings.source or settings.path
         self.status = InventoryStatus(str(self.source), UNCHANGED)
-        self.loaded_version: FileVersion | None = None
+        self.files = WatchedFiles(self.source, settings.include)  # also those of an edit that is not in force
+        self.loaded_version: FileVersions | None = None
         self._protections = settings.inventory  # what an edit must not weaken without a person
         self._holders: dict[int, SettingsHolder] = {}
         self._lock = threading.Lock()
@@ -75,17 +74,18 @@ class InventoryInForce:
         """Read the file and put it in force, unless it is broken, or weakens a protection and is not `confirmed`."""
         with self._lock:
             previous_status = self.status
-            self.loaded_version = read_file_version(self.source)
-            sha256 = hash_file(self.source)
+            self.loaded_version, sha256 = self.files.read_versions(), self.files.hash_contents()
             if sha256 and sha256 == previous_status.sha256 and not confirmed:
                 return
+            if (files := self.files.follow_include()) != self.files:
+                self.files, self.loaded_version, sha256 = files, files.read_versions(), files.hash_contents()
             self.status = replace(self._apply_file(confirmed=confirmed), sha256=sha256)
             has_changed = self.status.outcome != UNCHANGED or self.status.problem != previous_status.problem
             if confirmed or (has_changed and self.status != previous_status):
                 self._record_reload(self.status, cause, actor)
 
     def record_start(self) -> None:
-        self._record_reload(InventoryStatus(str(self.source), APPLIED, hash_file(self.source)), "start")
+        self._record_reload(InventoryStatus(str(self.source), APPLIED, self.files.hash_contents()), "start")
 
     def _record_reload(self, status: InventoryStatus, cause: str, actor: str = "") -> None:
         """Add a reading of the file to the log and to the history of reloads."""
@@ -145,8 +145,9 @@ class InventoryWatch:
         self._published_status: InventoryStatus | None = None
         self._answered_request_id = read_reload_request(self._state_dir).id  # an old request confirms nothing
         self._has_signal = False
-        self._polled_version: FileVersion | None = None
+        self._polled_version: FileVersions = ()
         self._quiet_polls = 0
+        self._skipped_polls = 0
 
     def note_signal(self) -> None:
         self._has_signal = True
@@ -214,9 +215,7 @@ class InventoryWatch:
 
     def _reload_if_due(self) -> bool:
         """Reload after a request, a signal or an edit. Return whether a person has asked for it."""
-        request, version = read_reload_request(self._state_dir), read_file_version(self.inventory.source)
-        self._quiet_polls = self._quiet_polls + 1 if version == self._polled_version else 0
-        self._polled_version = version
+        request = read_reload_request(self._state_dir)
         if request.id not in {"", self._answered_request_id}:
             self.inventory.reload("quorate reload", confirmed=True, actor=request.actor)
             self._answered_request_id = request.id
@@ -225,22 +224,17 @@ class InventoryWatch:
             self._has_signal = False
             self.inventory.reload("SIGHUP", confirmed=True)
             return True
-        if version != self.inventory.loaded_version and self._quiet_polls >= QUIET_POLLS:
+        if self._has_finished_edit():
             self.inventory.reload("edit")
         return False
 
-
-def read_file_version(path: Path) -> FileVersion:
-    """Return what changes with every write, rename or change of permissions; empty if the file is missing."""
-    try:
-        stat = path.stat()
-    except OSError:
-        return ()
-    return stat.st_dev, stat.st_ino, stat.st_size, stat.st_ctime_ns
-
-
-def hash_file(path: Path) -> str:
-    try:
-        return hashlib.sha256(read_user_file(path)).hexdigest() if path.is_file() else ""
-    except OSError:
-        return ""
+    def _has_finished_edit(self) -> bool:
+        """Tell whether the files have changed and are quiet again. Many files are looked at less often."""
+        is_loaded = self._polled_version == self.inventory.loaded_version
+        self._skipped_polls += 1
+        if is_loaded and self._skipped_polls < len(self._polled_version) // FILES_PER_POLL:
+            return False
+        version = self.inventory.files.read_versions()
+        self._quiet_polls = self._quiet_polls + 1 if version == self._polled_version else 0
+        self._polled_version, self._skipped_polls = version, 0
+        return version != self.inventory.loaded_version and self._quiet_polls >= QUIET_POLLS

@@ -8,6 +8,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
+from quorate.inventory.fields import join_some
 from worker.inventory_file import Settings, salvage_settings
 from worker.runtime.daemon_status import RESTART_ADVICE, get_log_path, is_daemon_running, read_status_file
 from worker.runtime.temporal_server import replace_file
@@ -22,7 +23,7 @@ class InventoryStatus:
 
     config: str
     outcome: str  # applied | unchanged | waiting | broken | failed
-    sha256: str = ""  # of the file; "" if it could not be read
+    sha256: str = ""  # of the file, or of the hashes of all files; "" if one could not be read
     changed: tuple[str, ...] = ()  # names of fields
     weakening: tuple[str, ...] = ()  # edits that lower a protection, which a person has to confirm
     needs_restart: tuple[str, ...] = ()  # changed fields that only a start of the daemon applies
@@ -37,7 +38,7 @@ class InventoryStatus:
         if self.outcome == FAILED:
             return f"the daemon's schedules and monitoring could not follow {self.config}: {self.error}"
         if self.outcome == WAITING:
-            return f"the edit of {self.config} waits for `quorate reload`: {'; '.join(self.weakening)}"
+            return f"the edit of {self.config} waits for `quorate reload`: {join_some(self.weakening, '; ')}"
         if self.needs_restart:
             return f"the daemon applies the change of {', '.join(self.needs_restart)} only when it starts"
         return ""

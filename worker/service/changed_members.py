@@ -59,7 +59,8 @@ def is_outdated(result: "OperationResult", settings: "Settings") -> bool:
     ended_at = max(((step.started or 0) + (step.duration_s or 0) for step in result.steps), default=0)
     ulid = result.operation.rpartition("-")[2]
     additions = (path.name for runbook in ADDING_RUNBOOKS for path in settings.operations.glob(f"{runbook}-*"))
-    return settings.path.stat().st_mtime > ended_at or any(name.rpartition("-")[2] > ulid for name in additions)
+    edited_at = settings.get_cluster_file(result.cluster).stat().st_mtime
+    return edited_at > ended_at or any(name.rpartition("-")[2] > ulid for name in additions)
 
 
 def delete_removed_members(plan: "Plan", settings: "Settings") -> tuple[str, ...]:
@@ -68,15 +69,22 @@ def delete_removed_members(plan: "Plan", settings: "Settings") -> tuple[str, ...
     from activities.adapters.credential_files import LocalCredentialFiles
     from quorate.inventory.member_removal import remove_members
     from quorate.runbooks.scale import REMOVE_STEP
+    from worker.inventory_file import parse_edited_inventory
 
     cluster, files = plan.chosen.cluster, LocalCredentialFiles()
     removed_members = {step.member for step in plan.chosen.steps if step.verb == REMOVE_STEP.verb}
     names = [each.name for each in settings.get_cluster(cluster).members if each.name in removed_members]
     if not names:
         return ()
-    path, name_list = str(settings.path), ", ".join(names)
+    path, name_list = settings.get_cluster_file(cluster), ", ".join(names)
     try:
-        files.replace({path: remove_members(files.read(path).decode(), cluster, names).encode()}, plan.operation)
+        edited = remove_members(
+            files.read(str(path)).decode(),
+            cluster,
+            names,
+            lambda text: parse_edited_inventory(settings.path, {path: text.encode()}),
+        )
+        files.replace({str(path): edited.encode()}, plan.operation)
     except (QuorateError, UnicodeError) as error:
         return (f"delete {name_list} from {path} by hand, since Quorate could not: {error}",)
-    return (f"{path} no longer lists {name_list}; the former file is {path}.before-{plan.operation}",)
+    return (f"{path} no longer lists {name_list}; the former file is {path.resolve()}.before-{plan.operation}",)

@@ -38,6 +38,8 @@ from quorate.backup.restore_tools import (
     read_signed_tools,
 )
 from quorate.errors import BadInput, Corrupt, Denied, QuorateError
+from quorate.inventory.writer import dump_inventory
+from worker.inventory_file import Settings
 from worker.runtime.azure_extra import AZURE_PACKAGES, require_azure_extra
 from worker.runtime.operations_client import get_version
 from worker.service.kit_wheels import build_wheels, describe_python, list_pages, zip_files
@@ -90,7 +92,7 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
 def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
     """Collect the files that are available on this machine."""
     contents = {
-        KIT_INVENTORY_FILE: check_no_private_key(str(wiring.settings.path), read_user_file(wiring.settings.path))
+        KIT_INVENTORY_FILE: check_no_private_key(str(wiring.settings.path), read_whole_inventory(wiring.settings))
     }
     findings = []
     for path in list_kit_files(wiring.settings.inventory):
@@ -108,6 +110,14 @@ def collect_local_files(wiring: "Wiring") -> tuple[dict[str, bytes], list[str]]:
     contents |= {f"{KIT_WHEELS_FOLDER}/{name}": data for name, data in wheels.items()}
     contents |= {f"{KIT_RUNBOOKS_FOLDER}/{name}": path.read_bytes() for name, path in list_pages().items()}
     return contents, findings
+
+
+def read_whole_inventory(settings: Settings) -> bytes:
+    """Return the inventory as one file, since the paths of `include` do not exist on a blank machine."""
+    if not settings.include:
+        return read_user_file(settings.path)
+    comment = "# The main file and its included files are put together here. Each cluster has its defaults.\n"
+    return (comment + dump_inventory(settings.inventory)).encode()
 
 
 def list_distinct_readers(wiring: "Wiring") -> Iterable[str]:

@@ -4,6 +4,7 @@ import json
 import re
 from typing import Any
 
+from quorate.inventory.file_schema import build_schema
 from quorate.inventory.models import Inventory
 from worker.inventory_file import Settings
 
@@ -15,8 +16,8 @@ def validation_json(settings: Settings) -> dict[str, Any]:
     return {"config": str(settings.path), "clusters": clusters, "warnings": settings.warnings}
 
 
-def schema_json() -> dict[str, Any]:
-    return Inventory.model_json_schema()
+def schema_json(*, included: bool = False) -> dict[str, Any]:
+    return build_schema(included=included)
 
 
 def inventory_json(inventory: Inventory) -> dict[str, Any]:

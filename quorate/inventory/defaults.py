@@ -1,0 +1,37 @@
+"""Fill in the settings of a cluster from `defaults`, before the models validate them."""
+
+from typing import Any
+
+from quorate.inventory.backup_policy import expand_switch
+from quorate.inventory.drill_policy import expand_drills_allowed
+from quorate.inventory.remedy_policy import expand_mode
+
+# By section and field: the defaults of that section that do not apply if the cluster sets the field.
+REPLACED_FIELDS = {
+    "etcd": {"unit": ("manifest",), "manifest": ("unit",)},
+    "ssh": {"identity": ("certificate",)},
+    "backup": {"preset": ("schedule", "retention", "verify_within")},
+    "schedule": {"cron": ("every",), "every": ("cron", "time_zone")},
+    "sandbox": {"host": ("on_member", "memory_mib", "cpu_percent", "write_mib_s"), "on_member": ("host", "ssh")},
+}
+SWITCHES = frozenset({"schedule", "continuous", "bundle"})
+SHORT_FORMS = {"remedies": expand_mode, "drills": expand_drills_allowed}
+
+
+def apply_defaults(defaults: Any, own: Any, section: str = "") -> Any:
+    """Merge mappings field by field. Any other value of the cluster replaces the default, also a list or null."""
+    if section in SHORT_FORMS:
+        defaults = SHORT_FORMS[section](defaults)
+    if not defaults or not isinstance(defaults, dict):
+        return own
+    if section in SWITCHES and expand_switch(own) == {}:
+        return defaults
+    if section == "drills":
+        own = expand_drills_allowed(own)
+    if not isinstance(own, dict) or section == "jump":  # a jump host is a list of one
+        return own
+    merged = dict(defaults)
+    for field, replaced in REPLACED_FIELDS.get(section, {}).items():
+        if own.get(field) and own[field] != defaults.get(field):
+            merged = {name: value for name, value in merged.items() if name not in replaced}
+    return merged | {name: apply_defaults(merged.get(name), value, name) for name, value in own.items()}
