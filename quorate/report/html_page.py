@@ -40,9 +40,7 @@ def render_html_page(report: Report) -> str:
 def render_body(report: Report) -> Iterator[SafeMarkup]:
     yield draw_patterns()
     yield render_header(report)
-    yield render_summary(report)
-    for section in PAGE_SECTIONS:
-        yield from section(report)
+    yield build_tag("main", render_summary(report), *(part for section in PAGE_SECTIONS for part in section(report)))
 
 
 def render_header(report: Report) -> SafeMarkup:

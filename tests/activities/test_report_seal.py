@@ -35,6 +35,12 @@ def test_sealed_report_of_release_0_1_0_opens() -> None:
     assert isinstance(found.report, Report)
 
 
+def test_page_that_was_sealed_with_an_older_layout_opens() -> None:
+    old, new = ((GOLDEN / name).read_bytes() for name in ("sealed-without-main.html", "drill-failed.html"))
+    assert (old.count(b"<main>"), new.count(b"<main>")) == (0, 1)
+    assert open_sealed_report(old, PROVE).report.operation == open_sealed_report(new, PROVE).report.operation
+
+
 def test_sealed_markdown_report_fits_into_a_github_comment() -> None:
     """A comment of GitHub takes 65,536 characters."""
     many = replace(REPORT, bars=REPORT.bars * 200, resources=REPORT.resources * 200, checks=REPORT.checks * 200)
