@@ -17,6 +17,7 @@ COMMAND_SENTENCES = {  # outcomes of commands that do their work themselves; all
     "unprotected": "Retention may remove the backup again.",
     "paused": "The schedule does not run until it is resumed.",
     "resumed": "The schedule runs again.",
+    "triggered": "A run of the schedule was requested before its time.",
     "trusted": "A new host key is pinned.",
     "written": "The inventory was written.",
     "fenced": "A node that a restore had left out came back; etcd and the control plane were stopped there.",

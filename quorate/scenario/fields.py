@@ -143,6 +143,11 @@ class Scenario(StrictModel):
         return any(stage.fault or stage.mistake for stage in self.stages)
 
     @property
+    def changes_cluster(self) -> bool:
+        """Whether the scenario causes a fault, or runs an operation that changes nodes."""
+        return self.faults or any(stage.run not in {"prove", "prove-site", "backup"} for stage in self.stages)
+
+    @property
     def uses_kit(self) -> bool:
         return any(stage.run == "prove-site" for stage in self.stages)
 

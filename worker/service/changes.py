@@ -62,8 +62,14 @@ def list_changes(wiring: Wiring, query: ChangesQuery) -> ChangeList:
     index = log.read_index()
     if not index.chains:
         raise explain_missing_log(wiring, index)
+    return read_changes(log, index, index.list_ranges(log.read_backups()), query)
+
+
+def read_changes(
+    log: ChangeLog, index: LogIndex, ranges: Sequence[RestorableRange], query: ChangesQuery
+) -> ChangeList:
+    """Read the changes from a log that is listed already, and that has a chain."""
     bursts, damaged = list[Burst](), list[Gap]()
-    ranges = index.list_ranges(log.read_backups())
     for chain in index.chains:
         for after, last in select_runs(chain, query.since - LEAD_S, query.until):
             transactions = read_around_damage(log, index, chain, (after, last), damaged)

@@ -7,7 +7,7 @@ import sys
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -19,6 +19,7 @@ from quorate.drill.coverage import DrillCoverage, DrillRun, list_drill_coverage,
 from quorate.engine.operation_records import OUTCOME_KEY
 from quorate.engine.recovery_times import DrillVerdict, RecoveryTimes
 from quorate.engine.runbook import Outcome
+from quorate.errors import QuorateError
 from quorate.inventory.models import Inventory
 from quorate.monitoring.metrics import MetricSample, RunOutcome, list_outcomes
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster
@@ -39,6 +40,8 @@ class FinishedOperation:
     sealed_at: float = 0.0  # 0: not sealed
     broken: tuple[str, ...] = ()
     fingerprint: int = 0  # of its files when they were read
+    cluster: str = ""
+    recovery_s: float | None = None  # of a drill that passed, or of a restore that succeeded
 
     @property
     def may_change(self) -> bool:
@@ -133,13 +136,26 @@ def read_finished_operation(directory: Path, files: Mapping[str, os.stat_result]
     texts = {name: (directory / name).read_text(errors="replace") for name in files}
     record, fingerprint = OperationRecord(directory.name, str(directory), texts), compute_fingerprint(files)
     end_times = {name: each.st_mtime for name, each in files.items()}
-    runs, chains = tuple(build_runs(record, read_operation_cluster(directory), end_times)), record.chains
-    if not any(is_chain_sealed(lines) for lines in chains.values()):
-        # The trail is not verified yet, because its last line may be half written.
-        return FinishedOperation(runs, fingerprint=fingerprint)
-    return FinishedOperation(
-        runs, max(map(read_seal_time, chains.values())), find_broken_records(chains), fingerprint
+    cluster = sys.intern(read_operation_cluster(directory) or str((record.outcome or {}).get("cluster") or ""))
+    runs, chains = tuple(build_runs(record, cluster, end_times)), record.chains
+    operation = FinishedOperation(
+        runs, fingerprint=fingerprint, cluster=cluster, recovery_s=read_recovery_s(record, runs)
     )
+    if not any(is_chain_sealed(lines) for lines in chains.values()):
+        return operation  # the trail is not verified yet, because its last line may be half written
+    return replace(operation, sealed_at=max(map(read_seal_time, chains.values())), broken=find_broken_records(chains))
+
+
+def read_recovery_s(record: OperationRecord, runs: Sequence[RunOutcome]) -> float | None:
+    """Return the recovery time as the report has it. That of a restore comes from its audit trail."""
+    if not any(run.kind == "restore" for run in runs):
+        return runs[0].rto_s if runs else None
+    from quorate.report.objectives import build_compared_operation  # few records need the code of reports
+
+    try:
+        return build_compared_operation(record.operation, record.outcome or {}, record.chains).rto_s
+    except QuorateError:
+        return None
 
 
 def build_runs(record: OperationRecord, cluster: str, end_times: dict[str, float]) -> Iterator[RunOutcome]:

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
@@ -33,16 +33,22 @@ class OperationList:
 
 
 async def list_operations(
-    settings: "Settings", *, kind: str = "", limit: int = 0, warn: Callable[[str], None] = ignore
+    settings: "Settings",
+    *,
+    kind: str = "",
+    limit: int = 0,
+    among: Collection[str] | None = None,
+    warn: Callable[[str], None] = ignore,
 ) -> OperationList:
-    """List the operations of one kind, or of all. A limit of 0 means no limit."""
+    """List the operations of one kind, those `among` some ids, or all. A limit of 0 means no limit."""
     server_error = None
     try:
         runs, statuses = await query_server(settings, lambda client: read_runs(client, 0 if kind else limit), warn)
     except QuorateError as error:
         runs, statuses, server_error = (), (), error
-    record_names = await asyncio.to_thread(list_record_names, settings.operations)
-    names, older_count = choose_operations(record_names, runs, kind, limit)
+    record_names = await asyncio.to_thread(list_record_names, settings.operations) if among is None else among
+    runs = tuple(each for each in runs if among is None or each.operation in among)
+    names, older_count = await asyncio.to_thread(choose_operations, record_names, runs, kind, limit)
     records = (read_local_record(settings.operations, name) for name in names)
     return OperationList(
         records=await asyncio.to_thread(lambda: [each for each in records if each]),

@@ -1,7 +1,8 @@
 """Collect the input of a report: the record, facts from the store, the objectives, earlier operations."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 
 from quorate.backup.catalogue import Manifest
@@ -19,13 +20,17 @@ from quorate.ssh_signatures import format_fingerprint, parse_signature
 from worker.runtime.wiring import Wiring
 from worker.service.record_lookup import read_local_record
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
+from worker.state.record_names import list_record_names
 
 # Only the audit trail of a restore is read for one row: it shows the first write.
 KINDS_WITH_LOSS = ("restore",)
 
 
-def collect_report_input(wiring: Wiring, record: OperationRecord) -> ReportInput:
-    """Collect what this machine and the cluster's store know, and name each source that does not answer."""
+def collect_report_input(wiring: Wiring, record: OperationRecord, peers: Collection[str] = ()) -> ReportInput:
+    """Collect what this machine and the cluster's store know, and name each source that does not answer.
+
+    A caller that knows the ids of the cluster's operations gives them as `peers`. That saves a search of all records.
+    """
     plan, cluster = read_plan(record), get_record_cluster(record)
     settings = wiring.settings.inventory.clusters.get(cluster)
     objectives = settings.objectives if settings else None
@@ -46,7 +51,7 @@ def collect_report_input(wiring: Wiring, record: OperationRecord) -> ReportInput
         provenance=find_provenance(wiring, record, plan, cluster),
         lost=loss,
         lost_how=method,
-        before=list_earlier_rows(wiring, record.operation, cluster),
+        before=list_earlier_rows(wiring, record.operation, cluster, peers),
         carried=tuple(collect_drill_operations(wiring, record, cluster)),
         has_change_log=bool(settings and settings.backup.continuous),
     )
@@ -153,40 +158,38 @@ def estimate_restore_loss(wiring: Wiring, record: OperationRecord, plan: Plan, c
     return DataLoss(round(loss.least_s, 3), round(loss.most_s, 3)), f"the time span of the lost writes: {method}"
 
 
-def list_earlier_rows(wiring: Wiring, operation: str, cluster: str) -> tuple[ComparedOperation, ...]:
+def list_earlier_rows(
+    wiring: Wiring, operation: str, cluster: str, peers: Collection[str]
+) -> tuple[ComparedOperation, ...]:
     """Return the last five operations of the same kind on this cluster that are recorded here, the newest first."""
-    kind, started_at = operation.rpartition("-")[0], parse_start_time(operation)
-    rows: list[ComparedOperation] = []
-    for directory in list_record_directories(wiring.settings.operations):
-        is_earlier = (
-            directory.name != operation
-            and directory.name.rpartition("-")[0] == kind
-            and parse_start_time(directory.name) <= started_at
-        )
-        if is_earlier and (row := build_trend_row(wiring, directory, cluster)):
-            rows.append(row)
-        if len(rows) == PREVIOUS_MAX:
-            break
-    return tuple(rows)
+    root, kind, started_at = wiring.settings.operations, operation.rpartition("-")[0], parse_start_time(operation)
+    rows = (
+        build_trend_row(wiring, root / name, cluster)
+        for name in sort_newest_first(peers or list_record_names(root))
+        if name != operation and name.rpartition("-")[0] == kind and parse_start_time(name) <= started_at
+    )
+    return tuple(islice(filter(None, rows), PREVIOUS_MAX))
 
 
 def list_trend_rows(wiring: Wiring, cluster: str) -> Iterator[ComparedOperation]:
     """Yield every operation of the cluster that the trend includes."""
-    for directory in list_record_directories(wiring.settings.operations):
-        if directory.name.rpartition("-")[0] in TREND_KINDS and (row := build_trend_row(wiring, directory, cluster)):
+    root = wiring.settings.operations
+    for name in sort_newest_first(list_record_names(root)):
+        if name.rpartition("-")[0] in TREND_KINDS and (row := build_trend_row(wiring, root / name, cluster)):
             yield row
 
 
-def list_record_directories(root: Path) -> list[Path]:
-    directories = [path for path in root.iterdir() if path.is_dir()] if root.is_dir() else []
-    return sorted(directories, key=lambda path: path.name.rpartition("-")[2], reverse=True)
+def sort_newest_first(operations: Iterable[str]) -> list[str]:
+    return sorted(operations, key=lambda name: name.rpartition("-")[2], reverse=True)
 
 
 def build_trend_row(wiring: Wiring, directory: Path, cluster: str) -> ComparedOperation | None:
     """Build a row of the trend; None for another cluster, or if the record cannot be read."""
+    if read_operation_cluster(directory) != cluster:
+        return None
     has_loss = directory.name.rpartition("-")[0] in KINDS_WITH_LOSS
     record = read_whole_record(directory) if has_loss else read_record_outcome(directory)
-    if read_operation_cluster(directory) != cluster or record.outcome is None:
+    if record.outcome is None:
         return None
     try:
         row = build_compared_operation(record.operation, record.outcome, record.chains)

@@ -1,7 +1,7 @@
 """Write, verify and compare the sealed reports of operations."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -30,11 +30,13 @@ class ClusterTrends:
     expired_backups: int  # their records are removed, so they are not counted
 
 
-def build_sealed_report(wiring: Wiring, operation: str, form: str, actor: str) -> tuple[Report, str]:
+def build_sealed_report(
+    wiring: Wiring, operation: str, form: str, actor: str, *, peers: Collection[str] = ()
+) -> tuple[Report, str]:
     """Return the report of an operation, and its sealed text. The default is the last operation that ended."""
     from worker.runtime.operations_client import get_version  # loads Temporal's client
 
-    report_input = collect_report_input(wiring, find_record(wiring, operation or LATEST_OPERATION))
+    report_input = collect_report_input(wiring, find_record(wiring, operation or LATEST_OPERATION), peers)
     report = build_report(report_input, round(time.time(), 3), actor, get_version())
     report = replace(report, sealed_by=format_fingerprint(wiring.signing_key.public_key))
     return report, seal_report(report, form, wiring.signing_key)

@@ -5,7 +5,7 @@ In each function, `warn` receives a message if the server is slow to accept the 
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
@@ -14,7 +14,14 @@ from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from quorate.errors import BadInput, Busy, Refusal, StillRunning
 from quorate.remote.command import Ticket
-from quorate.schedule.temporal_names import BACKUP_TASK, MAINTAIN_TASK, format_drill_task, parse_schedule_cluster
+from quorate.schedule.temporal_names import (
+    BACKUP_TASK,
+    MAINTAIN_TASK,
+    format_drill_task,
+    parse_schedule_cluster,
+    parse_schedule_scenario,
+    parse_schedule_task,
+)
 from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import read_ownership
 from worker.service.inputs import make_operation_id
@@ -68,6 +75,10 @@ class ScheduleEntry:
     @property
     def cluster(self) -> str:
         return parse_schedule_cluster(self.id)
+
+    @property
+    def task(self) -> str:
+        return parse_schedule_task(self.id)
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,29 +185,46 @@ async def switch_schedule(
         )
     ticket = Ticket(make_operation_id(f"schedule-{switch.verb}"), 1, 1, switch.verb, switch.actor)
     fields.update(operation=ticket.operation, note=switch.note)
-    loop = asyncio.get_running_loop()
 
     async def send_switch() -> str:
         # This connection turns the server's errors into those of Quorate before they are recorded.
         async with open_operations(wiring.settings, warn) as operations:
             handle = operations.client.get_schedule_handle(schedule_id)
             await (handle.pause if switch.is_pause else handle.unpause)(note=switch.note)
+        fields["paused"] = switch.is_pause
         return switch.note
 
-    def wait_for_switch() -> str:
+    words = ("schedule", switch.verb, schedule_id, "--note", switch.note)
+    await record_server_call(
+        wiring, ticket, words, send_switch, cluster=name.cluster, outcome=f"{switch.verb}d", fields=fields
+    )
+    return ticket.operation
+
+
+async def record_server_call(
+    wiring: "Wiring",
+    ticket: Ticket,
+    words: tuple[str, ...],
+    call: Callable[[], Coroutine[Any, Any, str]],
+    *,
+    cluster: str,
+    outcome: str,
+    fields: dict[str, Any],
+) -> None:
+    """Make a call to the server, and record it as an operation of its own with a sealed audit trail."""
+    loop = asyncio.get_running_loop()
+
+    def wait_for_call() -> str:
         try:
-            return asyncio.run_coroutine_threadsafe(send_switch(), loop).result()
+            return asyncio.run_coroutine_threadsafe(call(), loop).result()
         except CancelledError:
             raise KeyboardInterrupt from None  # the record then says that it was interrupted
 
-    def record_switch() -> None:
-        with record_outcome(wiring, ticket.operation, f"{switch.verb}d", fields):
-            words = ("schedule", switch.verb, schedule_id, "--note", switch.note)
-            wiring.record_action(ticket, name.cluster, words, wait_for_switch)
-            fields["paused"] = switch.is_pause
+    def record_call() -> None:
+        with record_outcome(wiring, ticket.operation, outcome, fields):
+            wiring.record_action(ticket, cluster, words, wait_for_call)
 
-    await asyncio.to_thread(record_switch)
-    return ticket.operation
+    await asyncio.to_thread(record_call)
 
 
 def check_switch(switch: ScheduleSwitch, status: ScheduleStatus) -> None:
@@ -217,6 +245,15 @@ def require_schedule(schedule_id: str, status: ScheduleStatus | None) -> Schedul
             next=advise("reload"),
         )
     return status
+
+
+def parse_schedule_id(settings: Settings, schedule_id: str) -> ScheduleName:
+    """Return the name of a schedule. BadInput if the id is not one of this inventory."""
+    is_maintenance = parse_schedule_task(schedule_id) == MAINTAIN_TASK
+    name = ScheduleName(parse_schedule_cluster(schedule_id), parse_schedule_scenario(schedule_id), is_maintenance)
+    if name.cluster not in settings.inventory.clusters or find_schedule_id(settings, name) != schedule_id:
+        raise BadInput(f"there is no schedule {schedule_id!r}", next=advise("schedule ls"))
+    return name
 
 
 def find_schedule_id(settings: Settings, name: ScheduleName) -> str:

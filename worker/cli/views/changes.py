@@ -4,16 +4,13 @@ import heapq
 import math
 from datetime import UTC, datetime
 
+from quorate.continuous.burst_text import describe_burst, describe_keys
 from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.log_index import Gap
 from quorate.continuous.log_moments import EXACT_S
 from quorate.text.control_characters import show_on_one_line
-from quorate.text.quantities import format_seconds
 from worker.cli.views.format import ViewStyle, wrap_text
 from worker.service.changes import ChangeList
-
-GROUPS_SHOWN = 6
-NAMES_SHOWN = 3
 
 
 def render_changes(changes: ChangeList, style: ViewStyle) -> str:
@@ -58,34 +55,6 @@ def render_burst(burst: Burst, changes: ChangeList, style: ViewStyle) -> str:
     lines = [style.paint(title, "bold") if advice else title]
     lines += [wrap_text(f"  {show_on_one_line(each)}", style.columns, "    ") for each in details]
     return "\n".join([*lines, f"  next: {style.emphasize_advice(advice)}"] if advice else lines)
-
-
-def describe_burst(burst: Burst) -> str:
-    """`deleted namespace shop: 143 objects in 6 s`, `wrote 3 keys under /app/`."""
-    place, duration_s = burst.place, burst.ended_at - burst.began_at
-    amount = f"{burst.total} {'object' if place.prefix is None else 'key'}{'' if burst.total == 1 else 's'}"
-    span = f" in {format_seconds(duration_s)}" if duration_s >= 1 else ""
-    if place.action is BurstAction.NAMESPACE_DELETED:
-        verb = "deleted" if burst.is_finished else "began to delete"
-        return f"{verb} namespace {place.namespace}: {amount}{span}"
-    verb = "wrote" if place.action is BurstAction.WRITTEN else "deleted"
-    if place.is_bulk:
-        return f"{verb} {amount}{span or ' at once'}"
-    if place.prefix is None:
-        return (
-            f"{verb} {amount} {f'of namespace {place.namespace}' if place.namespace else 'without a namespace'}{span}"
-        )
-    return f"{verb} {amount} {f'under {place.prefix}' if place.prefix else 'without a prefix'}{span}"
-
-
-def describe_keys(burst: Burst) -> str:
-    """Name a few keys, and count many by their resource or prefix."""
-    if burst.total <= NAMES_SHOWN:
-        return ", ".join(burst.names)
-    counts = burst.list_counts()
-    rest = sum(count for _, count in counts[GROUPS_SHOWN:])
-    shown = (f"{group or 'no prefix'} ({count})" for group, count in counts[:GROUPS_SHOWN])
-    return ", ".join(shown) + (f", and {rest} more" if rest else "")
 
 
 def render_gap(gap: Gap, style: ViewStyle) -> str:

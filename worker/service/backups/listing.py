@@ -92,12 +92,13 @@ class BackupReader:
     settings: Settings
     store: str
     mode: ReadMode
+    own_wiring: "Wiring | None" = None  # of a process that has one already
 
     @cached_property
     def wiring(self) -> "Wiring":
         from worker.runtime.wiring import Wiring
 
-        return Wiring(self.settings, chain="cli")
+        return self.own_wiring or Wiring(self.settings, chain="cli")
 
     def read_cluster(self, cluster: str, limit: int) -> ClusterBackups:
         cache = open_backup_index(self.settings, cluster, self.store)

@@ -1,0 +1,86 @@
+"""The commands that are offered for a time, a backup or a burst of deletions."""
+
+import time
+
+import pytest
+
+from quorate.continuous import search_budget
+from quorate.continuous.search_budget import limit_search
+from quorate.text.times import format_command_time
+from tests.support.in_process_cli import InProcessCli
+from tests.support.kubernetes_changes import SECRET_VALUE
+from tests.support.sample_history import store_backup, store_day
+from worker.inventory_file import load_settings
+from worker.runtime.wiring import Wiring
+from worker.service.backups.restore_point import choose_named_backup, find_restore_point
+from worker.service.backups.timeline import read_log_coverage, read_stored_backups, search_deletions
+
+
+@pytest.fixture
+def cli(tmp_path, capsys):
+    return InProcessCli(tmp_path, capsys)
+
+
+@pytest.fixture
+def day(cli):
+    return store_day(cli.root / "store")
+
+
+def read_store(cli, store=""):
+    wiring = Wiring(load_settings(cli.config), chain="test")
+    backups = read_stored_backups(wiring, "demo", store)
+    return wiring, backups, read_log_coverage(wiring, backups)
+
+
+def search_day(cli, day):
+    wiring, backups, log = read_store(cli)
+    return search_deletions(wiring, backups, log, limit_search(log.index, since=day.start, until=time.time()))
+
+
+def test_time_in_the_log_is_restored_with_at(cli, day):
+    point = find_restore_point(*read_store(cli, "here"), day.get_time(0.25))
+    assert str(point.advice) == f"quorate restore demo --at {format_command_time(day.get_time(0.25))} --store here"
+    assert (point.backup.id, point.moment.revision) == (day.backups[0], 42)
+
+
+def test_time_in_a_gap_gives_the_last_backup_that_counts_and_the_reason(cli, day):
+    point = find_restore_point(*read_store(cli), day.get_time(10.5))
+    assert str(point.advice) == f"quorate restore demo --snapshot {day.backups[9]}"
+    assert "etcd has compacted" in point.notes[0]
+    assert "--revision" in point.nearest.arguments
+
+
+def test_time_before_every_backup_gives_no_restore(cli, day):
+    assert not find_restore_point(*read_store(cli), day.get_time(-1)).advice
+
+
+def test_store_without_a_log_gives_the_last_backup_before_the_time(cli):
+    ids = [store_backup(cli.root / "store", 1_790_000_000 + 100 * each, 41 + each) for each in range(3)]
+    assert find_restore_point(*read_store(cli), 1_790_000_199).advice.arguments[-1] == ids[1]
+
+
+def test_suspect_backup_is_never_offered(cli, day):
+    point = choose_named_backup(read_store(cli)[1], day.backups[10])
+    assert point.backup.id == day.backups[9]
+    assert "71 % fewer keys" in point.notes[0]
+
+
+def test_search_keeps_deletions_by_people_and_no_value(cli, day):
+    search = search_day(cli, day)
+    assert [each.burst.total for each in search.bursts] == [3, 400, 1]
+    assert str(search.bursts[0].undo).endswith(f"--namespace shop --revision {day.namespace_revision - 1}")
+    assert SECRET_VALUE.decode() not in repr(search)
+
+
+@pytest.mark.parametrize(("limit", "value"), [("SEGMENTS", 7), ("REVISIONS", 50)])
+def test_search_of_a_large_log_covers_the_newest_part_and_says_so(cli, day, monkeypatch, limit, value):
+    monkeypatch.setattr(search_budget, f"SEARCH_{limit}_MAX", value)
+    search = search_day(cli, day)
+    assert [each.burst.total for each in search.bursts] == [3]
+    assert day.get_time(15) < search.span.since < day.get_time(16)
+
+
+def test_damaged_segment_is_reported_and_the_search_goes_on(cli, day):
+    (cli.root / "store" / read_store(cli)[2].index.chains[0].cover[1].key).write_bytes(b"damaged")
+    search = search_day(cli, day)
+    assert (len(search.damaged), len(search.bursts)) == (1, 3)

@@ -1,0 +1,150 @@
+"""Read what a store has of a cluster over time: its backups, its change log, and the deletions in that log."""
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from quorate.advice import Advice, advise
+from quorate.backup.catalogue import Manifest, find_newest_backup
+from quorate.backup.marks import MarkState
+from quorate.continuous.bursts import Burst, BurstAction
+from quorate.continuous.log_index import Gap, LogIndex, RestorableRange
+from quorate.continuous.search_budget import SearchSpan
+from quorate.text.times import format_command_time
+from worker.runtime.wiring import Wiring
+from worker.service.backups.listing import BackupList, BackupReader, ReadMode
+from worker.service.changes import ChangesQuery, read_changes
+
+BURSTS_MAX = 200  # the largest are kept
+BURST_MARGIN_S = 60.0  # `quorate changes` shows so much before and after a burst
+
+
+@dataclass(frozen=True, slots=True)
+class ListedBackup:
+    """A backup with its marks. `doubt` says why it is quarantined or untrusted."""
+
+    manifest: Manifest
+    marks: MarkState
+    doubt: str
+
+    @property
+    def at(self) -> float:
+        return self.manifest.created_at.timestamp()
+
+    @property
+    def counts(self) -> bool:
+        return self.manifest.counts and not self.doubt
+
+    @property
+    def outcome(self) -> str:
+        return "quarantined" if self.marks.quarantined else "untrusted" if self.doubt else self.manifest.outcome
+
+
+BACKUP_FILTERS: dict[str, Callable[[ListedBackup], object]] = {
+    "": lambda _: True,
+    "findings": lambda each: each.outcome != "verified" or each.manifest.findings,
+    "proved": lambda each: each.marks.restored,
+    "protected": lambda each: each.marks.protected,
+}
+
+
+@dataclass(frozen=True)
+class StoredBackups:
+    """The backups of one cluster in one store. `store` is "" for the primary store."""
+
+    cluster: str
+    store: str
+    listing: BackupList
+    read_at: float
+
+    @cached_property
+    def newest_first(self) -> list[ListedBackup]:
+        doubts = self.listing.discount_reasons
+        return [ListedBackup(each, marks, doubts.get(each.id, "")) for each, marks in self.listing.backups]
+
+    @cached_property
+    def counting(self) -> list[Manifest]:
+        return [each.manifest for each in reversed(self.newest_first) if each.counts]
+
+    @property
+    def proved_at(self) -> float | None:
+        return max(
+            (each.marks.restored.timestamp() for each in self.newest_first if each.marks.restored), default=None
+        )
+
+    def find_last_before(self, at: float) -> Manifest | None:
+        return find_newest_backup((each for each in self.counting if each.created_at.timestamp() <= at), ())
+
+    def select_backups(self, *, before: float, show: str) -> list[ListedBackup]:
+        return [each for each in self.newest_first if each.at <= before and BACKUP_FILTERS[show](each)]
+
+    def add_store_option(self, advice: Advice) -> Advice:
+        return advice.with_arguments("--store", self.store) if advice and self.store else advice
+
+
+@dataclass(frozen=True, slots=True)
+class LogCoverage:
+    """The times that a change log can restore, and its gaps."""
+
+    index: LogIndex
+    ranges: tuple[RestorableRange, ...]
+    gaps: tuple[Gap, ...]
+    read_at: float
+
+
+@dataclass(frozen=True, slots=True)
+class DeletionBurst:
+    """A burst of deletions with its commands. `undo` is empty if the revision before it cannot be restored."""
+
+    burst: Burst
+    undo: Advice
+    details: Advice
+
+
+@dataclass(frozen=True, slots=True)
+class DeletionSearch:
+    """The bursts of deletions in a time span, the newest first."""
+
+    span: SearchSpan
+    bursts: tuple[DeletionBurst, ...]
+    smaller_count: int  # of the bursts that were left out
+    damaged: tuple[Gap, ...]
+    read_at: float
+
+
+def read_stored_backups(wiring: Wiring, cluster: str, store: str) -> StoredBackups:
+    backups = BackupReader(wiring.settings, store, ReadMode.COMPARE, wiring).read_cluster(cluster, limit=0)
+    return StoredBackups(cluster, store, BackupList({cluster: backups}), time.time())
+
+
+def read_log_coverage(wiring: Wiring, backups: StoredBackups) -> LogCoverage:
+    """List the change log. No segment is fetched."""
+    index = wiring.open_change_log(backups.cluster, backups.store).read_index()
+    return LogCoverage(index, index.list_ranges(backups.counting), index.list_gaps(), time.time())
+
+
+def search_deletions(wiring: Wiring, backups: StoredBackups, log: LogCoverage, span: SearchSpan) -> DeletionSearch:
+    """Find the deletions as `quorate changes` does. What controllers create again, such as Pods, is left out."""
+    query = ChangesQuery(backups.cluster, span.since, span.until, store=backups.store)
+    changes = read_changes(wiring.open_change_log(backups.cluster, backups.store), log.index, log.ranges, query)
+    deletions = [
+        each for each in changes.bursts if each.place.action is not BurstAction.WRITTEN and not each.place.is_derived
+    ]
+    largest = sorted(deletions, key=lambda each: (each.total, each.began_at))[-BURSTS_MAX:]
+    bursts = tuple(
+        DeletionBurst(
+            replace(each, seen_keys=set()),
+            changes.advise_undoing(each),
+            backups.add_store_option(advise_changes(backups.cluster, each, log.read_at)),
+        )
+        for each in sorted(largest, key=lambda each: each.began_at, reverse=True)
+    )
+    return DeletionSearch(span, bursts, len(deletions) - len(bursts), changes.damaged, log.read_at)
+
+
+def advise_changes(cluster: str, burst: Burst, now: float) -> Advice:
+    """Advise the command that lists the writes around a burst. That command refuses a time in the future."""
+    advice = advise("changes", cluster, "--since", format_command_time(burst.not_before - BURST_MARGIN_S))
+    until = burst.ended_at + BURST_MARGIN_S
+    return advice.with_arguments("--until", format_command_time(until)) if until < now else advice
