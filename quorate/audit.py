@@ -4,10 +4,20 @@ import hashlib
 import json
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any
 
 GENESIS_HASH = "0" * 64
+
+
+@dataclass(frozen=True, slots=True)
+class SignedApproval:
+    """What `ssh-keygen -Y verify` needs to check an approval, also after its key has left the inventory."""
+
+    principal: str  # the approver's name, as `allowed_signers` has it
+    allowed_signers: str  # one line of such a file
+    message: str
+    signature: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +31,19 @@ class AuditedAct:
     actor: str = ""
     turn: int = 0
     attempt: int = 0
+    login: str = ""  # how the actor had logged in to the console
+    signed_approval: SignedApproval | None = None  # only if the approval is valid
+
+
+def build_intent_record(act: AuditedAct) -> dict[str, Any]:
+    """Build the record of an action. The fields that only a person's answer has are left out of the others."""
+    fields = {name: value for name, value in asdict(act).items() if value or name not in {"login", "signed_approval"}}
+    return {"event": "intent", **fields, "argv": mask_secrets(act.argv)}
+
+
+def format_actor(actor: str, login: str) -> str:
+    """Name the actor of a record, with their login if they used the console."""
+    return f"{actor} (console, {login})" if login else actor
 
 
 def canonical_json(record: Mapping[str, Any]) -> str:

@@ -15,6 +15,11 @@ SSHSIG_MAGIC, SSHSIG_VERSION = b"SSHSIG", b"\x00\x00\x00\x01"
 ARMOR_LINE_LENGTH = 70
 ARMOR_BEGIN, ARMOR_END = "-----BEGIN SSH SIGNATURE-----", "-----END SSH SIGNATURE-----"
 TOUCH_FLAG = 1  # flag of a security key: it was touched for this signature
+VERIFIED_FLAG = 0x04  # it has checked a fingerprint, a face or a PIN
+ATTESTED_FLAG, EXTENSIONS_FLAG = 0x40, 0x80  # data of that kind follows the counter
+FLAGS_AND_COUNTER_BYTES = 5
+PASSKEY_TYPE = "sk-ecdsa-sha2-nistp256@openssh.com"
+PASSKEY_ALGORITHM = f"webauthn-{PASSKEY_TYPE}"
 RSA_BYTES_MIN = 256
 SIGNATURE_HASHES = ("sha256", "sha512")
 ALGORITHMS_BY_KEY_TYPE = {
@@ -24,7 +29,7 @@ ALGORITHMS_BY_KEY_TYPE = {
     "ecdsa-sha2-nistp521": ("ecdsa-sha2-nistp521",),
     "ssh-rsa": ("rsa-sha2-512", "rsa-sha2-256"),  # a signature of type ssh-rsa uses SHA-1
     "sk-ssh-ed25519@openssh.com": ("sk-ssh-ed25519@openssh.com",),
-    "sk-ecdsa-sha2-nistp256@openssh.com": ("sk-ecdsa-sha2-nistp256@openssh.com",),
+    PASSKEY_TYPE: (PASSKEY_TYPE, PASSKEY_ALGORITHM),
 }
 
 
@@ -37,6 +42,27 @@ class Signer:
 
 
 @dataclass(frozen=True, slots=True)
+class BrowserData:
+    """What a browser adds to the signature of a passkey."""
+
+    origin: bytes
+    client_data: bytes  # JSON that names the challenge and the origin; the passkey signs it in place of the data
+    extensions: bytes
+
+    def check_challenge(self, challenge: bytes) -> None:
+        """Compare the beginning byte by byte, as OpenSSH does. It refuses the same JSON in another order."""
+        encoded = base64.urlsafe_b64encode(challenge).rstrip(b"=")
+        start = b'{"type":"webauthn.get","challenge":"%s","origin":"' % encoded
+        if not self.client_data.startswith(start):
+            raise NotApproved("the passkey has signed other data, or in a form that OpenSSH does not accept")
+        origin, _, rest = self.client_data.removeprefix(start).partition(b'"')
+        if origin != self.origin or not rest:
+            raise NotApproved(f"the passkey has signed on {decode_name(origin)}, not on {decode_name(self.origin)}")
+        if rest.startswith(b',"crossOrigin":true'):
+            raise NotApproved("the passkey has signed inside a page of another site")
+
+
+@dataclass(frozen=True, slots=True)
 class SshSignature:
     """One parsed SSH signature: the key it names, its namespace, its algorithms and the raw signature."""
 
@@ -46,15 +72,24 @@ class SshSignature:
     algorithm: str
     raw: bytes
     rest: bytes = b""  # of a security key: flags and counter
+    browser: BrowserData | None = None  # of a passkey
 
     def covers(self, message: bytes) -> bytes:
-        """Build the bytes that were signed. They contain the hash of the message, never the message itself."""
-        digest = hashlib.new(self.hashed, message).digest()
-        data = SSHSIG_MAGIC + b"".join(map(pack_string, (self.namespace.encode(), b"", self.hashed.encode(), digest)))
-        if not self.algorithm.startswith("sk-"):
+        """Build the bytes that were signed. NotApproved if a browser has asked its passkey for another message."""
+        data, extensions = build_signed_data(self.namespace, self.hashed, message), b""
+        if not self.key.startswith("sk-"):
             return data
+        if self.browser:
+            self.browser.check_challenge(data)
+            data, extensions = self.browser.client_data, self.browser.extensions
         application = unpack_strings(decode_public_key(self.key))[-1]
-        return hashlib.sha256(application).digest() + self.rest + hashlib.sha256(data).digest()
+        return hashlib.sha256(application).digest() + self.rest + extensions + hashlib.sha256(data).digest()
+
+
+def build_signed_data(namespace: str, hashed: str, message: bytes) -> bytes:
+    """Build what a key is asked to sign. It contains the hash of the message, never the message itself."""
+    digest = hashlib.new(hashed, message).digest()
+    return SSHSIG_MAGIC + b"".join(map(pack_string, (namespace.encode(), b"", hashed.encode(), digest)))
 
 
 def parse_public_key(text: str) -> str:
@@ -64,7 +99,7 @@ def parse_public_key(text: str) -> str:
         raise ValueError(
             f"expected a public SSH key, `TYPE BASE64`, of one of the types {', '.join(ALGORITHMS_BY_KEY_TYPE)}"
         )
-    fields = {"ssh-ed25519": 2, "sk-ecdsa-sha2-nistp256@openssh.com": 4}.get(words[0], 3)
+    fields = {"ssh-ed25519": 2, PASSKEY_TYPE: 4}.get(words[0], 3)
     try:
         inside = unpack_strings(decode_public_key(text))
     except (NotApproved, ValueError):
@@ -108,6 +143,8 @@ def parse_signature(armored: str) -> SshSignature:
 def format_signature(signature: SshSignature) -> str:
     """Format a signature as `ssh-keygen -Y sign` writes it."""
     inner = pack_string(signature.algorithm.encode()) + pack_string(signature.raw) + signature.rest
+    if browser := signature.browser:
+        inner += b"".join(map(pack_string, (browser.origin, browser.client_data, browser.extensions)))
     parts = (decode_public_key(signature.key), signature.namespace.encode(), b"", signature.hashed.encode(), inner)
     text = base64.b64encode(SSHSIG_MAGIC + SSHSIG_VERSION + b"".join(map(pack_string, parts))).decode()
     lines = (text[at : at + ARMOR_LINE_LENGTH] for at in range(0, len(text), ARMOR_LINE_LENGTH))
@@ -127,13 +164,29 @@ def build_checked_signature(key: bytes, namespace: bytes, hashed: bytes, inner: 
             f"a signature over a hash {decode_name(hashed)} is not accepted; accepted: "
             f"{' or '.join(SIGNATURE_HASHES)}"
         )
-    touch = 5 if kind.startswith("sk-") else 0
+    browser = None
+    if name == PASSKEY_ALGORITHM:
+        rest, browser = rest[:FLAGS_AND_COUNTER_BYTES], parse_browser_data(rest)
+    touch = FLAGS_AND_COUNTER_BYTES if kind.startswith("sk-") else 0
     if len(rest) != touch:
         raise NotApproved("this SSH signature is incomplete or has extra bytes")
     if touch and not rest[0] & TOUCH_FLAG:
         raise NotApproved("the security key was not touched for this signature")
     encoded = f"{kind} {base64.b64encode(key).decode()}"
-    return SshSignature(encoded, decode_name(namespace), decode_name(hashed), name, raw, rest)
+    return SshSignature(encoded, decode_name(namespace), decode_name(hashed), name, raw, rest, browser)
+
+
+def parse_browser_data(data: bytes) -> BrowserData:
+    """Parse the end of a passkey's signature, from its flags on. NotApproved if the flags are not accepted."""
+    fields = unpack_strings(data[FLAGS_AND_COUNTER_BYTES:])
+    if len(fields) != 3:
+        raise NotApproved("this SSH signature is incomplete or has extra bytes")
+    flags, browser = data[0], BrowserData(*fields)
+    if flags & ATTESTED_FLAG or bool(flags & EXTENSIONS_FLAG) != bool(browser.extensions):
+        raise NotApproved("the flags of the passkey do not match its data")
+    if not flags & VERIFIED_FLAG:
+        raise NotApproved("the passkey has not verified its owner by a fingerprint, a face or a PIN")
+    return browser
 
 
 def decode_name(text: bytes) -> str:

@@ -385,15 +385,16 @@ class Drill(DrillStages):
             self.observations = replace(self.observations, lost=loss)
 
     @workflow.update
-    def cancel(self, actor: str) -> str:
+    def cancel(self, actor: str, login: str = "") -> str:
         """Stop the drill. Faults are lifted first; the verdict is `stopped`."""
         assert self.work, "the validator has checked it"
         self.cancelled_by = actor
+        self.decision_log.note_decision("cancel", actor=actor, login=login)
         self.work.cancel()
         return "all faults are removed, then the drill ends as stopped"
 
     @cancel.validator
-    def validate_cancel(self, actor: str) -> None:  # noqa: ARG002 - a validator has the parameters of its Update
+    def validate_cancel(self, actor: str, login: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
         if self.work is None or self.work.done():
             raise ApplicationError("no fault is active: the drill is starting or about to end", type=Refusal.kind)
 

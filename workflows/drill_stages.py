@@ -48,6 +48,7 @@ with workflow.unsafe.imports_passed_through():
         make_operation_id,
         start_child_operation,
     )
+    from workflows.decision_log import DecisionLog
     from workflows.uncancellable import finish_despite_cancel
 
 T = TypeVar("T")
@@ -67,6 +68,7 @@ class DrillStages:
         self.title = DRILL_STEPS[0].title
         self.work: asyncio.Task[None] | None = None
         self.cancelled_by = ""
+        self.decision_log = DecisionLog(request.operation, request.cluster)
         self.bundle_snapshot = ""  # the backup from whose bundle hidden files are laid
 
     def use_request(self, request: DrillRequest) -> None:
@@ -255,6 +257,7 @@ class DrillStages:
         )
 
     async def seal_record(self, outcome: dict[str, Any]) -> None:
+        await self.decision_log.write_decisions()
         request = self.request
         entry = RecordFile(request.operation, request.cluster, request.store, "outcome.json", canonical_json(outcome))
         await finish_despite_cancel(

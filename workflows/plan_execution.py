@@ -37,6 +37,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.errors import Busy, NotApproved
     from quorate.runbooks.adopt import format_undo_verb, list_step_files
     from workflows import timeouts
+    from workflows.decision_log import DecisionLog
 
 ADOPT_KEY, ADOPT_TITLE = "adopt", "Take over the claims"
 UNDO_CHOICES = (HoldChoice.RETRY, HoldChoice.ABORT)
@@ -57,7 +58,7 @@ class PlanExecution:
 
     runbook: ClassVar[Runbook]
 
-    def __init__(self, operation: str, actor: str, approval_s: float) -> None:
+    def __init__(self, *, operation: str, cluster: str, actor: str, approval_s: float) -> None:
         self.operation, self.actor, self.approval_s = operation, actor, approval_s
         self.plan: Plan | None = None
         self.phase, self.title = "planning", "Look at every node"
@@ -67,6 +68,7 @@ class PlanExecution:
         self.cancelled_by = ""
         self.is_committed = self.is_rolled_back = self.has_waited = self.is_taken_over = False
         self.decisions: list[str] = []
+        self.decision_log = DecisionLog(operation, cluster)
         self.approved_at: float | None = None
         self.error: OperationError | None = None
         self.hold_choice: asyncio.Future[HoldChoice] = asyncio.Future()
@@ -134,6 +136,7 @@ class PlanExecution:
             UNDO_CHOICES if adopted.undoing else plan.list_hold_choices(step) or (*UNDO_CHOICES, HoldChoice.ROLLBACK)
         )
         note = "" if adopted.undoing else plan.explain_no_rollback(step)
+        self.phase = "undoing" if adopted.undoing else self.phase
         choice = await self.wait_for_choice(step, errors, choices, note)
         self.is_taken_over = False
         if choice is HoldChoice.RETRY and not adopted.undoing:
@@ -217,6 +220,7 @@ class PlanExecution:
 
     async def run_everywhere(self, plan: Plan, step: Step, verb: str) -> list[OperationError]:
         """Wait for all nodes and stores before judging any, so that an undo never races a swap."""
+        await self.decision_log.write_decisions()
         self.turn += 1
         self.title = step.title if verb == step.verb else f"Undo: {step.title}"
         key = step.key if verb == step.verb else f"undo-{step.key}"
@@ -278,6 +282,7 @@ class PlanExecution:
                 workflow.time(),
                 self.describe_data_locations(),
                 self.list_hold_notes(note),
+                is_undoing=previous_phase == "undoing",
             )
         )
         choice = await self.hold_choice
@@ -322,6 +327,8 @@ class PlanExecution:
     def resolve(self, resolution: HoldResolution) -> None:
         assert self.hold is not None
         self.decisions.append(f"{resolution.choice} at step {self.hold.step} by {resolution.actor}")
+        place = ("--hold", str(self.hold.number), "--step", self.hold.step)
+        self.decision_log.note_decision(resolution.choice, *place, actor=resolution.actor, login=resolution.login)
         self.show_hold(None)
         self.hold_choice.set_result(resolution.choice)
 
@@ -363,19 +370,20 @@ class PlanExecution:
         return verdict
 
     @workflow.update
-    def cancel(self, actor: str) -> str:
+    def cancel(self, actor: str, login: str = "") -> str:
         """Stop between steps, and only before the point of no return. Return what will happen."""
-        self.record_cancel(actor)
+        self.record_cancel(actor, login)
         return describe_cancel(self.phase, self.title)
 
     @cancel.validator
-    def validate_cancel(self, actor: str) -> None:  # noqa: ARG002 - a validator has the parameters of its Update
+    def validate_cancel(self, actor: str, login: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
         raise_refusal(self.find_cancel_refusal())
 
     def find_cancel_refusal(self) -> str:
         return find_cancel_refusal(self.phase, committed=self.is_committed, taken_over=self.is_taken_over)
 
-    def record_cancel(self, actor: str) -> None:
+    def record_cancel(self, actor: str, login: str = "") -> None:
+        self.decision_log.note_decision("cancel", actor=actor, login=login)
         self.decisions.append(f"cancelled by {actor}")
         self.cancelled_by = self.cancelled_by or actor
 
@@ -408,6 +416,7 @@ class PlanExecution:
             hold=self.hold,
             awaiting=self.awaited_approval,
             digest=self.plan.chosen.digest() if self.plan else "",
+            cancel_refusal=self.find_cancel_refusal(),
         )
 
 

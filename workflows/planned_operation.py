@@ -40,7 +40,12 @@ class PlannedOperation(PlanExecution):
 
     @workflow.init
     def __init__(self, request: OperationRequest) -> None:
-        super().__init__(request.operation, request.actor, request.settings.approval.expires)
+        super().__init__(
+            operation=request.operation,
+            cluster=request.cluster,
+            actor=request.actor,
+            approval_s=request.settings.approval.expires,
+        )
         self.request = request
         self.is_taken_over = bool(request.adopted)
         self.comparison = BeforeAndAfter()
@@ -61,6 +66,7 @@ class PlannedOperation(PlanExecution):
     async def run_and_seal(self, request: OperationRequest) -> OperationResult:
         result = await self.plan_and_carry_out(request)
         self.phase = "done"
+        await self.decision_log.write_decisions()
         if self.plan and result.outcome != Outcome.REFUSED:
             result = await self.add_comparison(self.plan, result)
         # Their audit records have to be covered by the seal.

@@ -32,6 +32,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.sandbox.api_server import COUNTED_KINDS
     from workflows import timeouts
     from workflows.child_operations import format_error
+    from workflows.decision_log import DecisionLog
     from workflows.linear import STEP_ATTEMPTS, LinearOperation
     from workflows.uncancellable import finish_despite_cancel
 
@@ -51,6 +52,7 @@ class Prove(LinearOperation):
         self.has_claim = False
         self.work: asyncio.Task[str] | None = None
         self.cancelled_by = ""
+        self.decision_log = DecisionLog(request.operation, request.cluster)
 
     @workflow.run
     async def run(self, _: ProveRequest) -> ProveResult:
@@ -73,6 +75,10 @@ class Prove(LinearOperation):
         leftovers = await finish_despite_cancel(self.empty_sandbox())
         self.task = replace(self.task, differs=difference, left=leftovers, duration_s=workflow.time() - started_at)
         return await self.run_step("mark", ProveResult)
+
+    async def seal_record(self, outcome: dict[str, Any]) -> None:
+        await self.decision_log.write_decisions(bulk=True)
+        await super().seal_record(outcome)
 
     def build_failure(self, error: BaseException, leftovers: str) -> ApplicationError:
         """Build the error, which also names what is left in the sandbox. The backup gets no mark."""
@@ -214,15 +220,16 @@ class Prove(LinearOperation):
         return answer
 
     @workflow.update
-    def cancel(self, actor: str) -> str:
+    def cancel(self, actor: str, login: str = "") -> str:
         """Stop. The sandbox is emptied as after any other outcome."""
         assert self.work, "the validator has checked it"
         self.cancelled_by = actor
+        self.decision_log.note_decision("cancel", actor=actor, login=login)
         self.work.cancel()
         return "everything is removed from the sandbox"
 
     @cancel.validator
-    def validate_cancel(self, actor: str) -> None:  # noqa: ARG002 - a validator has the parameters of its Update
+    def validate_cancel(self, actor: str, login: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
         if self.work is None or self.work.done():
             raise ApplicationError(
                 "there is nothing to remove from the sandbox: the proof is starting or about to end",

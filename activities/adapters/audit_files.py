@@ -4,7 +4,7 @@ import json
 import os
 import threading
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from io import FileIO
 from pathlib import Path
@@ -12,7 +12,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from activities.private_directory import make_private_directory
-from quorate.audit import GENESIS_HASH, AuditedAct, canonical_json, chain_record, mask_secrets
+from quorate.audit import GENESIS_HASH, AuditedAct, build_intent_record, canonical_json, chain_record
 from quorate.converge import ActRun
 from quorate.errors import Failed
 
@@ -56,7 +56,7 @@ class FileJournal:
 
     def intent(self, act: AuditedAct) -> int:
         self.may_act()
-        return self._write({"event": "intent", **asdict(act), "argv": mask_secrets(act.argv)})
+        return self._write(build_intent_record(act))
 
     def outcome(self, seq: int, ran: ActRun | BaseException) -> None:
         record: dict[str, Any] = {"event": "outcome", "of": seq}

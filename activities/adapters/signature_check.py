@@ -36,7 +36,9 @@ def verify_ed25519(key: list[bytes], signature: SshSignature, data: bytes) -> No
 
 def verify_ecdsa(key: list[bytes], signature: SshSignature, data: bytes) -> None:
     curve, hashed = CURVES[key[1]]
-    r, s = (int.from_bytes(each) for each in unpack_strings(signature.raw))
+    r, s = (int.from_bytes(each, signed=True) for each in unpack_strings(signature.raw))
+    if min(r, s) < 0:  # OpenSSH refuses a number that lacks its leading zero
+        raise InvalidSignature
     ec.EllipticCurvePublicKey.from_encoded_point(curve, key[2]).verify(
         encode_dss_signature(r, s), data, ec.ECDSA(hashed)
     )

@@ -1,7 +1,8 @@
 """Check approvals and record the result, even a refusal; give one that was granted in advance."""
 
 import asyncio
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from temporalio import activity
@@ -9,13 +10,14 @@ from temporalio.client import WorkflowExecutionStatus, WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
 from activities.engine.services import Services
-from quorate.audit import AuditedAct
+from quorate.audit import AuditedAct, SignedApproval
 from quorate.converge import ActRun
 from quorate.engine.approval import (
     ApprovalCheck,
     ApprovalVerdict,
     EmergencyOverride,
-    format_approval_message,
+    build_signed_approval,
+    check_passkey_origin,
     format_expiry,
     judge_approval,
     require_approval_namespace,
@@ -33,12 +35,13 @@ APPROVAL_STEP = "approval"
 @dataclass(frozen=True)
 class ApprovalActivities:
     services: Services
+    get_console_origin: Callable[[], str] = str  # by the inventory in force; "" without a console
 
     @activity.defn(name="approvals.check")
     def check_approval(self, request: ApprovalCheck) -> ApprovalVerdict:
         """Check the approval.
 
-        Its signature is recorded unchanged, so that an auditor can verify it without Quorate.
+        A valid signature is recorded with its message and key, so that an auditor needs only OpenSSH.
         """
         journal, approval = self.services.journals(request.operation), request.approval
         signature_words = ("--signature", approval.signature) if approval.signature else ()
@@ -51,32 +54,30 @@ class ApprovalActivities:
             format_expiry(approval.until),
             *signature_words,
         )
-        sequence = journal.intent(AuditedAct(request.operation, APPROVAL_STEP, request.cluster, argv, approval.actor))
-        started_at = self.services.clock.monotonic()
-        try:
-            verdict = self._judge_approval(request)
-        except BaseException as error:
-            journal.outcome(sequence, error)
-            raise
-        duration_s = self.services.clock.monotonic() - started_at
+        verdict, evidence = self._judge_approval(request)
+        act = AuditedAct(request.operation, APPROVAL_STEP, request.cluster, argv, approval.actor)
+        sequence = journal.intent(replace(act, login=approval.login, signed_approval=evidence))
         exit_code = NotApproved.exit_code if verdict.why_not else 0
-        journal.outcome(sequence, ActRun("approve", exit_code, str(verdict), self.services.clock.time(), duration_s))
+        journal.outcome(sequence, ActRun("approve", exit_code, str(verdict), self.services.clock.time()))
         return verdict
 
-    def _judge_approval(self, request: ApprovalCheck) -> ApprovalVerdict:
+    def _judge_approval(self, request: ApprovalCheck) -> tuple[ApprovalVerdict, SignedApproval | None]:
         try:
-            return judge_approval(request, self._verify_signature(request), self.services.clock.time())
+            signature = self._verify_signature(request)
         except NotApproved as error:
-            return ApprovalVerdict(request.approval.actor, str(error))
+            return ApprovalVerdict(request.approval.actor, str(error)), None
+        verdict = judge_approval(request, signature, self.services.clock.time())
+        if signature is None or verdict.why_not:
+            return verdict, None
+        return verdict, build_signed_approval(verdict.name, signature, request.message)
 
     def _verify_signature(self, request: ApprovalCheck) -> SshSignature | None:
         """Verify the signature. Return None if the inventory lists no keys, because it would prove nothing."""
         if not request.awaiting.signers or not request.approval.signature:
             return None
         signature = require_approval_namespace(parse_signature(request.approval.signature))
-        self.services.signatures.prove(
-            signature, format_approval_message(request.cluster, request.operation, request.awaiting).encode()
-        )
+        check_passkey_origin(signature, self.get_console_origin())
+        self.services.signatures.prove(signature, request.message.encode())
         return signature
 
     @activity.defn(name="approvals.break_glass")

@@ -1,11 +1,13 @@
 """Approvals: who may approve a plan, which bytes they sign, and whether an approval counts."""
 
+import re
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
+from quorate.audit import SignedApproval
 from quorate.engine.operation import AwaitedApproval, GivenApproval, find_approval_refusal
 from quorate.errors import NotApproved
-from quorate.ssh_signatures import SshSignature, format_fingerprint
+from quorate.ssh_signatures import SshSignature, decode_name, format_fingerprint, format_signature
 
 APPROVAL_NAMESPACE = "quorate-approve"
 UNPROVED_APPROVAL = "not proved"
@@ -20,6 +22,10 @@ class ApprovalCheck:
     awaiting: AwaitedApproval
     approval: GivenApproval
     requester: str = ""  # the person who asked for the operation, who does not count as the second person
+
+    @property
+    def message(self) -> str:
+        return format_approval_message(self.cluster, self.operation, self.awaiting)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,9 +91,26 @@ def judge_approval(check: ApprovalCheck, signature: SshSignature | None, now: fl
         return ApprovalVerdict(
             name, f"it arrived after the approval expired at {format_expiry(check.awaiting.until)}", key
         )
-    return ApprovalVerdict(
-        name, find_approval_refusal(approval, check.awaiting), key, unproved=not key and name != check.requester
-    )
+    refusal = find_approval_refusal(approval, check.awaiting)
+    if approval.login:
+        refusal = refusal or find_browser_refusal(name, check.requester, check.awaiting)
+    return ApprovalVerdict(name, refusal, key, unproved=not key and name != check.requester)
+
+
+def find_browser_refusal(name: str, requester: str, awaiting: AwaitedApproval) -> str:
+    """Return why this person cannot approve in a browser, or "". A first approval there would begin the change."""
+    if name == requester:
+        return f"{name} has asked for this operation, so another person has to approve it"
+    if not awaiting.approved_by:
+        return "nobody has confirmed this plan at a terminal yet, and a browser gives only the second approval"
+    return ""
+
+
+def build_signed_approval(name: str, signature: SshSignature, message: str) -> SignedApproval:
+    """Build the evidence. A principal is a list of patterns, so spaces, commas and the like become `_`."""
+    principal = re.sub(r"[^\w.@+-]", "_", name)
+    allowed_signers = f'{principal} namespaces="{APPROVAL_NAMESPACE}" {signature.key}\n'
+    return SignedApproval(principal, allowed_signers, message, format_signature(signature))
 
 
 def format_signers(awaiting: AwaitedApproval) -> str:
@@ -99,3 +122,11 @@ def require_approval_namespace(signature: SshSignature) -> SshSignature:
     if signature.namespace != APPROVAL_NAMESPACE:
         raise NotApproved(f"this signature was made for {signature.namespace!r}, not for {APPROVAL_NAMESPACE!r}")
     return signature
+
+
+def check_passkey_origin(signature: SshSignature, console_origin: str) -> None:
+    """NotApproved if a passkey has signed on another site than the console, which may have shown another plan."""
+    if signature.browser and not console_origin:
+        raise NotApproved("it is signed with a passkey, but the inventory has no console")
+    if signature.browser and (origin := decode_name(signature.browser.origin)) != console_origin:
+        raise NotApproved(f"the passkey has signed on {origin}, not on {console_origin}")

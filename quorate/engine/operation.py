@@ -171,6 +171,7 @@ class GivenApproval:
     actor: str  # the person who submits it; if it is signed, the key determines the approver
     signature: str = ""
     until: float = 0.0
+    login: str = ""  # how the actor had logged in to the console; "" at a terminal
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +185,7 @@ class Hold:
     since: float = 0.0
     where: tuple[str, ...] = ()  # where the data is
     notes: tuple[str, ...] = ()  # why a choice is missing, and other facts that matter for it
+    is_undoing: bool = False  # the undo of the step has failed, not the step
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +193,7 @@ class HoldResolution:
     hold: int
     choice: HoldChoice
     actor: str
+    login: str = ""  # as in `GivenApproval`
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,6 +243,7 @@ class OperationProgress:
     hold: Hold | None = None
     awaiting: AwaitedApproval | None = None
     digest: str = ""
+    cancel_refusal: str = ""  # why a cancel would be refused now
 
 
 @dataclass(frozen=True, slots=True)

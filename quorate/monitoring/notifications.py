@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Literal
+from urllib.parse import quote
 
 from quorate.advice import PROGRAM, Advice, advise, decode_advice
 from quorate.engine.approval import format_expiry
@@ -84,6 +85,17 @@ class Notification:
     def advice(self) -> Advice:
         verb = {"held": "watch", APPROVAL_OUTCOME: "approve"}.get(self.outcome, "operations show")
         return decode_advice(self.command) or advise(verb, self.operation)
+
+    @property
+    def page(self) -> str:
+        """The path of the console's page about the event."""
+        if self.operation and self.outcome != RESOLVED_OUTCOME:
+            return f"/operations/{quote(self.operation, safe='')}"
+        return f"/clusters/{quote(self.cluster, safe='')}" if self.cluster else "/"
+
+    @property
+    def link_text(self) -> str:
+        return "Read the plan and answer" if self.outcome == APPROVAL_OUTCOME else "Open in the console"
 
     @property
     def time(self) -> str:
@@ -170,29 +182,33 @@ def build_approval_notification(
     )
 
 
-def build_webhook_body(form: WebhookForm, notice: Notification, key: str = "") -> dict[str, Any]:
+def build_webhook_body(form: WebhookForm, notice: Notification, key: str = "", link_base: str = "") -> dict[str, Any]:
+    """Build the body. `link_base` is the address of the console, or "" if there is none."""
+    link = link_base and link_base + notice.page
     match form:
         case "slack":
-            return {"text": format_slack_text(notice)}
+            return {"text": format_slack_text(notice, link)}
         case "pagerduty":
-            return build_pagerduty_event(notice, key)
-    return {"format": "quorate/notice/v1", **get_notification_fields(notice)}
+            return build_pagerduty_event(notice, key, link)
+    return {"format": "quorate/notice/v1", **get_notification_fields(notice, link)}
 
 
-def get_notification_fields(notice: Notification) -> dict[str, Any]:
+def get_notification_fields(notice: Notification, link: str) -> dict[str, Any]:
     names = ("id", "time", "severity", "cluster", "operation", "kind", "outcome", "snapshot", "title", "why")
-    return {name: getattr(notice, name) for name in names} | {"next": str(notice.advice), "incident": notice.incident}
+    fields = {name: getattr(notice, name) for name in names}
+    return fields | {"next": str(notice.advice), "incident": notice.incident, "link": link}
 
 
-def format_slack_text(notice: Notification) -> str:
+def format_slack_text(notice: Notification, link: str) -> str:
     """Format a Slack message. Slack requires exactly these three characters to be escaped."""
     if notice.outcome == RESOLVED_OUTCOME:
         return f"*{notice.title}*"
     why = notice.why.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-    return "\n".join(filter(None, (f"*{notice.title}* ({notice.severity})", why, f"`{notice.advice}`")))
+    anchor = link and f"<{link}|{notice.link_text}>"
+    return "\n".join(filter(None, (f"*{notice.title}* ({notice.severity})", why, anchor, f"`{notice.advice}`")))
 
 
-def build_pagerduty_event(notice: Notification, key: str) -> dict[str, Any]:
+def build_pagerduty_event(notice: Notification, key: str, link: str) -> dict[str, Any]:
     """Build an event for the Events API v2. All events of one cause, or else of one operation, share an incident."""
     if notice.outcome == RESOLVED_OUTCOME:
         return {"routing_key": key, "event_action": "resolve", "dedup_key": notice.incident}
@@ -200,12 +216,13 @@ def build_pagerduty_event(notice: Notification, key: str) -> dict[str, Any]:
         "routing_key": key,
         "event_action": "trigger",
         "dedup_key": notice.incident or notice.operation or notice.id,
+        "links": [{"href": link, "text": notice.link_text}] if link else [],
         "payload": {
             "summary": notice.title,
             "source": notice.cluster or notice.incident,
             "severity": notice.severity,
             "timestamp": notice.time,
             "component": notice.kind,
-            "custom_details": get_notification_fields(notice),
+            "custom_details": get_notification_fields(notice, link),
         },
     }

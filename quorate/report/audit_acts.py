@@ -24,6 +24,7 @@ class RecordedAct:
     error: str = ""
     duration_s: float | None = None
     tail: str = ""
+    login: str = ""
 
     @property
     def done(self) -> bool:
@@ -87,6 +88,7 @@ def build_recorded_act(intent: Mapping[str, Any], end: Mapping[str, Any]) -> Rec
         error=str(end.get("error", "")),
         duration_s=end.get("duration_s"),
         tail=" ".join(mask_secrets((str(end.get("tail", "")),))),
+        login=str(intent.get("login", "")),
     )
 
 

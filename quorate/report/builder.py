@@ -5,9 +5,10 @@ from dataclasses import replace
 from itertools import pairwise
 
 from quorate.advice import advise
-from quorate.audit import GENESIS_HASH
+from quorate.audit import GENESIS_HASH, format_actor
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.moment_text import describe_moment_in_utc
+from quorate.engine.decisions import DECISION_STEP
 from quorate.engine.recovery_times import (
     TIME_DEFINITIONS,
     Check,
@@ -213,7 +214,7 @@ def list_timeline_bars(told: ReportInput, clock: RecoveryTimes) -> Iterator[Time
         runbook = find_runbook(told.kind)
         titles = {step.key: reword_step_title(step.title) for step in runbook.steps} if runbook else {}
         for spell in group_acts_by_step(told.acts):
-            if spell.step != "approval":
+            if spell.step not in {"approval", DECISION_STEP}:
                 label, state = titles.get(spell.step, spell.step), "failed" if spell.failed else "done"
                 yield TimelineBar(label, MACHINE_BAR, spell.since, spell.until, state, spell.places)
     for each in told.carried:
@@ -305,7 +306,7 @@ def build_act_entry(act: RecordedAct) -> ActEntry:
         at=f"{format_utc(act.at)[:-1]}.{round(act.at % 1 * 1000) % 1000:03}Z",
         place=act.place,
         step=act.step,
-        actor=act.actor,
+        actor=format_actor(act.actor, act.login),
         command=" ".join(act.argv),
         exit=act.ending,
         took_s=act.duration_s,

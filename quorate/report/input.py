@@ -11,6 +11,7 @@ from pydantic import TypeAdapter, ValidationError
 from quorate.advice import advise
 from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.backup.catalogue import Manifest
+from quorate.engine.decisions import DECISION_STEP
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_times import RecoveryTimes
@@ -116,7 +117,7 @@ class ReportInput:
 
     @property
     def actor(self) -> str:
-        return next((act.actor for act in self.acts if act.actor), "")
+        return next((act.actor for act in self.acts if act.actor and act.step != DECISION_STEP), "")
 
     @cached_property
     def drill(self) -> DrillResult | None:
@@ -188,7 +189,7 @@ def find_start_time(told: ReportInput) -> float | None:
     """Return the start from the result, else from the audit trail."""
     if told.stepped and (own := [step.started for step in told.stepped.steps if step.started]):
         return min(own)
-    return min((act.at for act in told.acts if act.step != "approval"), default=None)
+    return min((act.at for act in told.acts if act.step not in {"approval", DECISION_STEP}), default=None)
 
 
 def find_first_write(done: Iterable[RecordedAct]) -> float | None:

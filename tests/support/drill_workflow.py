@@ -16,6 +16,7 @@ from activities.engine.error_mapping import ErrorInterceptor
 from quorate.converge import Receipt
 from quorate.drill.authorization import build_drill_request
 from quorate.drill.probe_log import ProbeLog
+from quorate.engine.decisions import Decision
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.recovery_times import Check, OutageGap, ProbeResult, ProbeTries, ProbeVerb
@@ -129,6 +130,7 @@ class DrillActivities:
     answers: dict[str, list[Any]] = field(default_factory=dict)
     asked: list[str] = field(default_factory=list)
     sealed: list[str] = field(default_factory=list)
+    decisions: list[Decision] = field(default_factory=list)
     probe_dies: bool = False
     over: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -147,7 +149,7 @@ class DrillActivities:
             "exposed": API_SERVER_FILES,
         }
         steps = [self.step(name, answer) for name, answer in usual.items()]
-        return [*steps, self.probe(), self.situation(), self.seal()]
+        return [*steps, self.probe(), self.situation(), self.seal(), self.record_decision]
 
     def step(self, name: str, usual: Any) -> Callable[..., Any]:
         @activity.defn(name=f"drill.{name}")
@@ -201,6 +203,11 @@ class DrillActivities:
             return Server()
 
         return act
+
+    @activity.defn(name="decisions.record")
+    async def record_decision(self, decision: Decision) -> None:
+        if not self.sealed:  # a later record would not be covered by the seal
+            self.decisions.append(decision)
 
     def seal(self) -> Callable[..., Any]:
         @activity.defn(name="ledger.seal")

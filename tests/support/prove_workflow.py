@@ -11,6 +11,7 @@ from temporalio.client import Client, WorkflowHandle
 from temporalio.worker import Worker
 
 from activities.engine.error_mapping import ErrorInterceptor
+from quorate.engine.decisions import Decision
 from quorate.engine.operation_records import RecordFile
 from quorate.remote.command import Node
 from quorate.runbooks.prove import (
@@ -47,6 +48,7 @@ class ProveActivities:
     answers: dict[str, list[Any]] = field(default_factory=dict)
     asked: list[str] = field(default_factory=list)
     sealed: list[str] = field(default_factory=list)
+    decisions: list[Decision] = field(default_factory=list)
 
     def activities(self) -> list[Callable[..., Any]]:
         steps = {
@@ -60,7 +62,12 @@ class ProveActivities:
             "clear": None,
             "remove": None,
         }
-        return [*(self.step(name, usual) for name, usual in steps.items()), self.mark(), self.seal()]
+        return [
+            *(self.step(name, usual) for name, usual in steps.items()),
+            self.mark(),
+            self.seal(),
+            self.record_decision,
+        ]
 
     def step(self, name: str, usual: Any) -> Callable[..., Any]:
         @activity.defn(name=f"sandbox.{name}")
@@ -89,6 +96,11 @@ class ProveActivities:
             return build_prove_result(task, SNAPSHOT_ID)
 
         return act
+
+    @activity.defn(name="decisions.record")
+    async def record_decision(self, decision: Decision) -> None:
+        if not self.sealed:  # a later record would not be covered by the seal
+            self.decisions.append(decision)
 
     def seal(self) -> Callable[..., Any]:
         @activity.defn(name="ledger.seal")

@@ -20,6 +20,7 @@ from temporalio.worker import Worker
 from activities.adapters.audit_files import FileJournals
 from activities.cluster.before_and_after import ComparisonActivities
 from activities.engine.approvals import ApprovalActivities
+from activities.engine.decisions import DecisionActivities
 from activities.engine.error_mapping import ErrorInterceptor
 from activities.engine.registration import collect_activities
 from activities.restore.lost_node_files import LostFilesActivities
@@ -181,6 +182,7 @@ class RestoreOnFakes:
     people: int = 1
     approvers: tuple[str, ...] = ()
     signers: tuple[Signer, ...] = ()
+    console_origin: str = ""
     expires_s: float = 1800.0
     moved: dict[str, Any] = field(default_factory=dict)  # what another look at the cluster finds changed in its plan
     shut: tuple[Gate, ...] = ()
@@ -266,7 +268,10 @@ class RestoreOnFakes:
         )
         return [
             *collect_activities(
-                NodeActivities(services), LostFilesActivities(services), ApprovalActivities(services)
+                NodeActivities(services),
+                LostFilesActivities(services),
+                ApprovalActivities(services, lambda: self.console_origin),
+                DecisionActivities(self.journals.at),
             ),
             *self.cluster.activities(),
             *self.ledger(),

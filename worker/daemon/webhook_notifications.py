@@ -103,6 +103,7 @@ class WebhookReceiver:
     outbox: NotificationOutbox
     list_notifications: Callable[[], Iterable[Notification]]
     is_resolved: Callable[[Notification], bool]  # whether the incident of a notification is over
+    get_link_base: Callable[[], str] = str  # the address of the console; "" without one
     failure_count: int = 0
     retry_at: float = 0.0
     last_error: QuorateError | None = None
@@ -160,7 +161,7 @@ class WebhookReceiver:
         settings = self.settings
         url = self.secrets.resolve(settings.url).decode() if settings.url else PAGERDUTY_URL
         key = self.secrets.resolve(settings.key).decode().strip() if settings.key else ""
-        body = json.dumps(build_webhook_body(settings.form, notification, key)).encode()
+        body = json.dumps(build_webhook_body(settings.form, notification, key, self.get_link_base())).encode()
         self.webhooks.call(f"webhook {self.name}", url.strip(), body)
         self.outbox.mark_done(self.name, notification, time.time())
 

@@ -74,6 +74,9 @@ def read_expected_times(settings: "Settings", operation: str) -> dict[str, float
 
 
 def build_held_error(status: "OperationStatus") -> Held:
+    from quorate.engine.decisions import describe_consequence  # it would delay the start of an operation
+
     assert status.hold is not None
-    details = "\n".join((status.hold.reason, *status.hold.where, *status.hold.notes))
+    choices = (f"{choice}: {describe_consequence(choice, status.hold)}" for choice in status.hold.choices)
+    details = "\n".join((status.hold.reason, *status.hold.where, *status.hold.notes, *choices))
     return Held(f"held at step {status.hold.step}: {details}", next=advise_hold_choices(status))
