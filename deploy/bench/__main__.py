@@ -27,7 +27,9 @@ from deploy.bench import (
     maintenance,
     member_sandbox,
     moment,
+    open_pages,
     thousand_daemon,
+    thousand_views,
     undelete,
     wave,
     write_gaps,
@@ -54,7 +56,7 @@ JUDGED = (Shape(100), Shape(700), Shape(700, "static-pods"))  # their targets ar
 SIZES = tuple(Shape(mib, members=1) for mib in (700, 2048, 7400))  # the last is as much as etcd's 8 GiB take
 ONLY = ("restore", "backup", "latency", "memory", "ssh", "lost")  # of one lab
 UNDELETE_MIB, ROUNDS = 100, 5
-TWO_HOURS = "thousand-hours"  # it runs only if it is asked for
+BY_NAME_ONLY = ("thousand-hours", *(f"thousand-{name}" for name in thousand_views.VIEWS))
 SHORT_MINUTES = 10
 NEEDED = ("ssh", "scp", "zstd")
 
@@ -71,7 +73,7 @@ def main() -> int:
     everything = not (asked.only or asked.mib or asked.control_plane)
     try:
         for name, (title, measurement) in separate.items():
-            if (everything and name != TWO_HOURS) or asked.only == name:
+            if (everything and name not in BY_NAME_ONLY) or asked.only == name:
                 show_rows(title, measurement(say))
         if asked.only in separate:
             return 0
@@ -110,6 +112,7 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
         "undelete": (f"a deleted namespace, {small.mib} MiB", partial(undelete.measure_undelete, sizes=small)),
         "k3s": (f"K3s, three servers, {small.mib} MiB", partial(k3s.measure_k3s, sizes=small)),
         "lost-site": (f"a lost site, {small.mib} MiB", partial(lost_site.measure_lost_site, sizes=small)),
+        "open-pages": (f"open pages, {small.mib} MiB", partial(open_pages.measure_open_pages, sizes=small)),
         **list_fleet_measurements(asked),
     }
 
@@ -119,9 +122,12 @@ def list_fleet_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, M
     size = FleetSize(asked.clusters or CLUSTERS, asked.hanging, asked.mib[0] if asked.mib else DATABASE_MIB)
     title = f"{size.clusters} simulated clusters of {size.mib} MiB, of which {size.hanging} hang"
     daemon = partial(thousand_daemon.measure_daemon, size=size, samples_path=asked.samples)
+    views = partial(thousand_views.measure_views, size=size, times=asked.times or ROUNDS)
     return {
+        "thousand-views": (title, partial(views, views=thousand_views.VIEWS.values())),
+        **{f"thousand-{name}": (title, partial(views, views=[view])) for name, view in thousand_views.VIEWS.items()},
         "thousand-daemon": (title, partial(daemon, minutes=asked.minutes or SHORT_MINUTES)),
-        TWO_HOURS: (title, partial(daemon, minutes=asked.minutes or thousand_daemon.JUDGED_MINUTES)),
+        "thousand-hours": (title, partial(daemon, minutes=asked.minutes or thousand_daemon.JUDGED_MINUTES)),
     }
 
 

@@ -9,6 +9,7 @@ import shutil
 import statistics
 import subprocess
 import time
+from collections import Counter
 from contextlib import closing
 from dataclasses import asdict, dataclass
 from http import HTTPStatus
@@ -16,6 +17,7 @@ from http.client import HTTPConnection, HTTPException
 from typing import TYPE_CHECKING
 
 from deploy.bench.command import Quorate
+from deploy.bench.fleet import FOUND
 from deploy.bench.missed_backups import ExpectedBackup, match_backups
 from deploy.bench.process_usage import ProcessUsage, count_threads, list_descendants, read_usage
 from deploy.bench.rows import Row
@@ -119,11 +121,12 @@ def measure_daemon(say: Say, size: FleetSize, minutes: float, samples_path: Path
                 if number:
                     say(f"bench: {describe_progress(samples)}")
         finally:
-            shutil.copy(fleet.home / "state/daemon.log", samples_path.with_suffix(".log"))
+            shutil.copy(fleet.home / "state/daemon.log", samples_path.with_suffix(".daemon.log"))
         yield Row("from `quorate up` until the daemon is ready", None, " s", start_s)
         yield from list_cost_rows(samples)
         yield from list_scrape_rows(samples)
         yield from judge_backups(sampler, samples[-1].at)
+        yield from list_knowledge_rows(fleet)
 
 
 def describe_progress(samples: Sequence[Sample]) -> str:
@@ -179,9 +182,24 @@ def judge_backups(sampler: DaemonSampler, ended: float) -> Iterator[Row]:
         yield Row(
             "delay of a backup, median", None, " s", statistics.median(delays_s), f"worst {max(delays_s):.0f} s"
         )
-    listed = Quorate(sampler.fleet).read("schedule", "ls", fine=(0, 3))["schedules"]
+    listed = Quorate(sampler.fleet).read("schedule", "ls", fine=(0, FOUND))["schedules"]
     counts = [each["missed"] + each["skipped"] for each in listed if each["cluster"] in sampler.taken_at]
     yield build_row("the schedules", sum(counts), f"{len(counts)} schedules")
+
+
+def list_knowledge_rows(fleet: SimulatedFleet) -> Iterator[Row]:
+    """Show how current the daemon is at the end. One that falls behind with its checks would look cheap."""
+    overview, names = Quorate(fleet).read(fine=(0, FOUND)), set(fleet.answering_names)
+    if overview["fresh"]:
+        raise LabError("`quorate` has asked the clusters itself: the daemon publishes no current state")
+    clusters = [each for each in overview["clusters"] if each["cluster"] in names]
+    doubted = [each for each in clusters if each["state"] != "OK"]
+    findings = Counter(finding["id"] for each in doubted for finding in each["findings"])
+    detail = ", ".join(f"{count} {finding}" for finding, count in findings.most_common(3))
+    yield Row("healthy clusters that are not shown as OK", None, "", len(doubted), detail)
+    for part in ("members", "store", "nodes"):
+        if ages_s := [age_s for each in clusters if (age_s := each["age"][f"{part}_s"]) is not None]:
+            yield Row(f"oldest answer of the {part}", None, " s", max(ages_s), f"of {len(ages_s)} clusters")
 
 
 def count_missed(backups: Sequence[ExpectedBackup]) -> int:

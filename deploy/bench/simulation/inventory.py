@@ -55,8 +55,10 @@ class InventoryWriter:
     def write_inventory(self, clusters: Iterable[SimulatedCluster], *, is_scheduled: bool) -> None:
         keys = {name: f"file:{self.home}/s3/{name}" for name in ("access_key", "secret_key")}
         bucket = {"endpoint": self.store.endpoint, "bucket": self.store.bucket, "region": REGION, "path_style": True}
-        defaults = self._build_defaults(is_scheduled=is_scheduled)
-        entries = {each.name: self._write_cluster(each) for each in clusters}
+        (self.home / "clusters").mkdir(exist_ok=True)
+        for cluster in clusters:
+            entry = {"clusters": {cluster.name: self._write_cluster(cluster)}}
+            (self.home / "clusters" / f"{cluster.name}.yaml").write_text(yaml.safe_dump(entry))
         inventory = {
             "apiVersion": "quorate/v1",
             "state_dir": str(self.home / "state"),
@@ -64,7 +66,8 @@ class InventoryWriter:
             "metrics": {"listen": "127.0.0.1:0"},
             "console": {"listen": "127.0.0.1:0"},
             "stores": {"offsite": {"s3": bucket | keys}},
-            "clusters": {n: e | {k: v | e.get(k, {}) for k, v in defaults.items()} for n, e in entries.items()},
+            "defaults": self._build_defaults(is_scheduled=is_scheduled),
+            "include": ["clusters/*.yaml"],
         }
         (self.home / "quorate.yaml").write_text(yaml.safe_dump(inventory))
 
@@ -87,7 +90,7 @@ class InventoryWriter:
         }
 
     def _write_cluster(self, cluster: SimulatedCluster) -> dict[str, Any]:
-        """Write the files of a cluster. With its own certificate it cannot share a connection with another."""
+        """Write a cluster's keys, and return its entry. With its own certificate it can share no connection."""
         folder, members = self.home / "keys" / cluster.name, cluster.members_by_host
         self.authority.sign(cluster.name).write(folder, "client")
         (folder / "ca.crt").write_bytes(self.authority.pair.cert)
