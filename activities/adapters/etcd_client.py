@@ -139,25 +139,7 @@ class GrpcEtcd:
         """
         status = self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse, self.look_s)
         listed = self._call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse, self.look_s)
-        return EtcdStatus(
-            cluster_id=format_hex(status.header.cluster_id),
-            member_id=format_hex(status.header.member_id),
-            version=status.version,
-            revision=status.header.revision,
-            raft_term=status.raftTerm,
-            raft_index=status.raftIndex,
-            raft_applied=status.raftAppliedIndex,
-            leader=format_hex(status.leader) if status.leader else "",
-            db_bytes=status.dbSize,
-            db_in_use_bytes=status.dbSizeInUse,
-            learner=status.isLearner,
-            quota_bytes=status.dbSizeQuota,
-            storage_version=status.storageVersion,
-            downgrade_target=status.downgradeInfo.targetVersion if status.downgradeInfo.enabled else "",
-            errors=tuple(status.errors),
-            alarms=parse_alarms(status.errors),
-            members=rename_members(map(build_member, listed.members), self.target.member_names),
-        )
+        return build_status(status, listed, self.target)
 
     def linearizable_revision(self) -> int:
         request = rpc.RangeRequest(key=RANGE_END_ALL, range_end=RANGE_END_ALL, count_only=True, limit=1)
@@ -432,6 +414,28 @@ def wait_for_put(future: Any, tick: Heartbeat) -> Exception | None:
             tick("waiting for puts")
         else:
             return error
+
+
+def build_status(status: rpc.StatusResponse, listed: rpc.MemberListResponse, target: EtcdTarget) -> EtcdStatus:
+    return EtcdStatus(
+        cluster_id=format_hex(status.header.cluster_id),
+        member_id=format_hex(status.header.member_id),
+        version=status.version,
+        revision=status.header.revision,
+        raft_term=status.raftTerm,
+        raft_index=status.raftIndex,
+        raft_applied=status.raftAppliedIndex,
+        leader=format_hex(status.leader) if status.leader else "",
+        db_bytes=status.dbSize,
+        db_in_use_bytes=status.dbSizeInUse,
+        learner=status.isLearner,
+        quota_bytes=status.dbSizeQuota,
+        storage_version=status.storageVersion,
+        downgrade_target=status.downgradeInfo.targetVersion if status.downgradeInfo.enabled else "",
+        errors=tuple(status.errors),
+        alarms=parse_alarms(status.errors),
+        members=rename_members(map(build_member, listed.members), target.member_names),
+    )
 
 
 def build_member(row: rpc.Member) -> ListedMember:

@@ -2,7 +2,7 @@
 
 import sqlite3
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,54 +21,23 @@ CREATE INDEX IF NOT EXISTS by_time ON ticks (cluster, heard);
 COLUMNS = "asked, heard, cluster_id, revision, led"
 
 
-@dataclass(eq=False, slots=True)
-class PendingRows:
-    """Rows that one thread wants to write."""
-
-    cluster: str
-    ticks: tuple[RevisionSample, ...]
-    written: bool = False
-
-    @property
-    def rows(self) -> list[tuple[object, ...]]:
-        return [(self.cluster, *(getattr(each, name) for name in COLUMNS.split(", "))) for each in self.ticks]
-
-
 @dataclass(frozen=True, slots=True)
 class SqliteRevisionSamples:
-    """Samples in a file. A missing file is empty; only a writer creates it.
-
-    One thread writes at a time, and includes the rows of waiting threads: a hundred clusters that are sampled at once
-    cost one write.
-    """
+    """Samples in a file. A missing file is empty; only a writer creates it."""
 
     path: Path
     writing: threading.Lock = field(default_factory=threading.Lock)
-    waiting: list[PendingRows] = field(default_factory=list)
 
     def add(self, cluster: str, ticks: tuple[RevisionSample, ...]) -> None:
-        """Add samples. They are on disk when this returns."""
-        ours = PendingRows(cluster, ticks)
-        self.waiting.append(ours)
-        with self.writing:
-            if ours.written:
-                return
-            together = self.waiting.copy()
-            try:
-                self._write(together)
-            except Failed:
-                self.waiting.remove(ours)
-                raise
-            del self.waiting[: len(together)]
-            for each in together:
-                each.written = True
+        self.add_many([(cluster, tick) for tick in ticks])
 
-    def _write(self, additions: list[PendingRows]) -> None:
-        with self._opened() as database:
+    def add_many(self, ticks: Iterable[tuple[str, RevisionSample]]) -> None:
+        """Add samples, each with its cluster, in one write. They are on disk when this returns."""
+        with self.writing, self._opened() as database:
             database.executescript(CREATE_TABLE)
             database.executemany(
                 f"INSERT INTO ticks (cluster, {COLUMNS}) VALUES (?, ?, ?, ?, ?, ?)",  # noqa: S608 - our words
-                [row for each in additions for row in each.rows],
+                [(name, each.asked, each.heard, each.cluster_id, each.revision, each.led) for name, each in ticks],
             )
 
     def since(self, cluster: str, at: float) -> tuple[RevisionSample, ...]:

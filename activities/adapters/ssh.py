@@ -146,9 +146,11 @@ class SshHosts(SshConnections):
             target=accept_connections, args=(server, transport, (host, port), first), daemon=True
         )
         thread.start()
+        self.tunnels.append(transport)
         try:
             yield f"127.0.0.1:{server.getsockname()[1]}"
         finally:
+            self.tunnels.remove(transport)
             with suppress(OSError):
                 server.shutdown(socket.SHUT_RDWR)
             server.close()

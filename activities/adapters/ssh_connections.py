@@ -29,6 +29,7 @@ from quorate.remote.known_hosts import HostKey
 
 NEVER_REKEY_BYTES = 2**40  # paramiko#822: its own rekey at 512 MiB drops pooled connections
 CONNECT_S = 5.0
+FORWARDING_IDLE_S = 60.0
 ConnectionKey = tuple[str, Ssh, str]  # host, SSH settings, purpose
 KEY_TYPES = (  # one handshake each
     ("ssh-ed25519",),
@@ -57,6 +58,8 @@ class SshConnections:
     lock: threading.Lock = field(default_factory=threading.Lock)
     locks: dict[ConnectionKey, threading.Lock] = field(default_factory=dict)
     failed: dict[ConnectionKey, tuple[float, Exception]] = field(default_factory=dict)
+    used_at: dict[ConnectionKey, float] = field(default_factory=dict)  # by `time.monotonic()`
+    tunnels: list[paramiko.Transport] = field(default_factory=list)  # the connection of each open tunnel
 
     def transport(self, node: Node, purpose: str) -> paramiko.Transport:
         """Return a connection for the purpose. A jump host has one for all nodes behind it."""
@@ -64,7 +67,7 @@ class SshConnections:
         with self.lock:
             lock = self.locks.setdefault(key, threading.Lock())
         with lock:
-            there = self.pool.get(key)
+            there, self.used_at[key] = self.pool.get(key), time.monotonic()
             if there and there.is_active():
                 return there
             failed = self.failed.get(key)
@@ -76,7 +79,29 @@ class SshConnections:
             except Exception as error:
                 self.failed[key] = time.monotonic(), error
                 raise
+            self.used_at[key] = time.monotonic()
+            self.failed.pop(key, None)
             return there
+
+    def close_idle(self, *, keep: int, idle_s: float) -> None:
+        """Close connections that nothing has used for `idle_s`, but for the `keep` newest. Each has a thread.
+
+        One through which etcd is polled stays for a minute, because the next poll would log in again.
+        """
+        for key in sorted(self.pool.copy(), key=self.used_at.__getitem__, reverse=True)[keep:]:
+            if not self.locks[key].acquire(blocking=False):
+                continue
+            try:
+                (_, ssh, purpose), transport = key, self.pool.get(key)
+                limit_s = max(idle_s, FORWARDING_IDLE_S) if ssh.forward and purpose == "commands" else idle_s
+                if transport and time.monotonic() - self.used_at[key] >= limit_s and not self._is_in_use(transport):
+                    close_transport(self.pool.pop(key, transport))
+            finally:
+                self.locks[key].release()
+
+    def _is_in_use(self, transport: paramiko.Transport) -> bool:
+        channels = vars(transport)["_channels"].values()  # paramiko has no public list
+        return transport in self.tunnels or any(not each.closed for each in channels)
 
     def reach(self, node: Node) -> str:
         """Log in without running a command, and return the user name."""

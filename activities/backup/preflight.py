@@ -4,10 +4,11 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 
 from temporalio import activity
+from temporalio.api.enums.v1 import PendingActivityState
 from temporalio.client import Client, WorkflowExecutionStatus
 from temporalio.service import RPCError, RPCStatusCode
 
@@ -20,6 +21,9 @@ HARMLESS_KINDS = {"tidy"}  # it claims the nodes but changes nothing that a back
 ANSWER_TIMEOUT = timedelta(seconds=4)  # less than a heartbeat may take
 PUT_OFF_S = 60.0  # the longest delay for steps on nodes, because those of a drill may take hours
 BEAT_S = 1.0  # how soon a place is free after its backup has ended
+SCHEDULED_BACKUPS = 2  # that make progress at once
+STALLED_S = 6.0  # without progress; then the next backup begins beside this one
+STALL_CHECKS = 3  # within that time
 
 
 @dataclass(frozen=True)
@@ -32,6 +36,8 @@ class PreflightActivities:
     attributes: Callable[[Client], Awaitable[tuple[str, ...]]]
     is_changing_nodes: Callable[[], bool] = lambda: False
     put_off_s: float = PUT_OFF_S
+    stalled_s: float = STALLED_S
+    places: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(SCHEDULED_BACKUPS))
 
     @activity.defn(name="due.situation")
     async def situation(self, cluster: str) -> ScheduleSituation:
@@ -50,16 +56,15 @@ class PreflightActivities:
 
     @activity.defn(name=PLACE_ACTIVITY)
     async def place(self, cluster: str) -> None:
-        """Hold one of few places until the backup has ended and cancels this activity. Others wait in the queue.
+        """Hold one of few places until the backup stalls, or has ended and cancels this activity.
 
         If the daemon ends first, the next one gives the backup another place.
         """
-        await self.wait_for_steps()
-        info, now = activity.info(), await self._look(cluster, beside_held=True)
-        run = activity.client().get_workflow_handle(info.workflow_id or "", run_id=info.workflow_run_id)
-        await run.signal(BEGIN_SIGNAL, now, rpc_timeout=ANSWER_TIMEOUT)
+        turn = asyncio.create_task(self._take_turn(cluster))
         try:
             while not activity.is_worker_shutdown():
+                if turn.done():
+                    turn.result()  # raises its error
                 activity.heartbeat()
                 with suppress(TimeoutError):
                     await asyncio.wait_for(activity.wait_for_worker_shutdown(), BEAT_S)
@@ -67,7 +72,17 @@ class PreflightActivities:
             if (details := activity.cancellation_details()) and details.not_found:
                 return  # the run has ended first; the SDK would log a stack trace
             raise
+        finally:
+            turn.cancel()
         raise Unreachable("the daemon is stopping")
+
+    async def _take_turn(self, cluster: str) -> None:
+        async with self.places:
+            await self.wait_for_steps()
+            client, info, now = activity.client(), activity.info(), await self._look(cluster, beside_held=True)
+            run = client.get_workflow_handle(info.workflow_id or "", run_id=info.workflow_run_id)
+            await run.signal(BEGIN_SIGNAL, now, rpc_timeout=ANSWER_TIMEOUT)
+            await wait_for_stall(client, ServerNames.of(run.id).workflow(cluster, "backup"), self.stalled_s)
 
     async def wait_for_steps(self) -> None:
         """Wait up to a minute while steps change nodes, because backups at the same time double an outage."""
@@ -111,3 +126,21 @@ async def find_running_operation(client: Client, workflow: str) -> RunningOperat
     name = str(await seen.memo_value("operation", default="an operation"))
     idle = [await seen.memo_value(key, default=None) for key in ("hold", "waits", "awaiting")]
     return RunningOperation(name, held=any(idle))
+
+
+async def wait_for_stall(client: Client, workflow: str, stalled_s: float) -> None:
+    """Wait until the steps of a workflow have reported nothing new for so long. A retry repeats old reports."""
+    reports: set[tuple[str, bytes]] = set()
+    checks_left = STALL_CHECKS
+    while checks_left:
+        await asyncio.sleep(stalled_s / STALL_CHECKS)
+        with suppress(RPCError):
+            description = await client.get_workflow_handle(workflow).describe(rpc_timeout=ANSWER_TIMEOUT)
+            latest = {
+                (each.activity_id, each.heartbeat_details.SerializeToString())
+                for each in description.raw_description.pending_activities
+                # A step that waits for this daemon is not the fault of its cluster.
+                if each.attempt > 1 or each.state != PendingActivityState.PENDING_ACTIVITY_STATE_SCHEDULED
+            }
+            checks_left = checks_left - 1 if latest and latest <= reports else STALL_CHECKS
+            reports |= latest

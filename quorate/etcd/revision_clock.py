@@ -65,6 +65,19 @@ def estimate_loss(
     return LossEstimate(min(max(0.0, last - beyond), most_s), most_s)
 
 
+def select_deciding_samples(known: Iterable[RevisionSample], cluster_id: str, revision: int) -> set[RevisionSample]:
+    """Select at most three samples that give `estimate_loss` the same result as all, also beside later ones."""
+    own = [tick for tick in known if tick.cluster_id == cluster_id]
+    beyond = [tick for tick in own if tick.revision > revision]
+    none_yet = [tick for tick in own if tick.revision <= revision and tick.led]
+    deciding = (
+        min(beyond, key=lambda tick: tick.heard, default=None),
+        max(none_yet, key=lambda tick: tick.asked, default=None),
+        max(own, key=lambda tick: tick.heard, default=None),
+    )
+    return set(filter(None, deciding))
+
+
 def select_expired_samples(known: Iterable[RevisionSample], now: float) -> tuple[RevisionSample, ...]:
     """Select samples to delete: all but the last of each old interval, and of very old ones all but the highest."""
     rest = tuple(known)

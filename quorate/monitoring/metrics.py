@@ -1,9 +1,10 @@
 """Prometheus metrics: their definitions, and their values from the catalogue and the operation records."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
+from itertools import product
 from typing import Literal
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
@@ -234,6 +235,7 @@ METRICS = (
 )
 
 FEW_CLUSTERS = 100  # with more, the daemon exports fewer series that are 0, and reads stores less often
+ALERTED_KINDS = ("backup", "verify", "prune")  # alerts compare their outcomes, and need the zeros
 FENCED_OUTCOME = "fenced"  # by the daemon: a returned node that a restore had left out
 BACKUP_STATES = ("verified", "degraded", "suspect", "quarantined", "doubted", "damaged")
 
@@ -243,6 +245,11 @@ def list_outcomes() -> dict[str, tuple[str, ...]]:
     """List the outcomes of every kind of operation that is counted."""
     runbooks = {each.name: tuple(str(ending.outcome) for ending in each.endings) for each in list_runbooks()}
     return runbooks | {"fence": (FENCED_OUTCOME,)}
+
+
+def list_kinds_with_zeros(cluster_count: int) -> Collection[str]:
+    """List the kinds whose outcomes are exported before they have occurred. All would be 162 series a cluster."""
+    return list_outcomes() if cluster_count <= FEW_CLUSTERS else ALERTED_KINDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -361,18 +368,16 @@ def sample_revision_clock(name: str, last: RevisionSample | None) -> Iterator[Me
 
 
 def sample_runs(
-    runs: Iterable[RunOutcome], clusters: Iterable[str], removed: Mapping[tuple[str, str, str], int]
+    runs: Iterable[RunOutcome],
+    clusters: Iterable[str],
+    removed: Mapping[tuple[str, str, str], int],
+    kinds: Collection[str],
 ) -> Iterator[MetricSample]:
     """Count runs by outcome. `removed` counts those whose records have expired.
 
-    Every outcome is exported from the first day, so that the first failure shows as a rise.
+    Every outcome of `kinds` is exported from the first day, so that the first failure shows as a rise.
     """
-    ways = [
-        (cluster, kind, outcome)
-        for cluster in clusters
-        for kind, outcomes in list_outcomes().items()
-        for outcome in outcomes
-    ]
+    ways = [(cluster, kind, outcome) for cluster in clusters for kind in kinds for outcome in list_outcomes()[kind]]
     counts, last = Counter(dict.fromkeys(ways, 0)), dict.fromkeys(ways, 0.0)
     counts.update(removed)
     for run in runs:
@@ -395,26 +400,29 @@ def sample_backup_keys(name: str, opens: bool | None) -> Iterator[MetricSample]:
 
 
 def sample_active_operations(
-    clusters: Iterable[str],
+    clusters: Collection[str],
     active: Iterable[tuple[str, str]],
     held: Iterable[tuple[str, str]],
     awaiting: Iterable[tuple[str, str]] = (),
 ) -> Iterator[MetricSample]:
-    """Count running, held and waiting operations by cluster and kind."""
+    """Count running, held and waiting operations by cluster and kind. A large fleet has zeros only for backups."""
     run, wait, ask = Counter(active), Counter(held), Counter(awaiting)
-    for cluster in clusters:
-        for kind in list_outcomes():
-            yield MetricSample("quorate_run_active", (cluster, kind), run[cluster, kind])
-            yield MetricSample("quorate_run_held", (cluster, kind), wait[cluster, kind])
-            yield MetricSample("quorate_run_awaiting_approval", (cluster, kind), ask[cluster, kind])
+    kinds = list_outcomes() if len(clusters) <= FEW_CLUSTERS else ("backup",)
+    running = [(cluster, kind) for cluster, kind in run if cluster in clusters and kind in list_outcomes()]
+    for labels in dict.fromkeys((*product(clusters, kinds), *running)):
+        yield MetricSample("quorate_run_active", labels, run[labels])
+        yield MetricSample("quorate_run_held", labels, wait[labels])
+        yield MetricSample("quorate_run_awaiting_approval", labels, ask[labels])
 
 
-def sample_failed_backups(runs: Iterable[RunOutcome], succeeded: Mapping[str, float]) -> Iterator[MetricSample]:
+def sample_failed_backups(
+    last_failures: Iterable[RunOutcome], succeeded: Mapping[str, float]
+) -> Iterator[MetricSample]:
     """Sample the last attempt of each cluster: its newest snapshot, or a later backup that failed.
 
     `succeeded` maps clusters to the start of their newest snapshot.
     """
-    tried = [run for run in runs if run.kind == "backup" and run.result == "failed"]
+    failed_at = {run.cluster: run.began for run in last_failures}
     for cluster, at in succeeded.items():
-        began = max((run.began for run in tried if run.cluster == cluster), default=0.0)
-        yield MetricSample("quorate_snapshot_last_attempt_timestamp_seconds", (cluster,), max(at, began))
+        began = max(at, failed_at.get(cluster, 0.0))
+        yield MetricSample("quorate_snapshot_last_attempt_timestamp_seconds", (cluster,), began)

@@ -11,9 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from activities.adapters.sqlite_revision_clock import SqliteRevisionSamples
-from activities.cluster.revision_sampler import RevisionSampler
 from activities.cluster.survey import ClusterSurveyor
-from quorate.errors import Failed, NoAnswer
+from quorate.errors import Failed
 from quorate.etcd.revision_clock import (
     DENSE_SPAN_S,
     FORGET_AFTER_S,
@@ -25,7 +24,7 @@ from quorate.etcd.revision_clock import (
     estimate_loss,
     select_expired_samples,
 )
-from tests.fakes.etcd import CLUSTER, FakeCluster, member_status
+from tests.fakes.etcd import CLUSTER, member_status
 from tests.support.demo_cluster import inventory
 from tests.support.surveyed_cluster import SurveyedCluster
 
@@ -151,7 +150,6 @@ class TestFile:
             together.wait()
             for at in range(3):
                 daemon.add(cluster, (tick(at, at),))
-                assert command.last(cluster) == tick(at, at)
             daemon.thin(cluster, 3.0)
 
         with ThreadPoolExecutor(100) as pool:
@@ -170,22 +168,6 @@ class TestFile:
         (tmp_path / "clock.db").write_bytes(b"no database at all" * 100)
         with pytest.raises(Failed, match="clock.db"):
             use(SqliteRevisionSamples(tmp_path / "clock.db"))
-
-
-class TestLook:
-    def test_revision_sampler_records_answers_of_members(self, tmp_path: Path) -> None:
-        cluster = FakeCluster(revision=41, silent={"b"})
-        file = SqliteRevisionSamples(tmp_path / "clock.db")
-        times = iter((100.0, 101.5))
-        heard = RevisionSampler(cluster, file, lambda: next(times)).tick("demo", inventory(tmp_path).clusters["demo"])
-        assert file.since("demo", 0) == (RevisionSample(100.0, 101.5, CLUSTER, 41, led=True),)
-        assert [name for name, each in heard.items() if isinstance(each, NoAnswer)] == ["b"]
-
-    def test_revision_sampler_records_nothing_without_answers(self, tmp_path: Path) -> None:
-        cluster = FakeCluster(silent={"a", "b", "c"})
-        file = SqliteRevisionSamples(tmp_path / "clock.db")
-        RevisionSampler(cluster, file, lambda: 1.0).tick("demo", inventory(tmp_path).clusters["demo"])
-        assert not file.path.exists()
 
 
 class TestHighWater:

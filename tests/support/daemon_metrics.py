@@ -12,18 +12,21 @@ from prometheus_client.parser import text_string_to_metric_families
 from pyrage import x25519
 
 from activities.adapters.directory_store import DirectoryStore
+from activities.cluster.queries import try_asking
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
 from quorate.audit import GENESIS_HASH, canonical_json, chain_record
 from quorate.backup.catalogue import SNAPSHOT_FILE, Manifest, format_snapshot_directory, get_snapshot_id, join_key
 from quorate.continuous.follower_state import FollowerState
 from quorate.errors import Unreachable
+from quorate.etcd.members import build_etcd_target
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.monitoring.metrics import sample_active_operations
 from quorate.ports import ObjectStore, ObjectStores
 from tests.fakes.etcd import FakeCluster
 from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME, manifest
+from worker.daemon.cluster_monitor import ClusterMonitor
 from worker.daemon.metrics_server import build_registry
 from worker.daemon.monitor import DaemonMonitor, measure_schedules
 from worker.inventory_file import Settings, load_settings
@@ -149,15 +152,21 @@ class MetricsExporter:
     def look(self) -> None:
         """Everything once, as the threads do; what fails is the figures' to tell."""
         for each in self.monitor.clusters:
-            each.sample_clock()
+            self.poll(each)
             for store in each.stores:
-                store.read_catalogue()
+                each.read_catalogue(store)
                 store.count_hidden_objects()
-            each.publish_clock()
             each.check_credentials()
         self.monitor.check_left_out_nodes()
         self.monitor.check_records()
         self.monitor.check_obstacles()
+        self.monitor.save_ticks()
+        self.monitor.saved_samples.write_file()
+
+    def poll(self, monitor: ClusterMonitor) -> None:
+        cluster, read_status = monitor.cluster, self.monitor.polls.clients.read_status
+        statuses = {each.name: try_asking(read_status, build_etcd_target(cluster, each)) for each in cluster.members}
+        monitor.record_poll(statuses, asked_at=time.time(), heard_at=time.time())
 
     def use(self, stores: ObjectStores) -> None:
         vars(self.monitor.wiring)["stores"] = stores

@@ -425,6 +425,8 @@ def test_catalogue_figures_of_100_clusters_are_saved_concurrently(tmp_path: Path
 
     with ThreadPoolExecutor(100) as pool:
         list(pool.map(read_store, range(100)))
+    assert not daemon.path.exists()
+    daemon.write_file()
     after = SavedCatalogueSamples(tmp_path / "figures.json")
     for number in range(100):
         latest, figures = after.load(f"c{number} in here")

@@ -1,8 +1,9 @@
 """Monitor one cluster: its revision clock, its certificates, and the contents of each of its stores."""
 
-import math
+import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -12,8 +13,9 @@ from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.change_log import estimate_loss_with_log, find_last_gap
-from quorate.errors import NoAnswer, QuorateError, Unreachable
+from quorate.errors import Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus
+from quorate.etcd.revision_clock import LossEstimate, RevisionSample, build_revision_samples, select_deciding_samples
 from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import (
     MetricSample,
@@ -29,11 +31,12 @@ from quorate.monitoring.metrics import (
     sample_settings,
 )
 from quorate.ports import ObjectStore
+from worker.daemon.fleet_watch import FleetWatch
 from worker.daemon.metrics_server import MetricBoard, SavedCatalogueSamples
+from worker.daemon.pacing import is_large_fleet
 from worker.key_checks import check_encryption
 from worker.runtime.wiring import Wiring
 
-THIN_EVERY_S = 3600.0  # interval at which old ticks of the revision clock are thinned out
 READ_TIMEOUT_S = 20.0  # for a store to answer, or three times as long as its last answer took
 
 
@@ -43,6 +46,7 @@ class StoreMonitor:
 
     wiring: Wiring
     board: MetricBoard
+    fleet: FleetWatch
     saved_samples: SavedCatalogueSamples
     name: str  # of the cluster
     cluster: Cluster
@@ -50,7 +54,8 @@ class StoreMonitor:
     cached_index: CachedBackupIndex
     newest_backup: Manifest | None = None  # the newest backup that can be restored
     last_attempt_at: float = 0.0  # creation time of the newest manifest, whether it can be restored or not
-    index: BackupIndex | None = None  # of the last read that succeeded
+    index: BackupIndex | None = None  # of the last read that succeeded; a large fleet keeps none
+    has_answered: bool = False  # whether any read has succeeded
     error: QuorateError | None = None  # of the last read, or of the present one if it is overdue
     failing_since: float = 0.0  # by `time.monotonic()`
     read_started_at: float | None = None  # of the read that is under way, by `time.monotonic()`
@@ -58,7 +63,11 @@ class StoreMonitor:
 
     @property
     def is_readable(self) -> bool:
-        return self.index is not None and self.error is None
+        return self.has_answered and self.error is None
+
+    @property
+    def is_primary(self) -> bool:
+        return self.store_name == self.cluster.backup.store
 
     @property
     def label(self) -> str:
@@ -98,6 +107,8 @@ class StoreMonitor:
         if self.error is None:
             self.failing_since = started_at
         self.error = error
+        if error and self.is_primary:
+            self.fleet.record_store_error(self.name, error)
         reachable = MetricSample("quorate_store_reachable", (self.name, self.store_name), float(error is None))
         self.board.publish(f"store of {self.label}", (reachable,))
 
@@ -108,12 +119,21 @@ class StoreMonitor:
         self.last_attempt_at = max((each.created_at.timestamp() for each in index.manifests), default=0.0)
         samples = tuple(self._build_samples(index, doubts))
         self.board.publish(f"catalogue of {self.label}", samples)
-        with suppress(OSError):  # a full disk of this machine says nothing about the store
-            self.saved_samples.save(self.label, self.newest_backup, samples)
+        self.saved_samples.save(self.label, self.newest_backup, samples)
+        self.has_answered = True
+        if self.is_primary:
+            self.fleet.record_catalogue(self.name, index, doubts)
+        if is_large_fleet(self.wiring.settings):  # the manifests of all its backups would fill the memory
+            self.index = self.cached_index.manifests_by_key = None
+
+    def read_index(self) -> BackupIndex:
+        """Return the index of the last read, or read it if it was not kept."""
+        settings = self.wiring.settings.get_store(self.name, self.store_name)
+        return self.index or self.wiring.read_backup_index(self.object_store, settings, self.name)
 
     def _build_samples(self, index: BackupIndex, doubts: Mapping[str, str]) -> Iterator[MetricSample]:
         yield MetricSample("quorate_catalogue_read_timestamp_seconds", (self.name, self.store_name), time.time())
-        if self.store_name == self.cluster.backup.store:
+        if self.is_primary:
             yield from sample_catalogue(self.name, index, doubts)
         else:
             yield from sample_copy(self.name, self.store_name, self.newest_backup)
@@ -127,17 +147,26 @@ class StoreMonitor:
         return find_signature_problem(manifest, self.cluster.trust, self.wiring.signatures)
 
 
-@dataclass(slots=True)
+@dataclass(eq=False, slots=True)
 class ClusterMonitor:
     """Metrics of one cluster. The primary store is the first of `stores`."""
 
     wiring: Wiring
     board: MetricBoard
+    fleet: FleetWatch
     name: str
     cluster: Cluster
     stores: tuple[StoreMonitor, ...]
-    thinned_at: float = -math.inf
-    statuses: Mapping[str, EtcdStatus | NoAnswer] = field(default_factory=dict)  # at the last sample
+    unsaved_ticks: deque[tuple[str, RevisionSample]]  # of all clusters, which are written together
+    statuses: Mapping[str, EtcdStatus | NoAnswer] = field(default_factory=dict)  # at the last poll
+    last_tick: RevisionSample | None = None
+    measured_backup: Manifest | None = None  # the backup whose loss `deciding_ticks` tell
+    deciding_ticks: set[RevisionSample] = field(default_factory=set)
+    clock_lock: threading.Lock = field(default_factory=threading.Lock)
+
+    @property
+    def answering_members(self) -> set[str]:
+        return {name for name, each in self.statuses.items() if isinstance(each, EtcdStatus)}
 
     def get_statuses(self) -> Mapping[str, EtcdStatus | NoAnswer]:
         return self.statuses
@@ -156,29 +185,53 @@ class ClusterMonitor:
         self.board.publish(f"settings of {self.name}", sample_settings(self.name, self.cluster))
         for store in self.stores:
             store.publish_initial_samples()
-        self.publish_clock()
+        self.last_tick = self.wiring.revision_samples.last(self.name)
+        self._follow_newest_backup()
 
-    def sample_clock(self) -> None:
-        """Sample the revision clock. A silent member is not a failure here: its own metric shows that."""
-        self.statuses = statuses = self.wiring.revision_sampler.tick(self.name, self.cluster)
+    def read_catalogue(self, store: StoreMonitor) -> None:
+        store.read_catalogue()
+        if store.is_primary and store.newest_backup != self.measured_backup:
+            self._follow_newest_backup()
+
+    def _follow_newest_backup(self) -> None:
+        """Read the ticks since the newest backup. From then on, a poll needs no file."""
+        backup, ticks = self.primary_store.newest_backup, set[RevisionSample]()
+        if backup:
+            with suppress(Failed):  # the writer reports a damaged clock, and later ticks still give bounds
+                ticks.update(self.wiring.revision_samples.since(self.name, backup.created_at.timestamp()))
+        with self.clock_lock:
+            self.measured_backup, self.deciding_ticks = backup, ticks
+            self._publish_clock([self.last_tick] if self.last_tick else [])
+
+    def record_poll(self, statuses: Mapping[str, EtcdStatus | NoAnswer], *, asked_at: float, heard_at: float) -> None:
+        """Take the answers of the members. This does not block, because one thread polls all clusters."""
+        self.statuses = statuses
         self.board.publish(f"members of {self.name}", sample_members(self.name, statuses))
-        self.publish_clock()
-        if (now := time.monotonic()) - self.thinned_at > THIN_EVERY_S:
-            self.wiring.revision_samples.thin(self.name, time.time())
-            self.thinned_at = now
+        answers = (each for each in statuses.values() if isinstance(each, EtcdStatus))
+        ticks = build_revision_samples(answers, asked_at, heard_at)
+        self.unsaved_ticks.extend([(self.name, tick) for tick in ticks])
+        with self.clock_lock:
+            self.last_tick = max(ticks, key=lambda tick: tick.revision, default=self.last_tick)
+            loss = self._publish_clock(ticks)
+        self.fleet.record_members(self.name, statuses, loss)
 
-    def publish_clock(self) -> None:
-        samples = [*sample_revision_clock(self.name, self.wiring.revision_samples.last(self.name))]
-        follower, now = self.follower, time.time()
+    def _publish_clock(self, new_ticks: Iterable[RevisionSample]) -> LossEstimate | None:
+        """Publish the samples of the clock and the change log, and return what a restore would lose."""
+        samples = [*sample_revision_clock(self.name, self.last_tick)]
+        follower, now, loss = self.follower, time.time(), None
         if policy := self.cluster.backup.continuous:
             gap = find_last_gap(follower, now) if follower else None
             samples += sample_change_log(self.name, policy.every, follower, gap)
-        if latest := self.primary_store.newest_backup:
-            ticks = self.wiring.revision_samples.since(self.name, latest.created_at.timestamp())
-            samples += sample_loss(
-                self.name, estimate_loss_with_log(estimate_snapshot_loss(latest, ticks, now), follower, now)
-            )
+        if backup := self.measured_backup:
+            ticks = self.deciding_ticks | {tick for tick in new_ticks if tick.heard >= backup.created_at.timestamp()}
+            self.deciding_ticks = select_deciding_samples(ticks, backup.cluster_id, backup.revision)
+            loss = estimate_loss_with_log(estimate_snapshot_loss(backup, self.deciding_ticks, now), follower, now)
+            samples += sample_loss(self.name, loss)
         self.board.publish(f"clock of {self.name}", samples)
+        return loss
+
+    def thin_clock(self) -> None:
+        self.wiring.revision_samples.thin(self.name, time.time())
 
     def check_credentials(self) -> None:
         """Measure when credentials expire. An unreadable one has no sample; `quorate doctor` gives the reason."""
@@ -198,13 +251,20 @@ class ClusterMonitor:
 
 
 def build_cluster_monitor(
-    wiring: Wiring, board: MetricBoard, saved_samples: SavedCatalogueSamples, name: str, cluster: Cluster
+    wiring: Wiring,
+    fleet: FleetWatch,
+    saved_samples: SavedCatalogueSamples,
+    unsaved_ticks: deque[tuple[str, RevisionSample]],
+    name: str,
+    cluster: Cluster,
 ) -> ClusterMonitor:
-    """Build the monitor of one cluster. All clusters share `saved_samples`, because it is one file."""
+    """Build the monitor of one cluster. All clusters share `saved_samples` and `unsaved_ticks`, a file each."""
+    board = MetricBoard()
     stores = tuple(
         StoreMonitor(
             wiring,
             board,
+            fleet,
             saved_samples,
             name,
             cluster,
@@ -213,4 +273,4 @@ def build_cluster_monitor(
         )
         for store in cluster.backup.stores
     )
-    return ClusterMonitor(wiring, board, name, cluster, stores)
+    return ClusterMonitor(wiring, board, fleet, name, cluster, stores, unsaved_ticks)

@@ -5,6 +5,8 @@ has failed.
 """
 
 import asyncio
+import time
+from collections import defaultdict
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 
@@ -19,6 +21,7 @@ from quorate.errors import QuorateError, Unreachable
 from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
 from quorate.schedule.due_runs import FAILED_OUTCOME, SKIPPED_OUTCOME
 from worker.daemon.chain_backups import ACTOR as FOLLOWER_ACTOR
+from worker.daemon.pacing import is_large_fleet, stretch_interval
 from worker.runtime.concurrent_queries import AT_ONCE
 from worker.runtime.first_backup_status import NOT_STARTED, RUNNING, FirstBackup, write_first_backups
 from worker.runtime.namespace_ownership import read_ownership
@@ -29,6 +32,8 @@ from worker.service.schedule_status import ScheduleRun, ScheduleStatus, read_sch
 
 RETRY_S = 30.0
 POLL_S = 1.0
+WRITE_S = 0.1  # changes within this time are written together
+LARGE_FLEET_PAUSE_S = 10.0  # between two first backups, so that the scheduled ones need not wait behind them
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -40,6 +45,14 @@ class FirstBackups(ExitStack):
         self.wiring, self.operations, self.client = wiring, operations, operations.client
         self.backups: dict[str, FirstBackup] = {}
         self.query_slots = asyncio.Semaphore(AT_ONCE)
+        self.start_turn = asyncio.Lock()  # only a large fleet takes turns
+        self.store_turns: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self.next_start_at = 0.0  # by `time.monotonic()`
+        self.pending_write: asyncio.TimerHandle | None = None
+
+    @property
+    def cluster_count(self) -> int:
+        return len(self.wiring.settings.inventory.clusters)
 
     def follow_inventory(self) -> None:
         self.close()
@@ -49,24 +62,24 @@ class FirstBackups(ExitStack):
                 self.callback(asyncio.create_task(self._take_when_possible(name)).cancel)
         if self.backups:
             self._write_status()
+            self.callback(self._write_status)
             self.callback(self._forget_backups, *self.backups)
 
     async def _take_when_possible(self, cluster: str) -> None:
         schedule_id = read_ownership(self.wiring.settings).names.schedule(cluster)
         while True:
             try:
-                async with self.query_slots:
-                    backup = await self._start_if_due(cluster, schedule_id)
+                backup = await self._start_in_turn(cluster, schedule_id)
                 break
             except (QuorateError, RPCError) as error:
                 self._publish_backup(FirstBackup(cluster, NOT_STARTED, reason=str(error)))
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(stretch_interval(RETRY_S, self.cluster_count))
         if backup is None:
             self._forget_backups(cluster)
             return
         self._publish_backup(backup)
         while backup.is_pending:
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(stretch_interval(POLL_S, self.cluster_count))
             try:
                 async with self.query_slots:
                     last_run = (await self._read_schedule(schedule_id)).last_run
@@ -98,11 +111,24 @@ class FirstBackups(ExitStack):
     async def _wait_for_any_backup(self, cluster: str) -> None:
         """Wait until a later run or a person has taken a backup. From then on the failure is no longer reported."""
         while True:
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(stretch_interval(RETRY_S, self.cluster_count))
             with suppress(QuorateError):
                 async with self.query_slots:
                     if await asyncio.to_thread(self._has_backup, cluster):
                         return
+
+    async def _start_in_turn(self, cluster: str, schedule_id: str) -> FirstBackup | None:
+        if not is_large_fleet(self.wiring.settings):
+            async with self.query_slots:
+                return await self._start_if_due(cluster, schedule_id)
+        async with self.store_turns[self.wiring.settings.get_cluster(cluster).backup.store]:
+            if await asyncio.to_thread(self._has_backup, cluster):
+                return None
+        async with self.start_turn:
+            await asyncio.sleep(self.next_start_at - time.monotonic())
+            if backup := await self._start_if_due(cluster, schedule_id):
+                self.next_start_at = time.monotonic() + LARGE_FLEET_PAUSE_S
+            return backup
 
     async def _start_if_due(self, cluster: str, schedule_id: str) -> FirstBackup | None:
         """Start a run unless the schedule has had one. None if the cluster needs no first backup."""
@@ -141,13 +167,22 @@ class FirstBackups(ExitStack):
             outcome=backup.outcome,
             **{name: value for name, value in details.items() if value},
         )
-        self._write_status()
+        self._write_status_soon()
 
     def _forget_backups(self, *clusters: str) -> None:
-        self.backups = {name: backup for name, backup in self.backups.items() if name not in clusters}
-        self._write_status()
+        for name in clusters:
+            self.backups.pop(name, None)
+        self._write_status_soon()
+
+    def _write_status_soon(self) -> None:
+        if self.pending_write is None:
+            delay_s = stretch_interval(WRITE_S, self.cluster_count)
+            self.pending_write = asyncio.get_running_loop().call_later(delay_s, self._write_status)
 
     def _write_status(self) -> None:
+        if self.pending_write:
+            self.pending_write.cancel()
+        self.pending_write = None
         write_first_backups(self.wiring.settings, self.backups.values())
 
 

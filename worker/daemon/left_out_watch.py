@@ -38,10 +38,12 @@ class LeftOutWatch:
     states: dict[str, str] = field(default_factory=dict)  # by member: FENCED, AWAY, SPARED, or the error
     probes: dict[str, "Future[str]"] = field(default_factory=dict)  # by member: the last attempt to fence it
     operations: dict[str, str] = field(default_factory=dict)  # by member: the unfinished operation that fences it
+    had_nodes: bool = True  # at the last check; the first one publishes the zeros
 
     def fence_nodes(self, left_out: Mapping[str, LeftOutMember]) -> None:
         """Probe and fence all left-out nodes. Failed if a node answers and cannot be fenced."""
         members = {each.name: each for each in self.cluster.members if each.name in left_out}
+        self.had_nodes = bool(members)
         for name, member in members.items():
             probe = self.probes.get(name)
             if probe and not probe.done():

@@ -10,7 +10,15 @@ from quorate.monitoring.obstacles import BackupObstacle
 from worker.state import state_disk
 
 NEEDED_DESCRIPTORS = 32  # for the connections of one backup to its members, nodes and store
+DESCRIPTORS_A_MEMBER = 4  # one for its polls; more for a tunnel, a change log, or while it is slow
 PROBE_FILE = "probe.part"  # relative to the state directory
+
+
+def raise_descriptor_limit(member_count: int) -> None:
+    """Raise the soft limit of open files as far as the members need it, and as the hard limit allows."""
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if (needed := DESCRIPTORS_A_MEMBER * member_count) > soft_limit // 2:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(2 * needed, hard_limit), hard_limit))
 
 
 def find_machine_obstacle(state: Path) -> BackupObstacle | None:

@@ -3,7 +3,7 @@
 import json
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -80,11 +80,12 @@ def serve_metrics(board: MetricBoard, host: str, port: int, readiness: DaemonRea
 class SavedCatalogueSamples:
     """The last samples of every store, saved for a daemon that starts while a store is unavailable.
 
-    All clusters share one file, and therefore one object.
+    All clusters share one file, and therefore one object. `write_file` writes all their changes at once.
     """
 
     path: Path
     entries: dict[str, str] = field(init=False)  # JSON text by "CLUSTER in STORE"
+    has_changes: bool = False
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def __post_init__(self) -> None:
@@ -98,11 +99,14 @@ class SavedCatalogueSamples:
             "latest": latest.encode().decode() if latest else "",
             "figures": [[each.name, each.labels, each.value] for each in samples],
         }
-        text = json.dumps(entry)
-        with self.lock:
-            self.entries[label] = text
-            entries = ", ".join(f"{json.dumps(name)}: {each}" for name, each in self.entries.items())
-            temporal_server.replace_file(self.path, f"{{{entries}}}")
+        self.entries[label], self.has_changes = json.dumps(entry), True
+
+    def write_file(self) -> None:
+        with self.lock, suppress(OSError):  # a full disk has its own finding
+            if self.has_changes:
+                self.has_changes = False
+                entries = ", ".join(f"{json.dumps(name)}: {each}" for name, each in self.entries.copy().items())
+                temporal_server.replace_file(self.path, f"{{{entries}}}")
 
     def load(self, label: str) -> tuple[Manifest | None, tuple[MetricSample, ...]]:
         """Return the newest backup and the samples that were saved. Samples of another version are left out."""

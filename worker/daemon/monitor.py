@@ -4,10 +4,12 @@ They change no cluster and no backup.
 """
 
 import asyncio
+import random
 import threading
 import time
+from collections import deque
 from collections.abc import Coroutine, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -16,17 +18,15 @@ from typing import Any, TypeVar
 import structlog
 from temporalio.service import RPCError
 
-from quorate.drill.coverage import DrillRun, list_drill_coverage, sample_drill_coverage, select_drill_runs
+from activities.adapters.etcd_polling import PollingClients
+from quorate.drill.coverage import list_drill_coverage, sample_drill_coverage
 from quorate.errors import Failed, Unreachable
-from quorate.etcd.revision_clock import SAMPLE_EVERY_S
-from quorate.inventory.models import Inventory
-from quorate.monitoring.incidents import trace_incidents
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.monitoring.metrics import (
     MetricSample,
     RunOutcome,
     sample_active_operations,
     sample_failed_backups,
-    sample_runs,
 )
 from quorate.monitoring.notifications import (
     BLOCKED_OUTCOME,
@@ -34,34 +34,40 @@ from quorate.monitoring.notifications import (
     Notification,
     build_approval_notification,
     build_hold_notification,
-    build_run_notifications,
 )
 from quorate.monitoring.obstacles import OVERDUE_CAUSE
 from quorate.schedule.temporal_names import BACKUP_TASK, parse_schedule_task
 from worker.daemon.cluster_monitor import ClusterMonitor, build_cluster_monitor
 from worker.daemon.daily_log_proof import LOOK_EVERY_S, DailyLogProof
+from worker.daemon.fleet_watch import FleetWatch
 from worker.daemon.health import DaemonReadiness
 from worker.daemon.inventory_notice import InventoryNotice
 from worker.daemon.late_start_watch import LateStartWatch
 from worker.daemon.left_out_watch import LeftOutWatch
+from worker.daemon.machine_checks import raise_descriptor_limit
+from worker.daemon.member_polls import MemberPolls
 from worker.daemon.metrics_server import MetricBoard, SavedCatalogueSamples
 from worker.daemon.obstacle_watch import ObstacleWatch
+from worker.daemon.pacing import is_large_fleet, stretch_interval
 from worker.daemon.periodic_checks import CheckPool, PeriodicCheck, run_and_describe_failure, start_thread
-from worker.daemon.record_removal import RecordRemoval
-from worker.daemon.remedy_watch import LOOK_S, RemedyWatch, ServerOperations
-from worker.daemon.webhook_notifications import GIVE_UP_AFTER_S, DeadMansSwitch, NotificationOutbox, WebhookReceiver
+from worker.daemon.record_removal import REMOVE_EVERY_S, RecordRemoval
+from worker.daemon.record_summary import RecordSummary, update_summary
+from worker.daemon.remedy_watch import HEALTHY_SURVEY_S, LOOK_S, RemedyWatch, ServerOperations
+from worker.daemon.schedule_watch import Schedules, ScheduleWatch
+from worker.daemon.webhook_notifications import DeadMansSwitch, NotificationOutbox, WebhookReceiver
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.operations_client import OperationsClient, OperationStatus, get_version
 from worker.runtime.wiring import Wiring
 from worker.service.operation_history import FinishedOperation, OperationHistory, measure_audit
-from worker.service.schedule_status import ScheduleStatus, survey_schedules
-from worker.service.wanted_schedules import WantedSchedule
-from worker.state.removed_records import read_removed_counts
 from worker.state.state_disk import get_free_bytes
 
 # The intervals of the checks.
 LEFT_OUT_S = 1.0
+SAVE_TICKS_S = 0.5
+SAVE_SAMPLES_S = 2.0
+THIN_CLOCK_S = 3600.0
+IDLE_SSH_S = 2.0
 CATALOGUE_S = 60.0
 RETRY_S = 10.0  # for a store that has failed
 OBSTACLES_S = 5.0
@@ -74,6 +80,7 @@ NOTIFICATIONS_S = 5.0
 LATE_STARTS_S = 60.0
 PING_S = 60.0
 
+IDLE_SSH_KEPT = 9  # the connections of a backup of three nodes
 ANSWER_S = 30.0  # for one query of Temporal
 T = TypeVar("T")
 log = structlog.get_logger("quorate.eyes")  # released logs have this name
@@ -87,19 +94,8 @@ class WatchedCluster:
     monitor: ClusterMonitor
     left_out: LeftOutWatch
     remedies: RemedyWatch | None
-    checks: tuple[PeriodicCheck, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class RecordSummary:
-    """The summary of the records. It is computed again only when one of them has changed."""
-
-    operations: Mapping[str, FinishedOperation] | None = None  # by id; None before the first read
-    runs: tuple[RunOutcome, ...] = ()
-    notifications: tuple[Notification, ...] = ()
-    open_incidents: frozenset[str] = frozenset()
-    drills: tuple[DrillRun, ...] = ()
-    failed_backups: tuple[RunOutcome, ...] = ()  # the last one of each cluster
+    catalogue_checks: tuple[PeriodicCheck, ...]
+    checks: tuple[PeriodicCheck, ...]  # all of them
 
 
 @dataclass(slots=True)
@@ -120,7 +116,11 @@ class DaemonMonitor:
     late_starts: LateStartWatch = field(init=False)
     inventory_notice: InventoryNotice = field(default_factory=InventoryNotice)
     summary: RecordSummary = field(default_factory=RecordSummary)
-    summary_inventory: Inventory | None = None  # the inventory from which `summary` was computed
+    left_out_check: PeriodicCheck = field(init=False)
+    fleet: FleetWatch = field(init=False)
+    polls: MemberPolls = field(init=False)
+    schedules: ScheduleWatch = field(init=False)
+    unsaved_ticks: deque[tuple[str, RevisionSample]] = field(default_factory=deque)  # each with its cluster
     waiting_notifications: tuple[Notification, ...] = ()  # about operations that wait for a person
     temporal_answered_at: float = field(default_factory=time.monotonic)  # by `time.monotonic()`
     pool: CheckPool = field(default_factory=lambda: CheckPool(()))
@@ -132,7 +132,11 @@ class DaemonMonitor:
         self.outbox = NotificationOutbox(settings.state / "notices.json")
         self.saved_samples = SavedCatalogueSamples(settings.state / "figures.json")
         self.obstacles = ObstacleWatch(self.readiness)
-        self.late_starts = LateStartWatch(self.wiring, lambda: self.summary.runs)
+        self.late_starts = LateStartWatch(self.wiring, self._list_runs)
+        self.left_out_check = PeriodicCheck("left-out nodes", self.check_left_out_nodes, LEFT_OUT_S)
+        self.fleet = FleetWatch(self.wiring, self.query_server)
+        self.polls = MemberPolls(PollingClients(self.wiring.secrets, self.wiring.etcds))
+        self.schedules = ScheduleWatch(self.operations)
         self.board.publish("build", [MetricSample("quorate_build_info", (get_version(),), 1.0)])
 
     @property
@@ -147,9 +151,19 @@ class DaemonMonitor:
     def remedy_watches(self) -> tuple[RemedyWatch, ...]:
         return tuple(each.remedies for each in self.watched_clusters.values() if each.remedies)
 
+    def _list_runs(self) -> Iterator[RunOutcome]:
+        return self.summary.list_runs()
+
+    def _get_runs(self, cluster: str) -> tuple[RunOutcome, ...]:
+        return self.summary.get_cluster(cluster).runs
+
     def list_own_thread_checks(self) -> Iterator[PeriodicCheck]:
         """Yield the checks that concern all clusters. Each has a thread of its own."""
-        yield PeriodicCheck("left-out nodes", self.check_left_out_nodes, LEFT_OUT_S)
+        yield self.left_out_check
+        yield PeriodicCheck("revision clock", self.save_ticks, SAVE_TICKS_S, stretches=True)
+        yield PeriodicCheck("saved samples", self.saved_samples.write_file, SAVE_SAMPLES_S, stretches=True)
+        close_idle = partial(self.wiring.hosts.close_idle, keep=IDLE_SSH_KEPT, idle_s=IDLE_SSH_S)
+        yield PeriodicCheck("idle connections", close_idle, IDLE_SSH_S / 2)
         yield PeriodicCheck("records", self.check_records, RECORDS_S)
         yield PeriodicCheck("operations", self.check_running_operations, RUNNING_OPERATIONS_S)
         yield PeriodicCheck("schedules", self.check_schedules, SCHEDULES_S)
@@ -165,27 +179,32 @@ class DaemonMonitor:
 
     def follow_inventory(self) -> None:
         """Run the checks that the inventory in `wiring.settings` calls for. Unchanged clusters keep their state."""
+        self.fleet.follow_inventory()
         self.build_watches()
+        raise_descriptor_limit(sum(len(each.cluster.members) for each in self.clusters))
+        self.polls.replace_monitors(self.clusters)
+        self.pool.cluster_count = len(self.watched_clusters)
         self.pool.replace_checks([check for each in self.watched_clusters.values() for check in each.checks])
         checks = {check.name: check for check in self.list_own_thread_checks()}
         for name in self.stop_events.keys() - checks.keys():
             self.stop_events.pop(name).set()
         for name in checks.keys() - self.stop_events.keys():
             self.stop_events[name] = threading.Event()
-            start_thread(checks[name], self.stop_events[name])
+            start_thread(checks[name], self.stop_events[name], lambda: len(self.watched_clusters))
 
     def close(self) -> None:
         for stop_event in self.stop_events.values():
             stop_event.set()
         self.pool.close()
+        self.polls.close()
+        self.fleet.close()
+        self.saved_samples.write_file()
+        run_and_describe_failure(self.save_ticks)
 
     def build_watches(self) -> None:
         """Build the watches of clusters and webhooks, and publish the samples that need no query."""
-        inventory, previous_watches = self.wiring.settings.inventory, self.watched_clusters
+        inventory = self.wiring.settings.inventory
         self.watched_clusters = {name: self._watch_cluster(name) for name in inventory.clusters}
-        for name, cluster in previous_watches.items():
-            if self.watched_clusters.get(name) is not cluster:
-                self.wiring.revision_sampler.connections.close(name)
         self.board.cluster_boards = tuple(each.board for each in self.clusters)
         receivers_by_settings = {each.settings: each for each in self.receivers}
         self.receivers = tuple(
@@ -197,6 +216,7 @@ class DaemonMonitor:
                 self.outbox,
                 self.list_notifications,
                 self.is_resolved,
+                self.wiring.get_link_base,
             )
             for each in dict.fromkeys(inventory.notify.webhooks)
         )
@@ -209,19 +229,43 @@ class DaemonMonitor:
         relevant_settings = cluster, stores, inventory.records, bool(inventory.notify.webhooks)
         if (previous := self.watched_clusters.get(name)) and previous.settings == relevant_settings:
             return previous
-        monitor = build_cluster_monitor(self.wiring, MetricBoard(), self.saved_samples, name, cluster)
+        monitor = build_cluster_monitor(
+            self.wiring, self.fleet, self.saved_samples, self.unsaved_ticks, name, cluster
+        )
         if failure := run_and_describe_failure(monitor.publish_initial_samples):
             log.warning("failing", what=name, error=failure)
-        server = ServerOperations(self.operations, self.query_temporal, lambda: self.summary.runs)
+        server = ServerOperations(self.operations, self.query_temporal, partial(self._get_runs, name))
         remedy_watch = RemedyWatch(self.wiring, server, name, monitor.get_statuses)
         remedies = remedy_watch if remedy_watch.is_needed else None
         removal = RecordRemoval(monitor, self.history) if inventory.records else None
         left_out = LeftOutWatch(self.wiring, monitor.board, name, cluster)
+        catalogue_checks = tuple(list_catalogue_checks(monitor))
         checks = list(list_cluster_checks(monitor, remedies, removal))
+        if is_large_fleet(settings):  # a start reads the catalogues first, and spreads the other work
+            share = random.random()  # noqa: S311
+            remedy_watch.last_survey_at = time.time() - share * HEALTHY_SURVEY_S
+            if removal:
+                removal.finished_at = time.monotonic() - share * stretch_interval(
+                    REMOVE_EVERY_S, len(inventory.clusters)
+                )
+            for check in checks:
+                first_s = check.every_s if check.stretches else min(check.every_s, CATALOGUE_S)
+                check.due_at = time.monotonic() + share * first_s
         if cluster.backup.continuous:
-            proof = DailyLogProof(self.operations, self.query_temporal, lambda: self.summary.runs, name)
+            proof = DailyLogProof(self.operations, self.query_temporal, partial(self._get_runs, name), name)
             checks.append(PeriodicCheck(f"log proof of {name}", proof.start_if_due, LOOK_EVERY_S, "log proofs"))
-        return WatchedCluster(relevant_settings, monitor, left_out, remedies, tuple(checks))
+        return WatchedCluster(
+            relevant_settings, monitor, left_out, remedies, catalogue_checks, (*catalogue_checks, *checks)
+        )
+
+    def save_ticks(self) -> None:
+        """Write the new samples of all revision clocks at once. Those that cannot be written are dropped."""
+        ticks = []
+        with suppress(IndexError):
+            while True:
+                ticks.append(self.unsaved_ticks.popleft())
+        if ticks:
+            self.wiring.revision_samples.add_many(ticks)
 
     def check_left_out_nodes(self) -> None:
         """Check the left-out nodes of all clusters at once, because each check reads the records.
@@ -229,9 +273,11 @@ class DaemonMonitor:
         One failure does not stop the others.
         """
         left_out = self.wiring.left_out_records.read_by_cluster()
+        self.left_out_check.stretches = not any(left_out.values())  # a large fleet has many records to list
         failures = [
             run_and_describe_failure(partial(watch.fence_nodes, left_out.get(watch.name, {})))
             for watch in self.left_out_watches
+            if watch.had_nodes or watch.name in left_out
         ]
         if any(failures):
             raise Failed("; ".join(filter(None, failures)))
@@ -241,31 +287,27 @@ class DaemonMonitor:
         settings = self.wiring.settings
         with self.history.lock:  # a record that is being removed is counted once
             operations = self.history.read_operations()
-            if operations is not self.summary.operations or settings.inventory is not self.summary_inventory:
+            if operations is not self.summary.operations or settings.inventory is not self.summary.inventory:
                 self._summarize_records(operations, settings)
         last_attempts = {each.name: each.primary_store.last_attempt_at for each in self.clusters}
-        self.board.publish("attempts", sample_failed_backups(self.summary.failed_backups, last_attempts))
-        coverage = list_drill_coverage(settings.inventory, self.summary.drills, datetime.now(UTC))
+        records = self.summary.clusters.values()
+        failures = (each.last_failed_backup for each in records if each.last_failed_backup)
+        self.board.publish("attempts", sample_failed_backups(failures, last_attempts))
+        drills = (drill for each in records for drill in each.drills)
+        coverage = list_drill_coverage(settings.inventory, drills, datetime.now(UTC))
         self.board.publish("drills", sample_drill_coverage(coverage))
+        self.fleet.record_history(operations, coverage)
 
     def _summarize_records(self, operations: Mapping[str, FinishedOperation], settings: Settings) -> None:
-        clusters, now = settings.inventory.clusters, time.time()
-        runs = tuple(sorted((run for each in operations.values() for run in each.runs), key=lambda run: run.began))
-        backups = [run for run in runs if run.kind == "backup"]
-        recent_runs = [run for run in runs if now - run.ended < GIVE_UP_AFTER_S]
-        incidents = trace_incidents(runs, {name: len(each.backup.stores) for name, each in clusters.items()})
-        self.board.publish("runs", sample_runs(runs, clusters, read_removed_counts(settings.state)))
+        summary = update_summary(self.summary, operations, settings)
+        records = summary.clusters
+        self.board.publish("runs", (sample for each in records.values() for sample in each.samples))
         self.board.publish("audit", measure_audit(operations))
-        self.obstacles.last_backups = {run.cluster: run for run in backups}
-        self.summary_inventory = settings.inventory
-        self.summary = RecordSummary(
-            operations,
-            runs,
-            notifications=tuple(build_run_notifications(recent_runs, incidents.by_operation)),
-            open_incidents=incidents.open,
-            drills=tuple(select_drill_runs(runs)),
-            failed_backups=tuple({run.cluster: run for run in backups if run.result == "failed"}.values()),
-        )
+        self.obstacles.last_backups = {name: each.last_backup for name, each in records.items() if each.last_backup}
+        self.summary = summary
+        if is_large_fleet(settings):  # its catalogues are read too seldom to wait for their turn
+            changed = filter(None, map(self.watched_clusters.get, summary.changed_clusters))
+            self.pool.request_runs([check for each in changed for check in each.catalogue_checks])
 
     def check_obstacles(self) -> None:
         """Measure whether backups are possible, and whether they follow the inventory file."""
@@ -281,23 +323,32 @@ class DaemonMonitor:
         """Query Temporal for the running operations, and update their metrics and notifications."""
         running = self.query_temporal(self._read_running_operations())
         self.temporal_answered_at = time.monotonic()
+        self.fleet.record_operations(running)
         self.waiting_notifications = tuple(build_waiting_notifications(running))
         active = list_running_kinds(running)
         held = list_running_kinds(each for each in running if each.hold)
         awaiting = list_running_kinds(each for each in running if each.awaiting)
-        self.board.publish(
-            "active", sample_active_operations([each.name for each in self.clusters], active, held, awaiting)
-        )
+        self.board.publish("active", sample_active_operations(self.watched_clusters, active, held, awaiting))
         self.board.publish("failing steps", measure_failing_steps(running))
 
     def check_schedules(self) -> None:
         """Query Temporal for the schedules and their missed runs, and update their metrics."""
-        schedules = self.query_temporal(survey_schedules(self.wiring.settings, self.operations.client))
+        self.schedules.follow_settings(self.wiring.settings)
+        self._publish_schedules(self.query_temporal(self.schedules.read_round()))
+
+    def _publish_schedules(self, schedules: Schedules) -> None:
         samples = tuple(measure_schedules(schedules))
         self.obstacles.paused_clusters = {
             each.labels[0] for each in samples if each.name == "quorate_schedule_paused" and each.value
         }
         self.board.publish("schedules", samples)
+        self.fleet.record_schedules(schedules)
+
+    def query_server(self, cluster: str) -> None:
+        """Query the running operations out of turn, and the schedules of `cluster` unless that is ""."""
+        self.check_running_operations()
+        if cluster:
+            self._publish_schedules(self.query_temporal(self.schedules.read_cluster(cluster)))
 
     def query_temporal(self, query: Coroutine[Any, Any, T]) -> T:
         """Query Temporal from a thread: its client belongs to the daemon's event loop."""
@@ -313,7 +364,8 @@ class DaemonMonitor:
 
     def list_notifications(self) -> Iterator[Notification]:
         """Yield all notifications that the records and the present state call for."""
-        yield from self.summary.notifications
+        for records in self.summary.clusters.values():
+            yield from records.notifications
         yield from self.obstacles.notifications
         yield from self.inventory_notice.notifications
         yield from self.late_starts.notifications.values()
@@ -335,7 +387,7 @@ class DaemonMonitor:
         summary = self.summary
         return (
             summary.operations is not None
-            and notification.incident not in summary.open_incidents
+            and notification.incident not in summary.get_cluster(notification.cluster).open_incidents
             and watched_cluster.monitor.primary_store.is_readable
         )
 
@@ -358,23 +410,33 @@ class DaemonMonitor:
         return time.monotonic() - self.temporal_answered_at
 
 
-def list_cluster_checks(
-    monitor: ClusterMonitor, remedies: RemedyWatch | None, removal: RecordRemoval | None
-) -> Iterator[PeriodicCheck]:
-    """Yield the checks that are repeated for one cluster. The revision clocks of all are sampled together."""
-    name = monitor.name
-    yield PeriodicCheck(f"clock of {name}", monitor.sample_clock, SAMPLE_EVERY_S, f"members of {name}")
+def list_catalogue_checks(monitor: ClusterMonitor) -> Iterator[PeriodicCheck]:
     for store in monitor.stores:
         yield PeriodicCheck(
             f"catalogue of {store.label}",
-            store.read_catalogue,
+            partial(monitor.read_catalogue, store),
             CATALOGUE_S,
             store.store_name,
             spread=True,
             retry_s=RETRY_S,
+            stretches=True,
         )
+
+
+def list_cluster_checks(
+    monitor: ClusterMonitor, remedies: RemedyWatch | None, removal: RecordRemoval | None
+) -> Iterator[PeriodicCheck]:
+    """Yield the other checks that are repeated for one cluster."""
+    name = monitor.name
+    yield PeriodicCheck(f"clock of {name}", monitor.thin_clock, THIN_CLOCK_S, "clock", spread=True, stretches=True)
+    for store in monitor.stores:
         yield PeriodicCheck(
-            f"what is hidden of {store.label}", store.count_hidden_objects, HIDDEN_S, store.store_name, spread=True
+            f"what is hidden of {store.label}",
+            store.count_hidden_objects,
+            HIDDEN_S,
+            store.store_name,
+            spread=True,
+            stretches=True,
         )
     yield PeriodicCheck(
         f"credentials of {name}", monitor.check_credentials, CREDENTIALS_S, f"credentials of {name}", spread=True
@@ -411,9 +473,7 @@ def build_waiting_notifications(running: Iterable[OperationStatus]) -> Iterator[
             yield build_approval_notification(run.cluster, run.kind, run.operation, run.started_at, status.awaiting)
 
 
-def measure_schedules(
-    schedules: Mapping[str, tuple[WantedSchedule | None, ScheduleStatus | None]],
-) -> Iterator[MetricSample]:
+def measure_schedules(schedules: Schedules) -> Iterator[MetricSample]:
     """Measure the backup schedules of the inventory. Drills and maintenance are measured from the records."""
     for wanted, status in schedules.values():
         if wanted and status and parse_schedule_task(wanted.id) == BACKUP_TASK:

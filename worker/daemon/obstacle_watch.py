@@ -41,6 +41,7 @@ class ObstacleWatch:
         )
         self.readiness.cluster_obstacles = () if own_obstacle else obstacles
         log_obstacles = [each for cluster in clusters for each in self._find_log_obstacles(cluster, now)]
+        log_causes = {each.cause for each in log_obstacles}
         by_incident = {
             format_incident(each.cluster or socket.gethostname(), each.cause): each
             for each in (*obstacles, *log_obstacles)
@@ -53,7 +54,7 @@ class ObstacleWatch:
                 name,
                 since=self.incident_starts[name],
                 now=now,
-                outcome=LOG_OUTCOME if each in log_obstacles else BLOCKED_OUTCOME,
+                outcome=LOG_OUTCOME if each.cause in log_causes else BLOCKED_OUTCOME,
             )
             for name, each in by_incident.items()
         )

@@ -1,6 +1,11 @@
 """Stretch the intervals of background work, so that its cost stops growing with the number of clusters."""
 
 from quorate.monitoring.metrics import FEW_CLUSTERS
+from worker.inventory_file import Settings
+
+
+def is_large_fleet(settings: Settings) -> bool:
+    return len(settings.inventory.clusters) > FEW_CLUSTERS
 
 
 def stretch_interval(every_s: float, cluster_count: int) -> float:

@@ -8,12 +8,13 @@ import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 from queue import SimpleQueue
 
 import structlog
 
 from quorate.errors import QuorateError
+from worker.daemon.pacing import stretch_interval
 
 THREADS = 16
 PER_TARGET = 4  # a store that hangs blocks at most so many threads
@@ -27,7 +28,7 @@ class PeriodicCheck:
 
     `target` is the part that it queries: a cluster, or a store that many clusters share. After a start all checks are
     due at once. With `spread` the second runs are distributed over the interval. `retry_s` is a shorter interval
-    after a failure.
+    after a failure. With `stretches`, both grow with the number of clusters.
     """
 
     name: str
@@ -36,11 +37,19 @@ class PeriodicCheck:
     target: str = ""
     spread: bool = False
     retry_s: float = math.inf
+    stretches: bool = False
+    is_requested: bool = False  # somebody waits for a run that has not begun
     failure: str = ""  # of the last run
     due_at: float = 0.0  # by `time.monotonic()`
 
     def __lt__(self, other: "PeriodicCheck") -> bool:
         return self.due_at < other.due_at
+
+    def choose_interval_s(self, cluster_count: int) -> float:
+        """Return the time from the start of the last run to that of the next."""
+        interval_s = self.every_s * (random.random() if self.spread else 1.0)  # noqa: S311
+        interval_s = min(interval_s, self.retry_s if self.failure else math.inf)
+        return stretch_interval(interval_s, cluster_count) if self.stretches else interval_s
 
     def record_result(self, failure: str) -> None:
         """Log when a failure begins and when it ends. One that differs only in its numbers is the same."""
@@ -64,21 +73,25 @@ def run_and_describe_failure(run: Callable[[], None]) -> str:
     return ""
 
 
-def start_thread(check: PeriodicCheck, stop_event: threading.Event) -> threading.Thread:
+def start_thread(
+    check: PeriodicCheck, stop_event: threading.Event, count_clusters: Callable[[], int] = int
+) -> threading.Thread:
     """Repeat one check in a daemon thread, which does not delay the end of the process."""
-    thread = threading.Thread(target=repeat_check, args=(check, stop_event), name=check.name, daemon=True)
+    thread = threading.Thread(
+        target=repeat_check, args=(check, stop_event, count_clusters), name=check.name, daemon=True
+    )
     thread.start()
     return thread
 
 
-def repeat_check(check: PeriodicCheck, stop_event: threading.Event) -> None:
+def repeat_check(check: PeriodicCheck, stop_event: threading.Event, count_clusters: Callable[[], int] = int) -> None:
     """Repeat one check. Failures during the shutdown are not logged."""
     while not stop_event.is_set():
         started_at = time.monotonic()
         failure = run_and_describe_failure(check.run)
         if not stop_event.is_set():
             check.record_result(failure)
-            stop_event.wait(max(0.0, check.every_s - (time.monotonic() - started_at)))
+            stop_event.wait(max(0.0, check.choose_interval_s(count_clusters()) - (time.monotonic() - started_at)))
 
 
 @dataclass(slots=True)
@@ -98,6 +111,7 @@ class CheckPool:
     run_queue: SimpleQueue[PeriodicCheck | None] = field(default_factory=SimpleQueue)
     condition: threading.Condition = field(default_factory=threading.Condition)
     thread_count: int = 0
+    cluster_count: int = 0
     is_closed: bool = False
 
     def __post_init__(self) -> None:
@@ -116,6 +130,14 @@ class CheckPool:
             self.checks = frozenset(checks)
             self.condition.notify()
         self._add_threads()
+
+    def request_runs(self, checks: Collection[PeriodicCheck]) -> None:
+        """Make these checks due now. One that is running is repeated when it has ended."""
+        with self.condition:
+            for check in checks:
+                check.due_at, check.is_requested = 0.0, True
+            heapify(self.scheduled)
+            self.condition.notify()
 
     def _add_threads(self) -> None:
         while self.thread_count < min(THREADS, len(self.checks)):
@@ -151,14 +173,14 @@ class CheckPool:
 
     def _run_checks(self) -> None:
         while (check := self.run_queue.get()) and not self.is_closed:
-            started_at = time.monotonic()
+            started_at, check.is_requested = time.monotonic(), False
             failure = run_and_describe_failure(check.run) if check in self.checks else check.failure
             if self.is_closed:
                 return
             check.record_result(failure)
-            interval_s = check.every_s * (random.random() if check.spread else 1.0)  # noqa: S311
-            check.due_at, check.spread = started_at + min(interval_s, check.retry_s if failure else math.inf), False
+            interval_s = check.choose_interval_s(self.cluster_count)
             with self.condition:
+                check.due_at, check.spread = 0.0 if check.is_requested else started_at + interval_s, False
                 self._reschedule_check(check)
 
     def _reschedule_check(self, check: PeriodicCheck) -> None:

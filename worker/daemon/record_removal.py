@@ -15,6 +15,7 @@ from quorate.errors import Missing, QuorateError
 from quorate.monitoring.record_retention import find_needed_records, is_routine_before
 from quorate.ports import ObjectStore
 from worker.daemon.cluster_monitor import ClusterMonitor
+from worker.daemon.pacing import stretch_interval
 from worker.service.operation_history import OperationHistory
 
 REMOVE_EVERY_S = 3600.0
@@ -33,10 +34,13 @@ class RecordRemoval:
     error: QuorateError | None = None  # of that pass; the check fails with it until the next one
 
     def remove_when_due(self) -> None:
-        """Remove once an hour, and only while it is known which backups exist."""
-        retention = self.monitor.wiring.settings.inventory.records
-        has_all_indexes = self.monitor.primary_store.is_readable and all(store.index for store in self.monitor.stores)
-        if retention and has_all_indexes and time.monotonic() - self.finished_at >= REMOVE_EVERY_S:
+        """Remove once an hour (less often in a large fleet), and only while it is known which backups exist."""
+        inventory = self.monitor.wiring.settings.inventory
+        retention, every_s = inventory.records, stretch_interval(REMOVE_EVERY_S, len(inventory.clusters))
+        has_all_indexes = self.monitor.primary_store.is_readable and all(
+            store.has_answered for store in self.monitor.stores
+        )
+        if retention and has_all_indexes and time.monotonic() - self.finished_at >= every_s:
             self.finished_at, self.error = time.monotonic(), None
             if self.remove_before(self.clock() - retention.keep_routine) >= RECORDS_AT_ONCE:
                 self.finished_at = -math.inf
@@ -50,7 +54,7 @@ class RecordRemoval:
         """
         cluster, operations = self.monitor.name, self.history.read_operations()
         runs = [run for each in operations.values() for run in each.runs if run.cluster == cluster]
-        indexes = [store.index for store in self.monitor.stores if store.index]
+        indexes = [store.read_index() for store in self.monitor.stores if store.has_answered]
         needed = find_needed_records(runs, indexes) | {name for name, each in operations.items() if each.broken}
         expired = sorted({run.operation for run in runs if is_routine_before(run.operation, cutoff)} - needed)
         counts = {"the state directory": self.history.remove_records(expired[:RECORDS_AT_ONCE])}

@@ -18,6 +18,7 @@ from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.drill.site_proof import SiteProofActivities
 from activities.engine.approvals import ApprovalActivities, PreapprovalActivities
+from activities.engine.decisions import DecisionActivities
 from activities.engine.registration import Activities, collect_activities
 from activities.restore.bootstrap_activities import BootstrapActivities
 from activities.restore.cluster_verification import ClusterActivities
@@ -80,7 +81,8 @@ def list_step_activities(wiring: Wiring) -> Activities:
         # Around every operation.
         *(wiring.plan_activities.make_activity(runbook) for runbook in list_runbooks() if runbook.changes_nodes),
         PreflightActivities(order_search_attributes).situation,  # its other activity has a queue of its own
-        ApprovalActivities(services),
+        ApprovalActivities(services, wiring.get_link_base),
+        DecisionActivities(services.journals),
         ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificate_reader)),
         wiring.record_writer,
         # Restores and replacements.
@@ -138,5 +140,6 @@ def list_stream_activities(wiring: Wiring) -> Activities:
         ApiServerActivities(services),
         SiteProofActivities(services, wiring.bundle_opener, read_kit_settings),
         ProbeActivities(services, wiring.short_timeout_etcds, ForwardedApis(wiring.short_timeout_apis, wiring.hosts)),
+        DecisionActivities(services.journals),
         wiring.record_writer.seal_record,  # these operations write only their outcome
     )

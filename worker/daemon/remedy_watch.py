@@ -74,7 +74,7 @@ class ServerOperations:
             run = self.run_in_loop(self.client.read_latest_run(self.client.names.workflow(cluster, lock)))
             if run and run.is_open:
                 return f"{run.operation} runs"
-        schedules = self.run_in_loop(survey_schedules(self.client.settings, self.client.client)).values()
+        schedules = self.run_in_loop(survey_schedules(self.client.settings, self.client.client, cluster)).values()
         paused_ids = [
             wanted.id
             for wanted, actual in schedules

@@ -1,13 +1,14 @@
 """Reconcile Temporal's Schedules with the inventory: create, change and pause them, but never delete one."""
 
 import asyncio
-from contextlib import ExitStack
-from functools import partial
+from collections.abc import Awaitable
+from contextlib import ExitStack, suppress
 
 import structlog
 from temporalio.client import Client, ScheduleAlreadyRunningError, ScheduleState, ScheduleUpdate, ScheduleUpdateInput
 from temporalio.service import RPCError, RPCStatusCode
 
+from worker.daemon.pacing import is_large_fleet
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
@@ -19,6 +20,7 @@ from worker.service.wanted_schedules import WantedSchedule, list_wanted_schedule
 FINAL_CODES = (RPCStatusCode.INVALID_ARGUMENT, RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNIMPLEMENTED)
 ORPHANED_NOTE = "paused by Quorate: the inventory has no such schedule any more"
 RETRY_S = 30.0
+LARGE_FLEET_WAIT_S = 2.0
 log = structlog.get_logger("quorate.daemon")
 
 
@@ -28,42 +30,59 @@ class ScheduleKeeper(ExitStack):
     def __init__(self, operations: OperationsClient) -> None:
         super().__init__()
         self.operations = operations
+        self.digests: dict[str, str] = {}  # by id, of the schedules that this daemon has reconciled
 
     async def follow_inventory(self) -> None:
-        """Reconcile now. Retry a failure in the background, because a restore must not wait for it."""
+        """Reconcile now. A failure and a large fleet continue in the background, because a restore must not wait."""
         self.close()
-        if not await self._try_to_reconcile():
-            self.callback(asyncio.create_task(self._retry_until_reconciled()).cancel)
+        is_large = is_large_fleet(self.operations.settings)
+        if not is_large:
+            self.digests.clear()
+        first_try = asyncio.create_task(self._try_to_reconcile())
+        self.callback(first_try.cancel)
+        self.callback(asyncio.create_task(self._retry_until_reconciled(first_try)).cancel)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.shield(first_try), LARGE_FLEET_WAIT_S if is_large else None)
 
-    async def _retry_until_reconciled(self) -> None:
-        while True:
+    async def _retry_until_reconciled(self, first_try: Awaitable[bool]) -> None:
+        is_reconciled = await first_try
+        while not is_reconciled:
             await asyncio.sleep(RETRY_S)
-            if await self._try_to_reconcile():
-                return
+            is_reconciled = await self._try_to_reconcile()
 
     async def _try_to_reconcile(self) -> bool:
         """Reconcile once, and return whether the server has answered."""
         try:
-            await reconcile_schedules(self.operations.settings, self.operations.client)
+            await reconcile_schedules(self.operations.settings, self.operations.client, self.digests)
         except RPCError as error:
             log.error("the schedules are not as the inventory has them", error=error.message)  # noqa: TRY400 - no stack
             return False
         return True
 
 
-async def reconcile_schedules(settings: Settings, client: Client) -> dict[str, str]:
-    """Reconcile every schedule, and return the result by id.
+async def reconcile_schedules(
+    settings: Settings, client: Client, digests: dict[str, str] | None = None
+) -> dict[str, str]:
+    """Reconcile the schedules, and return the result by id. One that the server refuses does not stop the others.
 
-    A schedule that the server refuses does not stop the others.
+    `digests` receives those that are done. They are skipped the next time, if the server still lists them.
     """
     ownership = read_ownership(settings)
-    wanted = list_wanted_schedules(settings, ownership)
-    results = dict(
-        zip(wanted, await query_few_at_once(partial(reconcile_schedule, client), wanted.values()), strict=True)
-    )
-    for schedule_id in await list_schedule_ids(client, ownership.names):
-        if schedule_id not in wanted:
-            results[schedule_id] = await pause_orphaned(client, schedule_id)
+    wanted = await asyncio.to_thread(list_wanted_schedules, settings, ownership)
+    done = {} if digests is None else digests
+    listed_ids, results = set(await list_schedule_ids(client, ownership.names)), {}
+
+    async def reconcile_if_changed(schedule: WantedSchedule) -> None:
+        digest = schedule.digest
+        if done.pop(schedule.id, "") != digest or schedule.id not in listed_ids:
+            results[schedule.id] = await reconcile_schedule(client, schedule)
+        if not results.get(schedule.id, "").startswith("refused"):
+            done[schedule.id] = digest
+
+    await query_few_at_once(reconcile_if_changed, wanted.values())
+    for schedule_id in listed_ids - wanted.keys():
+        done.pop(schedule_id, None)
+        results[schedule_id] = await pause_orphaned(client, schedule_id)
     for schedule_id, result in sorted(results.items()):
         (log.warning if result.startswith(("refused", "paused")) else log.info)(
             "schedule", id=schedule_id, done=result

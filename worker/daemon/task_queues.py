@@ -1,10 +1,11 @@
 """The Temporal workers of the daemon: the queue that each polls, and how much each runs at once."""
 
+import threading
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field
 from datetime import timedelta
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 from temporalio.client import Client
@@ -20,6 +21,8 @@ from quorate.schedule.temporal_names import ServerNames
 from worker.daemon.admission import AdmissionActivity
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.namespace import build_worker_identity
+from worker.daemon.pacing import is_large_fleet
+from worker.daemon.periodic_checks import PeriodicCheck, start_thread
 from worker.daemon.registry import (
     BACKUP_WORKFLOWS,
     WORKFLOWS,
@@ -37,9 +40,11 @@ from workflows.scheduled_backup import ScheduledBackup
 
 STEP_SLOTS = 32  # nine nodes, several steps at once, and room for a second cluster
 STREAM_SLOTS = 4
+LARGE_FLEET_STREAM_SLOTS = 8  # for scheduled runs: at any time, some clusters of a large fleet hang
 WORKFLOW_SLOTS = 16
 BACKUP_WORKFLOW_SLOTS = 2
-SCHEDULED_BACKUPS = 2  # that run at once
+OPEN_SCHEDULED_BACKUPS = 8  # with those that have stalled, and those that are next
+NODE_IDLE_S = 3600.0  # longer than a step takes, because a new login would prolong an outage
 GRACE = timedelta(seconds=20)
 
 
@@ -55,6 +60,9 @@ def build_workers(
     )
     stack.enter_context(inventory.keep_current(node_wiring))
     stack.callback(node_wiring.hosts.close)
+    stack.callback((stop_event := threading.Event()).set)
+    close_idle = partial(node_wiring.hosts.close_idle, keep=0, idle_s=NODE_IDLE_S)
+    start_thread(PeriodicCheck("idle connections of steps", close_idle, NODE_IDLE_S / 10), stop_event)
     stack.enter_context(node_wiring.object_handover.accept_objects())
     identity = build_worker_identity(wiring.settings, ownership)
     heads = ChainHeads(wiring.journals.head)
@@ -73,6 +81,7 @@ def build_workers(
             stack,
             heads,
             AdmissionInterceptor(),
+            scheduled_slots=LARGE_FLEET_STREAM_SLOTS if is_large_fleet(wiring.settings) else STREAM_SLOTS,
         )
     ]
 
@@ -85,6 +94,7 @@ def build_queue_workers(
     stream_activities: Activities,
     stack: AsyncExitStack,
     *interceptors: Interceptor,
+    scheduled_slots: int = STREAM_SLOTS,
 ) -> WorkerGroup:
     """Build one worker for each queue. Those that run workflows get `interceptors`."""
     step_counter = StepCounter()
@@ -118,14 +128,14 @@ def build_queue_workers(
         (*BACKUP_WORKFLOWS, ScheduledBackup),
         BACKUP_WORKFLOW_SLOTS,
         stream_activities,
-        STREAM_SLOTS,
+        scheduled_slots,
     )
     places_worker = Worker(
         client,
         task_queue=names.places_queue,
         identity=identity,
         activities=[PreflightActivities(order_search_attributes, step_counter.is_busy).place],
-        max_concurrent_activities=SCHEDULED_BACKUPS,
+        max_concurrent_activities=OPEN_SCHEDULED_BACKUPS,
         max_heartbeat_throttle_interval=timedelta(seconds=BEAT_S),
         graceful_shutdown_timeout=GRACE,
         interceptors=[ErrorInterceptor()],

@@ -69,7 +69,6 @@ if TYPE_CHECKING:
     from activities.cluster.health_details import HealthDetails
     from activities.cluster.host_key_trust import HostKeyTrust
     from activities.cluster.plan_activities import PlanActivities
-    from activities.cluster.revision_sampler import RevisionSampler
     from activities.continuous.change_log import ChangeLog, KnownRecords
     from activities.continuous.log_upkeep import LogUpkeep, UpkeepResult
     from activities.drill.sandbox_session import SandboxSession
@@ -184,6 +183,11 @@ class Wiring:
     def signing_key(self) -> Ed25519SigningKey:
         """The signing key, which the first daemon creates."""
         return load_signing_key(self.settings.state / SIGNING_KEY_FILE)
+
+    def get_link_base(self) -> str:
+        """Return the address of the console, or ""."""
+        console = self.settings.inventory.console
+        return console.link_base if console else ""
 
     def read_own_key(self) -> str:
         """Return the public key of this machine; "" if there is none. Reading a store creates no key."""
@@ -331,12 +335,6 @@ class Wiring:
         They have their own database, because they are only measurements and may be lost.
         """
         return SqliteRevisionSamples(self.settings.state / "clock.db")
-
-    @cached_property
-    def revision_sampler(self) -> "RevisionSampler":
-        from activities.cluster.revision_sampler import RevisionSampler
-
-        return RevisionSampler(self.etcds, self.revision_samples, time.time)
 
     @cached_property
     def certificate_reader(self) -> X509Reader:

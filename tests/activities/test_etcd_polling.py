@@ -1,0 +1,121 @@
+"""A poll reports what the gRPC library would, and a kept connection never makes a member look silent."""
+
+import asyncio
+import signal
+import subprocess
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from activities.adapters.etcd_polling import PolledMember, PollingClients
+from activities.adapters.unary_connection import encode_string
+from activities.cluster.queries import try_asking
+from deploy.lab.pki import create_authority
+from quorate.errors import NoAnswer
+from quorate.etcd.members import EtcdStatus, EtcdTarget
+from tests.support.etcd_processes import ETCD_CLIENTS, MINORS, FileSecrets, make_programs, run_etcd
+
+
+def open_member(target, **options):
+    return closing(PolledMember(PollingClients(FileSecrets(), ETCD_CLIENTS, **options), target))
+
+
+@pytest.fixture(scope="module")
+def etcd(tmp_path_factory):
+    with run_etcd("3.6", tmp_path_factory.mktemp("etcd"), tls=True) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("minor", MINORS)
+@pytest.mark.parametrize("tls", [True, False])
+async def test_one_connection_serves_more_polls_than_its_window_holds(tmp_path, minor, tls):
+    with run_etcd(minor, tmp_path, tls=tls) as cluster, open_member(cluster.first.target) as member:
+        await member.poll_status()
+        connection = member.connection
+        assert connection
+        member.clients = replace(member.clients, timeout_s=60)
+        for _ in range(500):
+            status = await member.poll_status()
+        assert member.connection is connection
+        expected = member.clients.read_status(member.target)
+        assert (status.leader, status.revision, status.members) == (expected.leader, 1, expected.members)
+
+
+@pytest.mark.server
+class TestFailures:
+    async def test_restarted_member_answers_the_next_poll(self, etcd):
+        with open_member(etcd.first.target) as member:
+            await member.poll_status()
+            etcd.kill()
+            etcd.start()
+            assert isinstance(await member.poll_status(), EtcdStatus)
+
+    async def test_dead_member_is_silent_and_keeps_no_connection(self, etcd):
+        with open_member(etcd.first.target) as member:
+            await member.poll_status()
+            etcd.kill()
+            answer = await member.poll_status()
+            etcd.start()
+            assert "Connection refused" in repr(answer)
+            assert (answer.late, member.connection) == (False, None)
+
+    async def test_hanging_member_is_late(self, etcd):
+        with open_member(etcd.first.target, timeout_s=0.3) as member:
+            await member.poll_status()
+            etcd.first.process.send_signal(signal.SIGSTOP)
+            answer = await member.poll_status()
+            etcd.first.process.send_signal(signal.SIGCONT)
+            assert answer.late
+
+    async def test_connection_that_delivers_nothing_is_replaced_within_the_poll(self, etcd):
+        with open_member(etcd.first.target) as member:
+            await member.poll_status()
+            member.connection.transport.pause_reading()
+            assert isinstance(await member.poll_status(), EtcdStatus)
+
+    @pytest.mark.parametrize("wrong", ["authority", "client", "name"])
+    async def test_wrong_certificate_is_refused_with_the_reason_of_other_commands(self, etcd, tmp_path, wrong):
+        authority, target = create_authority("other"), etcd.first.target
+        authority.pair.write(tmp_path, "ca")
+        authority.sign("client").write(tmp_path, "client")
+        target = {
+            "authority": replace(target, ca=f"file:{tmp_path}/ca.crt"),
+            "client": replace(target, cert=f"file:{tmp_path}/client.crt", key=f"file:{tmp_path}/client.key"),
+            "name": replace(target, url=target.url.replace("127.0.0.1", "localhost")),
+        }[wrong]
+        with open_member(target) as member:
+            answer = await member.poll_status()
+            assert isinstance(answer, NoAnswer)
+            assert not answer.late
+            if wrong == "authority":
+                assert answer == try_asking(member.clients.read_status, target)
+                assert await member.poll_status() is answer
+
+
+@pytest.mark.server
+async def test_member_that_requires_a_login_gets_one_for_many_polls(tmp_path):
+    (tmp_path / "password").write_text("secret\n")
+    with run_etcd("3.6", tmp_path) as cluster:
+        etcdctl = [make_programs("3.6") / "etcdctl", "--endpoints", cluster.first.target.url]
+        for words in ("user add root:secret", "auth enable"):
+            await asyncio.to_thread(subprocess.run, [*etcdctl, *words.split()], check=True, capture_output=True)
+        with open_member(replace(cluster.first.target, user="root", password=f"file:{tmp_path}/password")) as member:
+            first, second = await member.poll_status(), await member.poll_status()
+            assert member.token
+            assert first.raft_index == second.raft_index
+
+
+async def test_server_that_is_not_etcd_gives_no_answer():
+    def answer(_, writer):
+        writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+        writer.close()
+
+    async with await asyncio.start_server(answer, "127.0.0.1") as server:
+        with open_member(EtcdTarget("a", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")) as member:
+            assert isinstance(await member.poll_status(), NoAnswer)
+
+
+@pytest.mark.parametrize(("length", "prefix"), [(126, "7e"), (127, "7f00"), (254, "7f7f"), (1433, "7f9a0a")])
+def test_long_token_has_the_length_prefix_of_hpack(length, prefix):
+    assert encode_string("x" * length) == bytes.fromhex(prefix) + b"x" * length

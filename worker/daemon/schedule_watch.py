@@ -1,0 +1,83 @@
+"""Keep the state of all schedules. The server answers for one at a time, so a large fleet is read in turns."""
+
+import time
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from temporalio.api.workflowservice.v1 import ListSchedulesRequest
+
+from quorate.schedule.temporal_names import parse_schedule_cluster
+from worker.daemon.pacing import is_large_fleet
+from worker.inventory_file import Settings
+from worker.runtime.concurrent_queries import query_few_at_once
+from worker.runtime.namespace_ownership import read_ownership
+from worker.runtime.operations_client import OperationsClient
+from worker.runtime.temporal_connection import RPC_TIMEOUT
+from worker.service.schedule_status import ScheduleStatus, read_schedule_status
+from worker.service.wanted_schedules import WantedSchedule, list_wanted_schedules
+
+CHANGED_AT_ONCE = 200  # in one round, which has a deadline
+UNCHANGED_AT_ONCE = 10
+Schedules = Mapping[str, tuple[WantedSchedule | None, ScheduleStatus | None]]  # by id
+
+
+@dataclass(slots=True)
+class ScheduleWatch:
+    """The schedules as they were last read. Its coroutines run on the event loop of the Temporal client."""
+
+    operations: OperationsClient
+    settings: Settings | None = None  # from which `wanted` was built
+    wanted: Mapping[str, WantedSchedule] = field(default_factory=dict)
+    digests: Mapping[str, str] = field(default_factory=dict)  # of `wanted`
+    statuses: dict[str, ScheduleStatus | None] = field(default_factory=dict)
+    read_at: dict[str, float] = field(default_factory=dict)  # by `time.monotonic()`
+
+    def follow_settings(self, settings: Settings) -> None:
+        """Build the wanted schedules. For a large fleet that is too slow for the event loop and for each round."""
+        if settings is not self.settings or not is_large_fleet(settings):
+            wanted = list_wanted_schedules(settings)
+            self.digests = {schedule_id: each.digest for schedule_id, each in wanted.items()}
+            self.wanted, self.settings = wanted, settings
+
+    async def read_round(self) -> Schedules:
+        """Read all schedules of a small fleet. Of a large one, read those that may have changed, and a few others."""
+        pauses, now = await self._list_pauses(), time.time()
+        ids = sorted({*self.wanted, *pauses}, key=lambda each: self.read_at.get(each, 0.0))
+        self.statuses = {each: self.statuses[each] for each in ids if each in self.statuses}
+        if is_large_fleet(self.operations.settings):
+            changed = [each for each in ids if self._may_have_changed(each, pauses, now)]
+            ids = list({*changed[:CHANGED_AT_ONCE], *ids[:UNCHANGED_AT_ONCE]})
+        return await self._read_schedules(ids)
+
+    async def read_cluster(self, cluster: str) -> Schedules:
+        """Read the schedules of one cluster, and return those of all."""
+        return await self._read_schedules(each for each in self.wanted if parse_schedule_cluster(each) == cluster)
+
+    def _may_have_changed(self, schedule_id: str, pauses: Mapping[str, bool], now: float) -> bool:
+        status = self.statuses.get(schedule_id)
+        return (
+            status is None
+            or status.is_running
+            or (status.next_run_at or now) < now
+            or status.is_paused != pauses.get(schedule_id)
+            or status.digest != self.digests.get(schedule_id, status.digest)
+        )
+
+    async def _read_schedules(self, ids: Iterable[str]) -> Schedules:
+        await query_few_at_once(self._read_schedule, ids)
+        return {each: (self.wanted.get(each), self.statuses[each]) for each in sorted(self.statuses)}
+
+    async def _read_schedule(self, schedule_id: str) -> None:
+        status = await read_schedule_status(self.operations.client, schedule_id)
+        self.statuses[schedule_id], self.read_at[schedule_id] = status, time.monotonic()
+
+    async def _list_pauses(self) -> dict[str, bool]:
+        """Return whether each schedule on the server is paused. The SDK's list would decode every calendar."""
+        client, names = self.operations.client, read_ownership(self.operations.settings).names
+        request, pauses = ListSchedulesRequest(namespace=client.namespace, maximum_page_size=1000), {}
+        while True:
+            page = await client.workflow_service.list_schedules(request, retry=True, timeout=RPC_TIMEOUT)
+            pauses |= {each.schedule_id: each.info.paused for each in page.schedules if names.lays(each.schedule_id)}
+            if not page.next_page_token:
+                return pauses
+            request.next_page_token = page.next_page_token
