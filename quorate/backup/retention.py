@@ -7,6 +7,7 @@ wrong, no backup grows older.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from itertools import groupby, pairwise
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age
 from quorate.inventory.backup_policy import Retention
@@ -20,6 +21,7 @@ PERIOD_FORMATS: Mapping[str, str] = {  # ISO weeks, so that no week is split at 
 }
 
 CLOCK_AHEAD_MAX = timedelta(minutes=5)  # allowed difference between two clocks
+MIXED_CLUSTERS_HOLD = timedelta(days=30)  # after the last backup of the other cluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,8 +70,29 @@ def decide_retention(
         )
 
     rows = tuple(RetentionDecision(each, stays(each), ahead.get(each.id, "")) for each in reversed(shelf.manifests))
+    if policy and (mixed := describe_mixed_clusters(counting)):
+        return hold_back_removals(rows, mixed)
     reason = policy.why_nothing_is_removed if policy else ""
     return hold_back_removals(rows, f"backup.retention.{reason}") if reason else rows
+
+
+def describe_mixed_clusters(counting: list[Manifest]) -> str:
+    """Describe two clusters that lately stored backups under this name by turns; `counting` has the newest first.
+
+    A restore changes the cluster id too, and its undo brings the old one back, but the peer URLs stay.
+    """
+    turns = [next(group) for _, group in groupby(counting, lambda each: each.cluster_id)]
+    for index, (later, other) in enumerate(pairwise(turns)):
+        if counting[0].created_at - other.created_at > MIXED_CLUSTERS_HOLD:
+            break
+        urls, other_urls = ({url for member in each.members for url in member.peer_urls} for each in (later, other))
+        has_returned = any(each.cluster_id == later.cluster_id for each in turns[index + 1 :])
+        if has_returned and urls and other_urls and urls.isdisjoint(other_urls):
+            return (
+                f"two clusters with the ids {later.cluster_id} and {other.cluster_id} store backups under the name "
+                f"{later.cluster}, so no backup is removed: give one of them another name or another store"
+            )
+    return ""
 
 
 def hold_back_removals(rows: tuple[RetentionDecision, ...], reason: str) -> tuple[RetentionDecision, ...]:

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from pydantic import ValidationError
 
-from quorate.backup.catalogue import BackupIndex, Manifest
+from quorate.backup.catalogue import BackupIndex, Manifest, ManifestMember
 from quorate.backup.marks import UNMARKED
 from quorate.backup.retention import RetentionContext, decide_retention
 from quorate.inventory.backup_policy import Retention
@@ -36,6 +36,28 @@ def kept(stock: BackupIndex, rules: Retention | None, around: RetentionContext =
 
 def suspect(each: Manifest) -> Manifest:
     return each.model_copy(update={"outcome": "suspect", "findings": ("its revision is 3",)})
+
+
+@pytest.mark.parametrize(
+    ("ids", "other_host", "minutes", "is_held"),
+    [
+        ("aaba", "b", HOUR, True),
+        ("aabb", "b", HOUR, False),
+        ("aaba", "a", HOUR, False),
+        ("abaa", "b", 16 * DAY, False),
+    ],
+)
+def test_two_clusters_under_one_name_do_not_remove_each_others_backups(ids, other_host, minutes, is_held):
+    members = {
+        key: (ManifestMember(name="m", id="1", peer_urls=(f"https://{host}:2380",)),)
+        for key, host in (("a", "a"), ("b", other_host))
+    }
+    backups = [
+        prod_manifest(number * minutes, key).model_copy(update={"members": members[key]})
+        for number, key in enumerate(ids)
+    ]
+    rows = decide_retention(index_of(*backups), policy(last=1), NOTHING)
+    assert all(row.stays for row in rows) == any("two clusters" in row.finding for row in rows) == is_held
 
 
 def test_backup_dated_in_future_is_kept_and_expires_nothing() -> None:
