@@ -44,6 +44,14 @@ def test_inventory_and_files_reach_the_secret_unchanged(tmp_path: Path) -> None:
     assert texts == {"quorate.yaml": INVENTORY, "123": "a: b\r\n\tü"}
 
 
+@pytest.mark.parametrize(("console", "ports"), [({}, [9642]), ({"port": 9643}, [9642, 9643])])
+def test_service_leads_to_the_console_only_if_asked(
+    tmp_path: Path, console: dict[str, int], ports: list[int]
+) -> None:
+    service = render_chart(tmp_path, inventory=INVENTORY, console=console)["Service"]
+    assert [each["port"] for each in service["spec"]["ports"]] == ports
+
+
 def test_existing_secret_and_claim_replace_those_of_the_chart(tmp_path: Path) -> None:
     objects = render_chart(tmp_path, existingSecrets=["keys"], persistence={"existingClaim": "kept"})
     stateful_set = objects["StatefulSet"]["spec"]

@@ -32,6 +32,11 @@ persistence:
 metrics:
   port: 9642
 
+# With a port, the Service also leads to the console. The inventory must have the same one in `console.listen`.
+# `kubectl port-forward` needs no port here.
+console: {}
+#  port: 9643
+
 # The pod gets no token for the API of the cluster in which it runs. Annotations can give it a role in a cloud.
 serviceAccount:
   annotations: {}

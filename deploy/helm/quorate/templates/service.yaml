@@ -15,3 +15,6 @@ spec:
     - name: metrics
       port: {{ .Values.metrics.port }}
       targetPort: metrics
+    {{- with (.Values.console).port }}
+    - {name: console, port: {{ . }}, appProtocol: https}
+    {{- end }}
