@@ -94,7 +94,7 @@ def load_settings(config_option: Path | None) -> Settings:
 
 
 def parse_edited_inventory(main: Path, edits: Mapping[Path, bytes]) -> Inventory:
-    """Parse the inventory as it would be with these contents. A new file among them counts as included."""
+    """Parse the inventory as it would be if some of its files had these contents."""
     included = {str(path): data for path, data in edits.items() if path != main}
     text = decode_file_text(edits.get(main) or read_main_bytes(main), str(main))
     return parse_inventory(text, str(main), lambda pattern: read_included(main, pattern) | included)

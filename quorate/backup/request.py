@@ -2,14 +2,13 @@
 
 from dataclasses import dataclass, field
 
-import yaml
-
 from quorate.backup.pod_sources import PodSource, list_pod_sources
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT, Lock
 from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
+from quorate.inventory.writer import dump_inventory
 from quorate.node.etcd_config import build_config_probe
 from quorate.node.probe import Probe
 from quorate.node.processes import KUBELET_UNIT
@@ -152,4 +151,4 @@ def dump_cluster_inventory(inventory: Inventory, name: str, cluster: Cluster) ->
     """Format the inventory reduced to one cluster, without the console; references stay as they are."""
     stores = {each: inventory.stores[each] for each in cluster.backup.stores}
     only = inventory.model_copy(update={"clusters": {name: cluster}, "stores": stores, "console": None})
-    return yaml.safe_dump(only.model_dump(mode="json", exclude_unset=True), sort_keys=False, width=110)
+    return dump_inventory(only)

@@ -147,6 +147,7 @@ def build_inventory_entries(
         InventoryEntry("apiVersion", "quorate/v1"),
         *((InventoryEntry("id", inventory_id),) if inventory_id else ()),
         InventoryEntry("state_dir", state_dir),
+        InventoryEntry("console", "on", "The daemon serves web pages on loopback. `quorate console` opens them."),
         InventoryEntry("records", fields=(InventoryEntry("keep_routine", "90d"),)),
         explain(
             InventoryEntry("temporal", fields=(InventoryEntry("namespace", "default"),)),

@@ -13,7 +13,7 @@ from quorate.text.control_characters import show_on_one_line
 
 DECISION_MARK = "# DECIDE:"
 PLAIN_SCALAR = re.compile(r"[A-Za-z0-9/][A-Za-z0-9_./:@+-]*")
-Scalar = str | float | tuple[str, ...] | dict[str, Never]  # an empty mapping is a section with its defaults
+Scalar = str | float | tuple[str, ...] | dict[str, Never] | None  # an empty mapping is a section with its defaults
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ def format_scalar(value: Scalar) -> str:
         return f"[{', '.join(map(quote_scalar, value))}]"
     if isinstance(value, str):
         return value if PLAIN_SCALAR.fullmatch(value) and yaml.safe_load(value) == value else quote_scalar(value)
-    return str(value).lower()
+    return "null" if value is None else str(value).lower()
 
 
 def quote_scalar(value: str) -> str:

@@ -44,6 +44,12 @@ def test_protected_draft_needs_no_edit() -> None:
     assert (cluster.backup.recipients, cluster.trust) == (("age1abc",), PROTECTION.trust)
 
 
+@pytest.mark.parametrize("protection", [None, PROTECTION])
+def test_draft_has_a_console_on_loopback(protection: Protection | None) -> None:
+    console = parse_inventory(format_draft(protection), "quorate.yaml").console
+    assert console and console.listen == "127.0.0.1:9643"
+
+
 def test_draft_for_store_with_backups_removes_and_displaces_none() -> None:
     careful = replace(PROTECTION, has_backups=True, checks_signatures=False, why_unscheduled="It is empty")
     cluster = read_cluster(format_draft(careful))

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import list_error_kinds
-from quorate.inventory.models import Inventory
+from quorate.inventory.file_schema import MainFile
 from quorate.inventory.parser import parse_inventory
 from quorate.runbooks import get_runbook, list_runbooks
 from tests.support.configuration_tables import sections
@@ -141,7 +141,7 @@ class TestConfiguration:
             }
             for part in self.text.split("\n## ")[1:]
         }
-        assert listed == sections(Inventory.model_json_schema())
+        assert listed == sections(MainFile.model_json_schema())
 
     def test_example_in_configuration_page_is_valid(self) -> None:
         (example,) = re.findall(r"^```yaml\n(.*?)^```$", self.text, re.MULTILINE | re.DOTALL)

@@ -47,5 +47,5 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     elif output is DoctorOutput.JSON:
         print_json(doctor_json(checks, cli.format_advice))
     else:
-        print_text(render_doctor_checks(checks, wiring.settings.path, cli.style))
+        print_text(render_doctor_checks(checks, wiring.settings, cli.style))
     return get_doctor_exit_code(checks)

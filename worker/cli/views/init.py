@@ -12,6 +12,8 @@ from worker.service.setup.discovery import InitOptions, InitResult
 from worker.service.setup.findings import advise_after_init, list_findings, list_notes
 from worker.service.setup.protection import ProtectionPlan
 
+CONSOLE_TEXT = "on, only for this machine; `quorate console` opens it while the daemon runs"
+
 
 def render_init_result(options: InitOptions, result: InitResult, operation: str) -> str:
     name, plan = options.cluster.value, options.plan
@@ -20,14 +22,18 @@ def render_init_result(options: InitOptions, result: InitResult, operation: str)
     roles = ", ".join(each.role for each in cluster.control_plane) or "no control plane on these nodes"
     control_plane = f"servers of {distribution.title}" if distribution else roles
     describe_backups = describe_lost_cluster if options.is_lost_site else describe_protection
+    if result.content.has_defaults and not options.is_lost_site:
+        describe_backups = describe_shared_protection
     rows = [
         (
             "cluster",
             f"{name}: {', '.join(each.name for each in cluster.members)}; {control_plane}",
         ),
+        *([("file", result.content.cluster_file[0])] if result.content.cluster_file else []),
         *(describe_backups(plan, result.protection) if plan and result.protection else ()),
         *(("CA keys", each) for each in describe_ca_keys(cluster) if plan),
         *describe_copies(options, result),
+        *([("console", CONSOLE_TEXT)] if options.existing is None else []),
         *(("finding", each) for each in list_findings(options, result)),
         *(("note", each) for each in list_notes(options, result)),
         ("record", operation),
@@ -57,6 +63,13 @@ def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterato
         yield "retention", "none, because the store has backups; to remove old ones, turn on `retention` in the file"
     else:
         yield "retention", RETENTION_TEXT
+
+
+def describe_shared_protection(plan: ProtectionPlan, protection: Protection) -> Iterator[tuple[str, str]]:
+    """Leave out the rows that the `defaults` of the inventory may have changed."""
+    certain_rows = ("store", "retention") if plan.has_backups else ("store",)
+    yield from (row for row in describe_protection(plan, protection) if row[0] in certain_rows)
+    yield "settings", "the `defaults` of the inventory apply; `quorate config show` prints the result"
 
 
 def describe_lost_cluster(plan: ProtectionPlan, protection: Protection) -> Iterator[tuple[str, str]]:

@@ -13,6 +13,7 @@ def init_result_json(options: InitOptions, result: InitResult) -> dict[str, Any]
     return {
         "config": str(options.inventory_path),
         "cluster": name,
+        "cluster_file": own_file[0] if (own_file := result.content.cluster_file) else str(options.inventory_path),
         "members": [{"name": each.name, "host": each.host} for each in cluster.members],
         "copied": [str(path) for path in result.copied_paths],
         "decide": [to_json_value(each) for each in result.content.decisions],

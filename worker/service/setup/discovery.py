@@ -25,13 +25,18 @@ from quorate.discovery.earlier_backups import explain_lost_data
 from quorate.discovery.inventory_addition import InventoryContent, add_cluster
 from quorate.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
 from quorate.discovery.node_survey import VisitedNode, find_supervisor
+from quorate.discovery.shared_defaults import follow_rules, keep_discovered
 from quorate.errors import BadInput, Refusal
 from quorate.inventory.machines import Ssh
+from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import format_inventory, list_decisions
 from quorate.kubernetes.kubeconfig import find_server_url
 from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.remote.command import Node
+from quorate.text.encoding import decode_file_text
+from quorate.text.yaml_reader import read_yaml
+from worker.included_files import read_included
 from worker.inventory_file import Settings
 from worker.runtime.wiring import InitWiring
 from worker.service.setup.access import NodeAccess
@@ -152,11 +157,19 @@ def open_node_access(
 
 
 def save_inventory(options: InitOptions, content: InventoryContent, files: SecretFiles) -> None:
-    files.keep_with(options.inventory_path, content.data)
-    if options.existing is None:
-        create_file(options.inventory_path, content.data, 0o644)
-    else:
-        replace_inventory(options.inventory_path, options.existing, content.data)
+    """Write the files. A new store comes before the cluster that needs it, so the inventory is always valid."""
+    main = options.inventory_path
+    if content.data != options.existing:
+        files.keep_with(main, content.data)
+        if options.existing is None:
+            create_file(main, content.data, 0o644)
+        else:
+            replace_inventory(main, options.existing, content.data)
+    if content.cluster_file:
+        path, data = content.cluster_file
+        if content.data == options.existing:
+            files.keep_with(Path(path), data)
+        create_file(Path(path), data, 0o644)
 
 
 def make_inventory_id(options: InitOptions) -> str:
@@ -228,8 +241,26 @@ def format_content(draft: InventoryDraft, options: InitOptions) -> InventoryCont
         raise Refusal(f"the nodes cannot be described in an inventory, so none was written:\n{error}") from error
     if options.existing is None:
         return InventoryContent(text.encode(), inventory, list_decisions(draft.entries))
+    return extend_inventory(options.existing, draft, inventory.cluster(options.cluster.value), options)
+
+
+def extend_inventory(
+    existing: bytes, draft: InventoryDraft, found: Cluster, options: InitOptions
+) -> InventoryContent:
+    """Add the cluster of the draft. One that replaces a lost cluster keeps the rules of that one."""
+    path = options.inventory_path
+    defaults = read_yaml(decode_file_text(existing, str(path))).data.get("defaults", {})
+    cluster = keep_discovered(draft.get_only_entry("clusters"), found, defaults)
+    if not options.is_lost_site:
+        cluster = follow_rules(cluster, defaults, refuses_ca_keys=options.ca_keys is False)
     store = draft.get_only_entry("stores") if options.plan and options.plan.store.is_new else None
-    return add_cluster(options.existing, str(options.inventory_path), draft.get_only_entry("clusters"), store)
+    content = add_cluster(existing, str(path), cluster, store, partial(read_included, path))
+    if content.cluster_file and Path(content.cluster_file[0]).exists():
+        raise BadInput(
+            f"{content.cluster_file[0]} already exists, and init does not overwrite files; the cluster was not added",
+            next=advise_repeat("--cluster", "NAME"),
+        )
+    return replace(content, has_defaults=bool(defaults))
 
 
 def write_keys(options: InitOptions, plan: ProtectionPlan, signing_key: str, files: SecretFiles) -> None:

@@ -9,9 +9,7 @@ from quorate.discovery.credential_files import DraftValue
 from quorate.discovery.inventory_addition import check_extensible
 from quorate.errors import BadInput, QuorateError
 from quorate.inventory.models import Inventory
-from quorate.inventory.parser import parse_inventory
-from quorate.text.encoding import decode_file_text
-from worker.inventory_file import find_inventory_path
+from worker.inventory_file import find_inventory_path, parse_edited_inventory
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.discovery import InitOptions, check_new_files
 from worker.service.setup.files import map_file_errors
@@ -157,7 +155,7 @@ def find_target(flags: InitFlags) -> Path:
 def read_existing_inventory(path: Path) -> tuple[bytes, Inventory]:
     with map_file_errors(path):
         data = read_user_file(path)
-    inventory = parse_inventory(decode_file_text(data, str(path)), str(path))
+    inventory = parse_edited_inventory(path, {path: data})
     check_extensible(data, str(path), "clusters")
     return data, inventory
 

@@ -1,0 +1,64 @@
+"""Fit the draft of a new cluster into an inventory that has `defaults`.
+
+The rules of the fleet win over the suggestions of `init`. What `init` has found on the nodes wins over the defaults.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from pydantic import BaseModel
+
+from quorate.inventory.backup_policy import BACKUP_PRESETS
+from quorate.inventory.models import Cluster
+from quorate.inventory.writer import InventoryEntry, build_entry
+
+DISCOVERED_SECTIONS = ("distribution", "ssh", "etcd", "control_plane", "kubernetes")
+UNDISCOVERED_FIELDS = frozenset({"connect_timeout_s", "programs", "auth", "authority", "grace_s", "drain_members"})
+SUGGESTED_FIELDS = frozenset(
+    {"objectives", "approval", "every", "first_at_once", "schedule", "continuous", "retention"}
+)
+KEY_LISTS = frozenset({"recipients", "identities", "trust"})
+# `init` leaves these out to protect earlier backups, so no default may bring them back.
+WITHHELD_VALUES = {"retention": None, "continuous": None, "trust": ()}
+OVERRIDE_COMMENT = "The value in `defaults` does not fit this cluster."
+
+
+def keep_discovered(entry: InventoryEntry, found: Cluster, defaults: Mapping[str, Any]) -> InventoryEntry:
+    """Write out what the draft leaves unsaid, wherever a default would describe other machines."""
+    return override_defaults(entry, found, {name: defaults[name] for name in DISCOVERED_SECTIONS if name in defaults})
+
+
+def override_defaults(entry: InventoryEntry, found: BaseModel, defaults: Mapping[str, Any]) -> InventoryEntry:
+    fields = {each.key: each for each in entry.fields}
+    for name, default in defaults.items():
+        value = getattr(found, name, default)
+        if name in UNDISCOVERED_FIELDS or value == default:
+            continue
+        if name not in fields or fields[name].commented_out:
+            fields[name] = replace(build_entry(name, value), source=OVERRIDE_COMMENT)
+        elif isinstance(value, BaseModel) and isinstance(default, dict):
+            fields[name] = override_defaults(fields[name], value, default)
+    return replace(entry, fields=tuple(fields.values()))
+
+
+def follow_rules(entry: InventoryEntry, defaults: Mapping[str, Any], *, refuses_ca_keys: bool) -> InventoryEntry:
+    """Drop the suggestions for which there is a default, and add the shared keys to the new ones."""
+    defaults = {**BACKUP_PRESETS.get(str(defaults.get("preset")), {}), **defaults}
+    fields = []
+    for each in entry.fields:
+        default = defaults.get(each.key)
+        is_left_off = each.key == "schedule" and each.value == "off"
+        if each.key not in defaults or is_left_off:
+            fields.append(each)
+        elif each.key == "backup" and isinstance(default, dict):
+            fields.append(follow_rules(each, default, refuses_ca_keys=refuses_ca_keys))
+        elif each.key == "bundle" and refuses_ca_keys and isinstance(default, dict):
+            fields.append(build_entry("bundle", {"ca_keys": False}))
+        elif each.commented_out and each.key in WITHHELD_VALUES:
+            fields.append(InventoryEntry(each.key, WITHHELD_VALUES[each.key], "Remove this line to use `defaults`."))
+        elif each.key in KEY_LISTS and isinstance(each.value, tuple) and isinstance(default, list):
+            fields.append(replace(each, value=tuple(dict.fromkeys((*each.value, *default)))))
+        elif not each.commented_out and each.key not in SUGGESTED_FIELDS:
+            fields.append(each)
+    return replace(entry, fields=tuple(fields))
