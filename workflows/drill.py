@@ -30,6 +30,7 @@ with workflow.unsafe.imports_passed_through():
         select_steady_checks,
     )
     from quorate.drill.verdict import build_drill_result
+    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND
     from quorate.engine.recovery_times import Check, CreatedResource, ProbeResult
     from quorate.errors import Refusal
     from quorate.runbooks import lay
@@ -391,7 +392,7 @@ class Drill(DrillStages):
         self.cancelled_by = actor
         self.decision_log.note_decision("cancel", actor=actor, login=login)
         self.work.cancel()
-        return "all faults are removed, then the drill ends as stopped"
+        return CANCEL_EFFECT_BY_KIND[RUNBOOK.name]
 
     @cancel.validator
     def validate_cancel(self, actor: str, login: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update

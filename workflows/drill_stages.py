@@ -269,6 +269,7 @@ class DrillStages:
         return OperationProgress(
             operation=self.request.operation,
             phase="running",
+            cancelled_by=self.cancelled_by,
             title=self.title,
             steps=tuple(self.steps.values()),
             titles=dict(self.titles),

@@ -417,6 +417,8 @@ class PlanExecution:
             awaiting=self.awaited_approval,
             digest=self.plan.chosen.digest() if self.plan else "",
             cancel_refusal=self.find_cancel_refusal(),
+            cancelled_by=self.cancelled_by,
+            decisions=tuple(self.decisions),
         )
 
 

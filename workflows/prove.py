@@ -10,6 +10,7 @@ from temporalio.exceptions import ActivityError, ApplicationError
 
 with workflow.unsafe.imports_passed_through():
     from quorate.continuous.changes import Moment
+    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND
     from quorate.engine.operation import OperationProgress, StepRecord
     from quorate.errors import Busy, Corrupt, Failed, Refusal
     from quorate.runbooks.prove import (
@@ -226,7 +227,7 @@ class Prove(LinearOperation):
         self.cancelled_by = actor
         self.decision_log.note_decision("cancel", actor=actor, login=login)
         self.work.cancel()
-        return "everything is removed from the sandbox"
+        return CANCEL_EFFECT_BY_KIND[RUNBOOK.name]
 
     @cancel.validator
     def validate_cancel(self, actor: str, login: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update
@@ -243,6 +244,7 @@ class Prove(LinearOperation):
         return OperationProgress(
             operation=self.task.request.operation,
             phase="running",
+            cancelled_by=self.cancelled_by,
             title=step.title,
             steps=(*records, StepRecord(step.key, "cluster", "running")),
             titles={each.key: each.title for each in PROVE_STEPS},

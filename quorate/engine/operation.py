@@ -244,6 +244,8 @@ class OperationProgress:
     awaiting: AwaitedApproval | None = None
     digest: str = ""
     cancel_refusal: str = ""  # why a cancel would be refused now
+    cancelled_by: str = ""
+    decisions: tuple[str, ...] = ()  # as in the result
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ import hashlib
 import json
 import re
 import subprocess
-from dataclasses import dataclass, field
+from dataclasses import astuple, dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -47,6 +47,10 @@ class SoftwarePasskey:
         data = hashlib.sha256(self.host).digest() + bytes([flags, 0, 0, 0, 7]) + extensions
         signature = self.private.sign(data + hashlib.sha256(client_data).digest(), ec.ECDSA(hashes.SHA256()))
         return PasskeyAssertion(encode(data), encode(client_data), encode(signature))
+
+
+def build_form_fields(assertion: PasskeyAssertion) -> dict[str, str]:
+    return dict(zip(("authenticatorData", "clientDataJSON", "signature"), astuple(assertion), strict=True))
 
 
 def run_shell(script: str, directory: Path) -> subprocess.CompletedProcess:

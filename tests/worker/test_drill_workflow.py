@@ -88,6 +88,7 @@ class TestWorkflow:
         assert drill_steps.asked[-1] == "clean"
         who = "Temporal" if by_temporal else "ada"
         assert (ended.outcome, ended.findings[0]) == (DrillVerdict.STOPPED, f"stopped early: cancelled by {who}")
+        assert [each.actor for each in drill_steps.decisions] == ([] if by_temporal else ["ada"])
 
     async def test_drill_stops_with_command_when_fault_cannot_be_removed(self, temporal: WorkflowEnvironment) -> None:
         drill_steps = DrillActivities({"lift": [CommandFailed("read-only disk")] * 3})

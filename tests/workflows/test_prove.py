@@ -187,9 +187,10 @@ class TestWorkflow:
         async with prove_steps.run_workflow(temporal.client, API_SERVER_REQUEST) as handle:
             while "serve" not in prove_steps.asked:  # noqa: ASYNC110 - it is an activity of our own
                 await asyncio.sleep(0.05)
-            await handle.execute_update(Prove.cancel, "ada")
+            await handle.execute_update(Prove.cancel, args=["ada", "proxy"])
             assert "cancelled by ada" in (await failed(handle)).message
         assert (prove_steps.asked[-1], "mark" in prove_steps.asked) == ("remove", False)
+        assert [(each.verb, each.actor, each.login) for each in prove_steps.decisions] == [("cancel", "ada", "proxy")]
 
     async def test_failed_proof_clears_sandbox_and_leaves_no_mark(self, temporal: WorkflowEnvironment) -> None:
         prove_steps = ProveActivities({"start": [Refusal("no etcd 3.6")]})

@@ -9,6 +9,7 @@ import pytest
 from temporalio.client import WorkflowUpdateFailedError
 from temporalio.testing import WorkflowEnvironment
 
+from quorate.engine.decisions import describe_consequence
 from quorate.engine.operation import GivenApproval
 from quorate.engine.plan import HoldChoice
 from quorate.engine.runbook import Outcome
@@ -338,6 +339,7 @@ async def test_failed_rollback_holds_again(fakes: RestoreOnFakes) -> None:
         await resolve_hold(handle, 1, HoldChoice.ROLLBACK)
         hold = await wait_for_hold(handle, 2)
         assert (hold.step, hold.choices) == ("swap", (HoldChoice.RETRY, HoldChoice.ABORT))
+        assert "tries the undo" in describe_consequence(HoldChoice.RETRY, hold)
         fenced = ("etcd.service", "kube-apiserver.service")
         assert {each.units[name].state for each in fakes.machines.values() for name in fenced} == {"inactive"}
         back.breaks = ""
