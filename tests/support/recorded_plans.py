@@ -6,7 +6,7 @@ the one that is told to fail.
 
 import base64
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -22,9 +22,11 @@ from quorate.engine.approval import ApprovalVerdict
 from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
+from quorate.operation_ids import format_operation_id
+from quorate.runbooks import find_runbook
 from tests.support.endings import Ending, Handle, decided, ended
 from tests.support.queues import STEPS_QUEUE
-from tests.support.released import RELEASED, read_json
+from tests.support.released import HISTORIES, RELEASED, read_json
 from tests.support.restore_on_fakes import RestoreOnFakes
 from worker.daemon.registry import WORKFLOWS
 
@@ -81,3 +83,19 @@ ON_RECORDED_PLANS: dict[str, Ending] = {
     for runbook in SUCCESSES
     for ending in ("refused", "undone", "aborted")
 }
+
+
+def list_recorded_operations() -> Iterator[tuple[Plan | None, dict[str, Any]]]:
+    """The plan and the result of every recorded history that has a result, each with a new id."""
+    for number, path in enumerate(HISTORIES):
+        events, plan = json.loads(read_json(path))["events"], None
+        for event in events:
+            result = event.get("activityTaskCompletedEventAttributes", {}).get("result")
+            if result and b'"chosen":' in base64.b64decode(result["payloads"][0].get("data", "")):
+                plan = decode_payload(result, Plan)
+                break
+        result = events[-1].get("workflowExecutionCompletedEventAttributes", {}).get("result")
+        outcome = json.loads(base64.b64decode(result["payloads"][0].get("data", "")) or "null") if result else None
+        if isinstance(outcome, dict) and outcome.get("operation") and find_runbook(path.parent.name):
+            operation = format_operation_id(path.parent.name, 1_790_000_000_000, number)
+            yield plan and replace(plan, operation=operation), outcome | {"operation": operation}

@@ -9,7 +9,8 @@ from quorate.restore.outage import format_age_limit
 from quorate.runbooks.prove import ProveResult
 from quorate.runbooks.verify import VerifyResult
 from worker.cli.views.format import ViewStyle
-from worker.cli.views.results import NO_DIFFERENCES, format_differences, render_prove_result, render_verify_result
+from worker.cli.views.results import format_differences, render_prove_result, render_store_result
+from worker.service.text.results import NO_DIFFERENCES
 
 HEADING = "  differences  compared with just before the restore:"
 PODS = KeyDifference("pods", 2, 0, 1, ("-/registry/pods/a/x", "</registry/pods/a/y"))
@@ -33,7 +34,7 @@ def test_restore_result_lists_key_differences_by_kind(message: dict[str, object]
 
 
 def test_verification_without_work_prints_no_zero_counts() -> None:
-    said = render_verify_result(VerifyResult("verify-1", "sound", newest="demo/x-41"), ViewStyle())
+    said = render_store_result(VerifyResult("verify-1", "sound", newest="demo/x-41"), ViewStyle())
     assert "none was due; `--all` verifies them all again" in said
     assert "0 sound" not in said
 

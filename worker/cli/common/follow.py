@@ -14,11 +14,12 @@ from worker.cli.common.output import OutputForm, print_json, print_text, print_w
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.open_operation import format_notes, format_progress_lines
 from worker.cli.views.results import render_result
-from worker.cli.views.step_tree import ByteRates, OperationView, render_step_tree
+from worker.cli.views.step_tree import OperationView, render_step_tree
 from worker.cli.views.terminal import format_error_lines, prepare_for_terminal
 from worker.service.json.open_operation import held_json, steps_json
 from worker.service.json.results import result_json
 from worker.service.results import get_result_exit_code
+from worker.service.text.steps import ByteRates
 from worker.service.waiting import Waiting, follow_operation, run_operation
 
 if TYPE_CHECKING:

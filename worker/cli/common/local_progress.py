@@ -11,16 +11,10 @@ from typing import TYPE_CHECKING
 from quorate.engine.operation import OperationProgress, StepRecord
 from worker.cli.common.output import OutputForm, get_colours, print_text, print_warning
 from worker.cli.views.format import TextColours
-from worker.cli.views.step_tree import (
-    ByteRates,
-    OperationView,
-    PlaceActivity,
-    format_step_line,
-    name_step_and_hosts,
-    render_step_tree,
-)
+from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import prepare_for_terminal
 from worker.service.open_operation import parse_byte_count
+from worker.service.text.steps import ByteRates, PlaceActivity, name_step_and_hosts
 
 if TYPE_CHECKING:
     from rich.text import Text

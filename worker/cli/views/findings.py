@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 
 from quorate.advice import AdviceFormat
-from quorate.diagnosis.finding import Finding, Remedy
-from quorate.diagnosis.remedy_guards import get_least_wait_s
+from quorate.diagnosis.finding import Finding
 from quorate.engine.plan import RecoveryOption
 from worker.cli.views.format import ViewStyle, wrap_text
 from worker.cli.views.terminal import mark_further_lines
+from worker.service.text.remedies import describe_remedy
 
 
 def format_page_hint(subject: str, first_id: str) -> str:
@@ -35,21 +35,10 @@ def render_remedy(finding: Finding, style: ViewStyle) -> list[str]:
     """Show a finding's remedy, and its command unless that is the next one."""
     if (remedy := finding.remedy) is None:
         return []
-    start = describe_remedy_start(remedy) if remedy.mode == "act" else "it asks first"
-    title = f"remedy, {remedy.advice.comment}" if remedy.advice.comment else "remedy"
-    lines = [wrap_text(f"   {title}: {remedy.runbook}, {len(remedy.steps)} steps; {start}", style.columns)]
+    lines = [wrap_text(f"   {describe_remedy(remedy)}", style.columns)]
     if str(remedy.advice) != str(finding.advice):
         lines.append(f"     {style.format_advice(remedy.advice.with_comment(''))}")
     return lines
-
-
-def describe_remedy_start(remedy: Remedy) -> str:
-    """Say when the daemon starts a remedy by itself, and what keeps it from doing so."""
-    if remedy.earliest_at is None:
-        minutes = get_least_wait_s(remedy.fault) / 60
-        return f"the daemon starts it after it has seen the fault for {minutes:.0f} minutes, at the earliest"
-    obstacles = f"; it waits because of {remedy.waits_for}" if remedy.waits_for else ""
-    return f"the daemon starts it at {remedy.earliest_at:%H:%M} UTC at the earliest{obstacles}"
 
 
 def wrap_quoted_lines(text: str, columns: int) -> str:

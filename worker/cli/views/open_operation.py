@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from quorate.advice import AdviceFormat
 from quorate.text.control_characters import show_on_one_line
-from worker.cli.views.step_tree import format_step_line, get_step_title, name_step_and_hosts
+from worker.cli.views.step_tree import format_step_line
 from worker.cli.views.terminal import join_lines
 from worker.service.open_operation import (
     advise_approval,
@@ -14,6 +14,7 @@ from worker.service.open_operation import (
     list_retried_activities,
     list_slow_steps,
 )
+from worker.service.text.steps import describe_slow_step, get_step_title
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval
@@ -82,5 +83,4 @@ def format_slow_steps(status: "OperationStatus", format_advice: AdviceFormat) ->
     """Yield a line for each step that makes no progress for a while, with the command that finds the silent part."""
     for each in list_slow_steps(status):
         assert status.progress, "it has the step"
-        title, command = name_step_and_hosts(status.progress, each.step, each.hosts), format_advice(each.advice)
-        yield f"waits    {title}: not finished after {each.limit_s:.0f} s. If it does not end, run: {command}"
+        yield f"waits    {describe_slow_step(status.progress, each)} {format_advice(each.advice)}"

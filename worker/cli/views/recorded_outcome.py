@@ -13,10 +13,11 @@ from quorate.text.quantities import format_seconds
 from quorate.text.step_titles import reword_step_title
 from worker.cli.views.format import ViewStyle, format_table
 from worker.cli.views.plan import render_plan
-from worker.cli.views.results import render_operation_result, render_result
+from worker.cli.views.results import format_facts, render_operation_result, render_result
 from worker.cli.views.terminal import format_error_lines, join_lines, mark_further_lines
 from worker.service.record_lookup import compute_plan_digest
 from worker.service.results import advise_after_failure, is_done_by_command, read_recorded_result
+from worker.service.text.results import list_outcome_fields
 from worker.state.operation_record import OperationRecord, read_plan
 
 
@@ -66,18 +67,9 @@ def format_result_and_steps(result: OperationResult, plan: Plan | None, style: V
 def format_stepless_outcome(outcome: dict[str, Any], style: ViewStyle) -> str:
     """Describe for people how an operation without recorded steps ended."""
     if is_done_by_command(outcome):
-        return join_lines(
-            (f"{outcome['outcome']}  {outcome.get('cluster') or ''}".rstrip(), *format_outcome_fields(outcome))
-        )
+        heading = f"{outcome['outcome']}  {outcome.get('cluster') or ''}".rstrip()
+        return join_lines((heading, *format_facts(list_outcome_fields(outcome), 10)))
     try:
         return render_result(read_recorded_result(outcome), style)
     except QuorateError as error:
         return mark_further_lines(str(error))
-
-
-def format_outcome_fields(outcome: dict[str, Any]) -> Iterator[str]:
-    """Yield every field that holds a text or a list of texts, for people."""
-    for name, value in outcome.items():
-        text = ", ".join(map(str, value)) if isinstance(value, list) else value
-        if isinstance(text, str) and text and name not in {"operation", "cluster", "outcome", "next"}:
-            yield f"  {name.replace('_', ' '):10} {text}"

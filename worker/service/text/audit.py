@@ -1,0 +1,72 @@
+"""The audit trail of an operation in words."""
+
+from datetime import datetime
+from typing import Any
+
+from quorate.audit import format_actor
+from quorate.text.quantities import format_seconds
+from worker.service.audit_trail import TrailVerification
+
+AUDIT_HEADINGS = ("Time", "Actor", "Place", "Step", "Exit", "Took", "What")
+
+
+def describe_intact_trail(verification: TrailVerification) -> str:
+    size = f"{verification.record_count} records in {len(verification.record.chains)} chain(s)"
+    if verification.is_sealed:
+        return f"{size}, sealed: the operation has ended"
+    return f"{size}, not sealed yet: missing last lines cannot be detected"
+
+
+def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> list[list[str]]:
+    """Build one row for each action and its outcome, in the order in which they began. A width of 0 cuts no command."""
+    outcomes = {(each["chain"], each.get("of")): each for each in records if each.get("event") == "outcome"}
+    rows = []
+    for each in records:
+        if each.get("event") == "outcome":
+            continue
+        outcome = outcomes.get((each["chain"], each["seq"]), {})
+        duration = (
+            format_seconds(outcome["duration_s"]) if "duration_s" in outcome else format_action_time(each, outcome)
+        )
+        rows.append(
+            [
+                each["time"][:23],
+                format_actor(str(each.get("actor", "")), str(each.get("login", ""))),
+                str(each.get("place", "")),
+                str(each.get("step", "")),
+                format_exit(each, outcome),
+                duration,
+                format_action(each, outcome, command_width),
+            ]
+        )
+    return rows
+
+
+def format_exit(record: dict[str, Any], outcome: dict[str, Any]) -> str:
+    if record.get("event") != "intent":
+        return ""
+    if not outcome:
+        return "?"  # the process died before it recorded the outcome
+    if "error" in outcome:
+        return "error"
+    return "not run" if outcome.get("exit") is None else str(outcome["exit"])
+
+
+def format_action_time(record: dict[str, Any], outcome: dict[str, Any]) -> str:
+    if not outcome:
+        return ""
+    try:
+        return format_seconds(
+            (datetime.fromisoformat(outcome["time"]) - datetime.fromisoformat(record["time"])).total_seconds()
+        )
+    except (KeyError, ValueError, TypeError):
+        return ""
+
+
+def format_action(record: dict[str, Any], outcome: dict[str, Any], width: int) -> str:
+    if record.get("event") != "intent":
+        return f"({record.get('event')})"
+    argv = " ".join(map(str, record.get("argv", [])))
+    command = argv[: width - 1] + "…" if 0 < width < len(argv) else argv
+    text = f"{command}  {outcome['error']}" if "error" in outcome else command
+    return " ".join(text.split())

@@ -1,0 +1,240 @@
+"""The plans of all runbooks in words, for whoever confirms or approves them."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+from quorate.continuous.moment_text import describe_moment
+from quorate.engine.approved_plan import NodePlan
+from quorate.engine.plan import Gate, Plan
+from quorate.engine.site_move import SiteMove
+from quorate.engine.undeletion import Omission, Untouched
+from quorate.text.control_characters import show_on_one_line
+from quorate.text.quantities import format_seconds, format_size
+from worker.service.plans import get_replaced_member
+
+NAMES_SHOWN = 3  # of objects that are left out for the same reason
+HOSTS_HEADING = "what happens on each host"
+
+
+@dataclass(frozen=True, slots=True)
+class PlanSection:
+    """A part of a plan. A line that begins with spaces belongs to the line above it."""
+
+    heading: str
+    lines: Sequence[str]
+
+
+def show_line_breaks(plan: Plan) -> Plan:
+    """Keep each remark on its line. Remarks quote nodes and stores, which must not add lines to a plan."""
+
+    def show_lines(lines: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(map(show_on_one_line, lines))
+
+    def show_gates(gates: tuple[Gate, ...]) -> tuple[Gate, ...]:
+        return tuple(replace(gate, evidence=show_on_one_line(gate.evidence)) for gate in gates)
+
+    plan = replace(plan, seen=show_lines(plan.seen), changes=show_lines(plan.changes), losses=show_lines(plan.losses))
+    plan = replace(plan, quorum=show_lines(plan.quorum), afterwards=show_lines(plan.afterwards))
+    return replace(plan, refusals=show_gates(plan.refusals), overridden=show_gates(plan.overridden))
+
+
+def list_plan_actions(plan: Plan) -> list[PlanSection]:
+    """Say what the plan does, and where. Its source, its losses and its steps are described apart."""
+    changes, quorum = PlanSection("what changes", plan.changes), PlanSection("the quorum", plan.quorum)
+    shares = plan.chosen.shares
+    match plan.chosen.runbook:
+        case "restore":
+            sections = [PlanSection("since the backup", plan.changes), describe_restored_hosts(plan)]
+        case "replace-member":
+            sections = [describe_replacement(plan), quorum]
+        case "undelete":
+            sections = list_undeleted_objects(plan)
+        case "lay":
+            sections = [describe_laid_files(plan), describe_lay_starts(plan)]
+        case "freeze" | "thaw":
+            hosts = [describe_frozen_host(plan, share) for share in shares]
+            sections = [PlanSection(HOSTS_HEADING, hosts), changes, quorum]
+        case "rotate-certificates":
+            renewals = [line for share in shares for line in describe_renewals(share)]
+            sections = [PlanSection("certificates that are renewed, with their keys", renewals), changes, quorum]
+        case _:
+            sections = [changes, quorum]
+    return [each for each in sections if each.lines]
+
+
+def describe_restore_source(plan: Plan) -> list[str]:
+    """Describe the source of the restored data. The first line names it, and the others identify it."""
+    source, snapshot = plan.chosen.source, plan.chosen.snapshot
+    if plan.chosen.moment:
+        moment = plan.chosen.moment.moment
+        return [
+            f"moment   {describe_moment(moment)}",
+            f"from the backup {moment.backup} and the change log, etcd {snapshot.etcd_version}",
+            f"chain hash {moment.chain_hash or 'none: the moment is the backup itself'}",
+        ]
+    if source is None:
+        age_s = (datetime.now(UTC) - datetime.fromisoformat(snapshot.created_at)).total_seconds()
+        facts = f"revision {snapshot.revision}, {format_size(snapshot.size_bytes)}, etcd {snapshot.etcd_version}"
+        return [f"snapshot {snapshot.id}, {format_seconds(age_s)} old, {facts}", f"sha256 {snapshot.sha256}"]
+    if source.scratch is None:
+        runs_on = any(share.etcd.runs_control_plane for share in plan.chosen.shares)
+        when = "before the servers are stopped" if runs_on else "after the control plane was stopped"
+        return [f"from {source.member}: it answers, and its snapshot is taken {when}"]
+    state = f"data kept by {source.operation}" if source.operation else "it does not run"
+    replay = f"a temporary {source.scratch.binary} replays a copy of {source.scratch.source} there"
+    return [f"from {source.member}: {state}; {replay}, on loopback only, and sends a snapshot"]
+
+
+def describe_restored_hosts(plan: Plan) -> PlanSection:
+    """List the hosts; those with the same actions share a line."""
+    hosts_by_actions: dict[tuple[str, ...], list[str]] = {}
+    for share in plan.chosen.shares:
+        hosts_by_actions.setdefault(tuple(describe_restore_actions(plan, share)), []).append(name_host(share))
+    lines: list[str] = []
+    for actions, names in hosts_by_actions.items():
+        lines += [f"{', '.join(names)}:", *(f"  {each}" for each in actions)]
+    return PlanSection(HOSTS_HEADING, lines)
+
+
+def name_host(share: NodePlan) -> str:
+    return f"{share.member} ({share.node.host})"
+
+
+def describe_restore_actions(plan: Plan, share: NodePlan) -> Iterator[str]:
+    if share.site:
+        yield from describe_site_actions(share, share.site)
+    else:
+        data_dir = share.get_data_dir(plan.operation).live
+        yield f"Quorate stops {', '.join(unit.unit for unit in (share.etcd, *share.control))}."
+        yield f"It renames and keeps {data_dir}, and puts the restored data in its place."
+    if tool := share.pushed:
+        yield f"temporarily gets {tool.program} {tool.version} from the store: {tool.key}"
+    if share.image:
+        yield f"temporarily copied from {share.image}: {', '.join(share.programs)}"
+
+
+def describe_site_actions(share: NodePlan, site: SiteMove) -> Iterator[str]:
+    """List every file by name, so that the person who approves knows what a new machine gets."""
+    template = site.get_new_machine(share.member).template
+    certificates = "" if share.etcd.distribution else " and with certificates for them"
+    yield f"It gets the files of {template}, with the new addresses{certificates}:"
+    yield from (f"  {show_on_one_line(path)}" for _, path in share.lays)
+    yield f"Quorate puts the restored data into {share.data_dir}."
+    yield f"It starts {', '.join(unit.unit for unit in (share.etcd, *share.control))}."
+    if site.stopped_controllers:
+        yield f"These stay stopped until `quorate thaw`: {', '.join(site.stopped_controllers)}."
+
+
+def describe_replacement(plan: Plan) -> PlanSection:
+    share = next(share for share in plan.chosen.shares if share.member == get_replaced_member(plan))
+    former_id = (plan.chosen.replaced and plan.chosen.replaced.former) or "(no longer listed)"
+    data_dir = share.get_data_dir(plan.operation).live
+    lines = [
+        f"{name_host(share)}: {share.etcd.unit} stops; member {former_id} is removed and a learner added;",
+        f"  {data_dir} is renamed and kept, and the data from the other members takes its place",
+    ]
+    return PlanSection("what happens", [*lines, *plan.changes])
+
+
+def describe_laid_files(plan: Plan) -> PlanSection:
+    """List every file by name, so that the person who approves knows what the node gets."""
+    (share,) = plan.chosen.shares
+    heading = f"files for {name_host(share)}, from the bundle of {plan.chosen.snapshot.id}"
+    return PlanSection(heading, [path for path, _ in share.lays])
+
+
+def describe_lay_starts(plan: Plan) -> PlanSection:
+    (share,), steps = plan.chosen.shares, {step.key for step in plan.chosen.steps}
+    units = (*((share.etcd,) if "start" in steps else ()), *(share.control if "start-api" in steps else ()))
+    return PlanSection("then starts, if it does not run", [unit.unit for unit in units] or ["nothing"])
+
+
+def describe_frozen_host(plan: Plan, share: NodePlan) -> str:
+    units = (share.etcd, *share.control)
+    if share.member in plan.members:  # only the release of held controllers has a step for each member
+        actions = f"{share.etcd.unit} restarts with its controllers"
+    elif plan.chosen.runbook == "thaw":
+        actions = ", ".join(
+            f"{unit.unit} {'starts' if unit.before != 'inactive' else 'stays stopped'}" for unit in units
+        )
+    else:
+        actions = f"{', '.join(unit.unit for unit in units)} stop and cannot start until `quorate thaw`"
+    return f"{name_host(share)}: {actions}"
+
+
+def describe_renewals(share: NodePlan) -> Iterator[str]:
+    """List the certificates that a node gets anew, with the addresses that the old ones lack."""
+    yield f"{name_host(share)}:"
+    for each in share.renews:
+        adds = f", also for {', '.join(each.adds)}" if each.adds else ""
+        yield f"  {each.cert}{adds}, signed with {each.signer.key}"
+
+
+def describe_undelete_scope(plan: Plan) -> str:
+    assert plan.chosen.undeletion
+    namespace = plan.chosen.undeletion.namespace
+    return f"namespace {namespace}" if namespace else "objects without a namespace"
+
+
+def describe_undelete_source(plan: Plan) -> str:
+    undeletion, backup = plan.chosen.undeletion, plan.chosen.snapshot
+    assert undeletion
+    state = describe_moment(undeletion.moment) if undeletion.moment else f"revision {backup.revision}"
+    return f"{state}, from the backup {backup.id}"
+
+
+def list_undeleted_objects(plan: Plan) -> list[PlanSection]:
+    """List every object by name, so that the person who approves knows what the cluster gets."""
+    undeletion, untouched = plan.chosen.undeletion, plan.untouched or Untouched()
+    assert undeletion
+    namespace, volumes = undeletion.namespace, {each.claim: each.volume for each in undeletion.binds}
+    creates = [
+        name.format_outside(namespace) + (f", with its volume {volumes[name]}" if name in volumes else "")
+        for name in undeletion.creates
+    ]
+    completes = [name.format_outside(namespace) for name in undeletion.completes]
+    existing = [name.format_outside(namespace) for name in untouched.existing]
+    return [
+        PlanSection(f"will be created ({len(creates)})", creates),
+        PlanSection("an interrupted undelete has created these, and they get their owners now", completes),
+        PlanSection(f"exists and stays as it is ({len(existing)})", existing),
+        PlanSection("is left out", list(group_by_reason(untouched.left_out))),
+    ]
+
+
+def group_by_reason(omissions: Iterable[Omission]) -> Iterator[str]:
+    subjects = dict[str, list[str]]()
+    for each in omissions:
+        subjects.setdefault(each.reason, []).append(each.subject)
+    for reason, names in subjects.items():
+        more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
+        yield f"{', '.join(names[:NAMES_SHOWN])}{more}: {reason}"
+
+
+def mark_undo_limits(plan: Plan) -> dict[str, str]:
+    """Return by key a remark for the first step that is held, and for the first that cannot be rolled back."""
+    steps = plan.chosen.steps
+    limits = (
+        (next(filter(plan.list_hold_choices, steps), None), "from here on, a failure waits for your decision"),
+        (next(filter(plan.is_final, steps), None), "point of no return for a rollback"),
+    )
+    return {step.key: remark for step, remark in limits if step}
+
+
+def describe_undo(plan: Plan) -> str:
+    """Say after which failures Quorate undoes everything; "" if even the first step is held."""
+    limits = mark_undo_limits(plan)
+    number = next((number for number, step in enumerate(plan.chosen.steps, 1) if step.key in limits), None)
+    if number is None:
+        return "If a step fails, Quorate undoes everything."
+    return f"If a step before step {number} fails, Quorate undoes everything." if number > 1 else ""
+
+
+def estimate_plan_time(plan: Plan) -> str:
+    return f"about {format_estimate(sum(step.expected_s for step in plan.chosen.steps))}"
+
+
+def format_estimate(seconds: float) -> str:
+    """`3 s`, not `3.0 s`: an estimate is not exact."""
+    return format_seconds(seconds).replace(".0 s", " s")

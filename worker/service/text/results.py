@@ -1,0 +1,176 @@
+"""The result of an operation in words: a list of facts, each a label and a text.
+
+Commands import this module before they start an operation, so what only one kind of result needs is imported late.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any
+
+from quorate.advice import advise
+from quorate.text.quantities import format_seconds, format_size
+from worker.service.results import get_operation_kind, is_restore
+
+if TYPE_CHECKING:
+    from quorate.engine.operation import OperationResult
+    from quorate.engine.runbook import RunbookResult
+    from quorate.runbooks.backup import BackupResult
+    from quorate.runbooks.drill import DrillResult
+    from quorate.runbooks.prove import ProveResult
+    from quorate.runbooks.prune import PruneResult
+    from quorate.runbooks.verify import VerifyResult
+
+Fact = tuple[str, str]  # without a label, the text belongs to the fact before it
+NO_USABLE_BACKUP = "there is no usable backup"
+NO_DIFFERENCES = "none between the restored keys and those of the newest member that answered before"
+
+
+def list_result_facts(result: "RunbookResult") -> list[Fact]:
+    """Describe any result. It is recognized by its class name: an import would load every runbook."""
+    parts: dict[str, tuple[Callable[[Any], Iterator[Fact]], ...]] = {
+        "BackupResult": (list_backup_facts, list_findings_and_notes),
+        "PruneResult": (list_prune_facts, list_findings_and_notes),
+        "VerifyResult": (list_verify_facts, list_findings_and_notes),
+        "ProveResult": (list_proof_facts, list_findings_and_notes),
+        "DrillResult": (list_drill_objectives, list_probe_facts, list_drill_remarks),
+        "OperationResult": (list_operation_figures, list_differences, list_operation_remarks),
+    }
+    return [fact for list_facts in parts[type(result).__name__] for fact in list_facts(result)]
+
+
+def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
+    if objects := result.undeleted:  # what did not come back is among the findings
+        yield "objects", f"{len(objects.created)} created, {len(objects.existing)} left as they were"
+        yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in objects.bound)
+    if result.moment:
+        from quorate.continuous.moment_text import describe_moment
+
+        yield "moment", describe_moment(result.moment)
+    if result.served_revision is not None:
+        yield "revision", f"{result.revision} restored; the cluster continues from {result.served_revision}"
+    times = {"etcd outage": result.outage_s, "API outage": result.api_outage_s, "took": result.duration_s}
+    yield from ((label, format_seconds(value)) for label, value in times.items() if value is not None)
+    if result.cluster_id:
+        yield "cluster id", f"{result.cluster_id} ({describe_previous_id(result)})"
+
+
+def list_differences(result: "OperationResult", subject_width: int = 0) -> Iterator[Fact]:
+    """Yield what the restore removed, brought back and reverted, by kind; nothing if the restore ended earlier.
+
+    The names of the kinds are aligned, up to `subject_width`.
+    """
+    from quorate.etcd.difference_text import describe_changed_kinds, summarize_routine_changes
+
+    if result.undiffered:
+        yield "differences", f"unknown: {result.undiffered}"
+    elif result.differences is not None:
+        kinds = describe_changed_kinds(result.differences)
+        yield "differences", "compared with just before the restore:" if result.differences else NO_DIFFERENCES
+        width = min(subject_width, max((len(each.subject) for each in kinds), default=0))
+        yield from (("", f"{each.subject:<{width}}  {change}") for each in kinds for change in each.changes)
+        if routine := summarize_routine_changes(result.differences):
+            yield "", routine
+
+
+def list_operation_remarks(result: "OperationResult") -> Iterator[Fact]:
+    if result.differences is not None and result.outage_s is None:  # as after a lost quorum
+        yield "", "Writes that only the lost members held were not compared. They may be lost."
+    yield from (("finding", each) for each in result.findings)
+    yield from (("starting", each.message) for each in result.starting)
+    yield from (("not compared", describe_comparison_gap(each)) for each in result.not_compared)
+    yield from (("decided", each) for each in result.decisions)
+    yield from (("data", each) for each in result.where)
+    if is_restore(result.operation) and result.next == str(advise("backup", result.snapshot.partition("/")[0])):
+        yield "backup", "The newest backup is degraded, because one member alone gave it. Take a new one."
+
+
+def describe_previous_id(result: "OperationResult") -> str:
+    if not result.previous_cluster_id:
+        return "the id before the restore is unknown"
+    if result.previous_id_from_snapshot:
+        return f"the id before the restore is unknown; the snapshot is from cluster {result.previous_cluster_id}"
+    return f"it was {result.previous_cluster_id}"
+
+
+def describe_comparison_gap(gap: str) -> str:
+    """Turn `before: REASON` and `afterwards: REASON` of the record into a sentence."""
+    when, _, reason = gap.partition(": ")
+    times = {"before": "before the operation", "afterwards": "after the operation"}
+    return f"{reason} ({times[when]})" if when in times else gap
+
+
+def list_findings_and_notes(result: "BackupResult | PruneResult | VerifyResult | ProveResult") -> Iterator[Fact]:
+    yield from (("finding", each) for each in result.findings)
+    yield from (("note", each) for each in result.notes)
+
+
+def list_backup_facts(result: "BackupResult") -> Iterator[Fact]:
+    source = "a file" if get_operation_kind(result.operation) == "import" else result.member or "a member"
+    sizes = f"{format_size(result.size_bytes)} from {source}, {format_size(result.stored_bytes)} stored"
+    yield "revision", f"{result.revision}, {sizes}, took {format_seconds(result.duration_s)}"
+    yield "sha256", result.sha256
+
+
+def list_prune_facts(result: "PruneResult") -> Iterator[Fact]:
+    yield "backups", f"{len(result.removed)} removed, {result.kept} kept, {format_size(result.freed_bytes)} freed"
+    for each in result.strays:
+        yield "stray", f"{each} removed: left by a dead attempt or an interrupted removal"
+
+
+def list_verify_facts(result: "VerifyResult") -> Iterator[Fact]:
+    sound, quarantined = len(result.verified), len(result.quarantined)
+    counts = f"{sound} sound, {quarantined} quarantined, {format_size(result.verified_bytes)} read"
+    if not (sound or quarantined or result.findings):
+        counts = "none was due; `--all` verifies them all again"
+    yield "backups", counts
+    yield "newest", result.newest or NO_USABLE_BACKUP
+    yield from (("log", f"proved between {each} and the backup before it") for each in result.log_proved)
+
+
+def list_proof_facts(result: "ProveResult") -> Iterator[Fact]:
+    from quorate.sandbox.wording import describe_proof_facts
+
+    if not result.snapshot:
+        return
+    yield "restored", f"{format_size(result.restored_bytes)} in the sandbox"
+    yield from describe_proof_facts(result.facts)
+    yield "took", format_seconds(result.duration_s)
+    if result.newest != result.snapshot:
+        yield "newest backup", result.newest or NO_USABLE_BACKUP
+
+
+def list_drill_objectives(result: "DrillResult") -> Iterator[Fact]:
+    """Compare the result with the objectives. A drill that failed, or was stopped, proves none."""
+    from quorate.engine.recovery_times import DrillVerdict
+
+    if result.outcome not in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}:
+        yield "RTO, RPO", "not counted: the drill did not prove what it was meant to prove"
+        return
+    yield "RTO", " of ".join(map(format_optional_duration, (result.clock.rto_s, result.rto_objective_s)))
+    if result.lost.most_s is not None:
+        data_loss = " to ".join(map(format_optional_duration, (result.lost.least_s, result.lost.most_s)))
+        yield "RPO", f"{data_loss} of {format_optional_duration(result.rpo_objective_s)}"
+
+
+def list_probe_facts(result: "DrillResult") -> Iterator[Fact]:
+    if probe := result.probed:
+        for each in probe.tries:
+            gap = format_seconds(probe.compute_longest_outage_s(each.surface, each.verb))
+            yield each.surface, f"{each.made} {each.verb}s, {each.failed} failed, longest gap {gap}"
+
+
+def list_drill_remarks(result: "DrillResult") -> Iterator[Fact]:
+    yield from (("finding", each) for each in result.findings)
+    yield from (("ran", each) for each in result.operations)
+    yield "took", format_seconds(result.duration_s)
+
+
+def format_optional_duration(seconds: float | None) -> str:
+    return "-" if seconds is None else format_seconds(seconds)
+
+
+def list_outcome_fields(outcome: dict[str, Any]) -> Iterator[Fact]:
+    """Describe work that a command did itself: every field that holds a text or a list of texts."""
+    for name, value in outcome.items():
+        text = ", ".join(map(str, value)) if isinstance(value, list) else value
+        if isinstance(text, str) and text and name not in {"operation", "cluster", "outcome", "next"}:
+            yield name.replace("_", " "), text
