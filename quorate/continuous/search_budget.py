@@ -16,6 +16,7 @@ class SearchSpan:
     since: float
     until: float
     share: float
+    is_cut: bool = False  # the earlier part of the wanted span does not fit
 
 
 def limit_search(index: LogIndex, *, since: float, until: float) -> SearchSpan:
@@ -29,5 +30,5 @@ def limit_search(index: LogIndex, *, since: float, until: float) -> SearchSpan:
         size_bytes, revisions = size_bytes + each.size_bytes, revisions + each.last - each.first + 1
         share = max(count / SEARCH_SEGMENTS_MAX, size_bytes / SEARCH_BYTES_MAX, revisions / SEARCH_REVISIONS_MAX)
         if share > 1 and count > 1:
-            return SearchSpan(min(each.not_after, until), until, 1.0)
+            return SearchSpan(min(each.not_after, until), until, 1.0, is_cut=True)
     return SearchSpan(since, until, min(share, 1.0))

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from quorate.advice import Advice, advise
 from quorate.drill.authorization import build_drill_request
 from quorate.drill.coverage import DrillCoverage
 from quorate.runbooks.drill import DrillRequest
@@ -57,3 +58,10 @@ def list_last_drills(settings: Settings) -> tuple[DrillCoverage, ...]:
 
 def list_due_drills(settings: Settings) -> list[DrillCoverage]:
     return [each for each in list_last_drills(settings) if each.why_due]
+
+
+def advise_drill(settings: Settings, drill: DrillCoverage) -> Advice:
+    """Advise the command that runs a drill. A scenario of the user's own is named by its file."""
+    cluster = settings.inventory.clusters.get(drill.cluster)
+    policy = cluster.drills.scenarios.get(drill.scenario) if cluster and cluster.drills else None
+    return advise("drill start", policy.file if policy and policy.file else drill.scenario, drill.cluster)

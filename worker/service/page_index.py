@@ -70,6 +70,9 @@ class PageIndex:
             title: [*sorted(self.sections[kind]), *self.list_folder(kind)] for kind, title in SECTION_TITLES.items()
         }
 
+    def get_title(self, page: str) -> str:
+        return self.pages[page].partition("\n")[0].removeprefix("# ").replace("`", "")
+
     def list_folder(self, folder: str) -> list[str]:
         return sorted(name for name, each in self.folders.items() if each == folder)
 

@@ -5,11 +5,12 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 
 from quorate.engine.runbook import Judgement
-from quorate.errors import BadInput
+from quorate.errors import BadInput, StillRunning
 from quorate.inventory.models import Inventory
 from quorate.operation_ids import format_operation_id
 from quorate.report.objectives import judge_outcome
 from quorate.report.recovery_months import MeasuredRecovery
+from worker.service.fleet import Fleet
 from worker.service.operation_history import FinishedOperation
 from worker.service.report_input import sort_newest_first
 from worker.service.results import get_operation_kind
@@ -48,6 +49,13 @@ class RecordSelection:
     unsealed_count: int
     damaged_count: int
     recoveries: list[MeasuredRecovery]
+
+
+def require_records(fleet: Fleet) -> Mapping[str, FinishedOperation]:
+    """Return the records. StillRunning before their first reading, so that nobody concludes that there are none."""
+    if not fleet.records_observed_at:
+        raise StillRunning("this daemon has not read the records of operations yet")
+    return fleet.finished_operations
 
 
 def parse_day(text: str, *, field: str) -> date:

@@ -40,6 +40,7 @@ from worker.service.server_query import ignore, open_operations
 
 if TYPE_CHECKING:
     from worker.runtime.wiring import Wiring
+    from worker.service.fleet import SchedulesById
 
 START_TIMEOUT_S, POLL_S = 20.0, 0.2
 
@@ -122,6 +123,10 @@ async def list_schedules(
     """List the schedules of one cluster, or of all, with their findings."""
     async with open_operations(settings, warn) as operations:
         schedules = await survey_schedules(settings, operations.client, cluster)
+    return build_schedule_entries(schedules)
+
+
+def build_schedule_entries(schedules: "SchedulesById") -> list[ScheduleEntry]:
     return [
         ScheduleEntry(
             schedule_id,
@@ -259,7 +264,7 @@ def parse_schedule_id(settings: Settings, schedule_id: str) -> ScheduleName:
 def find_schedule_id(settings: Settings, name: ScheduleName) -> str:
     """Return the id of the schedule. BadInput if the inventory has none."""
     cluster, entry = name.cluster, settings.get_cluster(name.cluster)
-    prefix = f"{settings.path} has no schedule for"
+    prefix = f"{settings.get_cluster_file(cluster)} has no schedule for"
     if name.drill:
         policy = entry.drills.scenarios.get(name.drill) if entry.drills else None
         if policy is None or policy.schedule is None:

@@ -8,6 +8,7 @@ from functools import cached_property
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.backup.marks import MarkState
+from quorate.continuous.burst_text import describe_burst, describe_keys
 from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.log_index import Gap, LogIndex, RestorableRange
 from quorate.continuous.search_budget import SearchSpan
@@ -100,6 +101,18 @@ class DeletionBurst:
     burst: Burst
     undo: Advice
     details: Advice
+
+    @property
+    def second_before(self) -> int:
+        return int(self.burst.not_before)
+
+    @property
+    def title(self) -> str:
+        return describe_burst(self.burst)
+
+    @property
+    def key_names(self) -> str:
+        return describe_keys(self.burst)
 
 
 @dataclass(frozen=True, slots=True)
