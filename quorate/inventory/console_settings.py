@@ -7,10 +7,9 @@ from typing import Annotated, Literal, Self
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_validator
 
 from quorate.inventory.fields import Reference, StrictModel, check_absolute_path, check_listen_address, list_repeated
-from quorate.ssh_signatures import parse_public_key
+from quorate.ssh_signatures import PASSKEY_TYPE, parse_public_key
 
 SOCKET_PREFIX = "unix:"
-PASSKEY_TYPE = "sk-ecdsa-sha2-nistp256@openssh.com"
 NAME_LENGTH_MAX = 64
 ORIGIN = re.compile(r"(?P<site>https://[a-z0-9.-]+|http://localhost)(?::(?P<port>[1-9][0-9]{0,4}))?/?")
 

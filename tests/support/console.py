@@ -14,8 +14,8 @@ from urllib.parse import urlencode, urlsplit
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from quorate.inventory.console_settings import PASSKEY_TYPE, Console, ConsolePerson
-from quorate.ssh_signatures import format_fingerprint, pack_string
+from quorate.inventory.console_settings import Console, ConsolePerson
+from quorate.ssh_signatures import PASSKEY_TYPE, format_fingerprint, pack_string
 from tests.support.sample_fleet import SettableFleetSource, build_fleet_inventory
 from worker.console.request import ConsoleBackend
 from worker.console.server import serve_console

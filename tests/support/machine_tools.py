@@ -9,6 +9,7 @@ PACKAGES = {
     "ss": "iproute2",
     "aws": "awscli",
     "curl": "curl",
+    "jq": "jq",
     "zstd": "zstd",
 }
 

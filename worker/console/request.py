@@ -27,7 +27,9 @@ from worker.runtime.operations_client import OperationsClient, get_version
 from worker.runtime.wiring import Wiring
 from worker.service.console_access import LINK, PROXY, ConsolePeople, Person
 from worker.service.fleet import Fleet, FleetSource
+from worker.service.passkey_login import PasskeyLogins
 from worker.service.sandbox_advice import complete_advice
+from worker.service.store_reads import StoreReads
 from worker.state.console_logins import ConsoleLogins, LoginGrant
 
 T = TypeVar("T")
@@ -43,7 +45,9 @@ class ConsoleBackend:
         self.is_standby = False
         self.version = get_version()
         self.sessions = Sessions(ConsoleLogins(self.settings.state))
+        self.passkey_logins = PasskeyLogins()
         self.rates, self.cache, self.events = RateLimits(), ReadCache(), EventStreams()
+        self.store_reads = StoreReads()
         self._people = ConsolePeople(self.settings.inventory)
 
     @property

@@ -27,6 +27,7 @@ from worker.daemon.leadership import DaemonLeadership, DaemonLease, run_candidat
 from worker.daemon.logging_setup import configure_logging, configure_temporal_logging
 from worker.daemon.metrics_server import MetricBoard, serve_metrics
 from worker.daemon.namespace import build_worker_identity, claim_names, is_shared
+from worker.daemon.other_inventories import refuse_collisions
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.replay_check import refuse_incompatible_operations
 from worker.daemon.schedules import ScheduleKeeper
@@ -73,6 +74,7 @@ async def serve_inventory(inventory_watch: InventoryWatch, *, standby: bool) -> 
         operations = OperationsClient(settings, client)
         stack.enter_context(inventory_watch.inventory.keep_current(operations))
         await refuse_incompatible_operations(operations)
+        await refuse_collisions(settings, operations, previous_ownership)
         ownership = await claim_names(settings, operations, previous_ownership)
         readiness = stack.enter_context(
             watch_health(settings, lambda: temporal_connection.read_retention_s(settings, client))

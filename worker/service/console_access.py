@@ -5,10 +5,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from quorate.advice import advise
+from quorate.audit import format_actor
 from quorate.errors import BadInput, Failed, NoDaemon, Unreachable
-from quorate.inventory.console_settings import NAME_LENGTH_MAX, PASSKEY_TYPE
+from quorate.inventory.console_settings import NAME_LENGTH_MAX
 from quorate.inventory.models import Inventory
-from quorate.ssh_signatures import Signer, format_fingerprint
+from quorate.ssh_signatures import PASSKEY_TYPE, Signer, format_fingerprint
 from worker.inventory_file import Settings
 from worker.runtime.daemon_status import is_daemon_running, read_daemon_record
 from worker.state.console_logins import ConsoleLogins, LoginGrant
@@ -30,7 +31,7 @@ class Person:
     @property
     def actor(self) -> str:
         """The name with the method of the login, for a record that has one field for both."""
-        return f"{self.name} (console, {self.login})"
+        return format_actor(self.name, self.login)
 
     @property
     def can_view(self) -> bool:
