@@ -27,6 +27,7 @@ LOGIN_PATH = "/etcdserverpb.Auth/Authenticate"
 # The timeout is counted in steps. An overloaded event loop makes them longer, and so takes no member for silent.
 WAIT_STEPS = 12
 RECONNECT_STEP = 4  # a firewall may have dropped the kept connection without a word
+NEXT_ADDRESS_S = 0.25  # of a name with several addresses
 EXPLANATIONS_AT_ONCE = 4
 EXPLAIN_EVERY_S = 60.0  # for a member that keeps failing in the same way
 
@@ -39,10 +40,19 @@ class PollingClients:
     etcds: EtcdClients
     timeout_s: float = LOOK_S
     contexts: WeakValueDictionary[bytes, ssl.SSLContext] = field(default_factory=WeakValueDictionary)
+    just_loaded: dict[tuple[str, str, str], ssl.SSLContext] = field(default_factory=dict)
     explanation_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(EXPLANATIONS_AT_ONCE))
 
     def load_context(self, target: EtcdTarget) -> ssl.SSLContext:
-        """Read the present certificates. Members with the same ones share a context."""
+        """Read the present certificates, once for the members that connect in the same turn of the event loop."""
+        references = target.ca, target.cert, target.key
+        if references not in self.just_loaded:
+            self.just_loaded[references] = self._read_context(target)
+            asyncio.get_running_loop().call_soon(self.just_loaded.clear)
+        return self.just_loaded[references]
+
+    def _read_context(self, target: EtcdTarget) -> ssl.SSLContext:
+        """Return the context that all members with the same certificates share."""
         ca, cert, key = (self.secrets.resolve(each) if each else b"" for each in (target.ca, target.cert, target.key))
         if target.ca and not ca:  # `ssl` would trust the authorities of the system
             raise UnexplainedError(f"{target.ca} is empty")
@@ -137,7 +147,7 @@ class PolledMember:
         self.context = None if url.scheme == "http" else self.clients.load_context(self.target)
         connection = UnaryConnection(authority=url.netloc, hostname=url.hostname, context=self.context)
         await asyncio.get_running_loop().create_connection(
-            lambda: connection, url.hostname, url.port, happy_eyeballs_delay=0.25
+            lambda: connection, url.hostname, url.port, happy_eyeballs_delay=NEXT_ADDRESS_S
         )
         return connection
 

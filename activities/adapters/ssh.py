@@ -40,7 +40,7 @@ TRY_S = 120.0
 SURVEY_S = 120.0  # a machine that swaps answers slowly, but one that hangs delays a plan
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, weakref_slot=True)
 class SshHosts(SshConnections):
     """Commands on all nodes, as root."""
 

@@ -46,6 +46,7 @@ class UnaryConnection(asyncio.Protocol):
         self.bodies: dict[int, bytes] = {}  # by stream, of the present calls
         self.open_streams: set[int] = set()
         self.calls_ended: asyncio.Future[None] | None = None
+        self.has_answered = False
         self.close_reason = ""
 
     async def call(self, requests: Mapping[str, bytes], token: str = "") -> list[bytes]:
@@ -62,6 +63,7 @@ class UnaryConnection(asyncio.Protocol):
         await self.calls_ended
         if self.open_streams:
             raise UnexplainedError(self.close_reason)
+        self.has_answered = True
         return [parse_message(body) for body in self.bodies.values()]
 
     def close(self, reason: str = "the connection is closed") -> None:
@@ -77,10 +79,13 @@ class UnaryConnection(asyncio.Protocol):
         self.close()
 
     def data_received(self, data: bytes) -> None:
+        is_in_call = bool(self.open_streams)
         try:
             self.unparsed += self._decrypt(data)
             self._parse_frames()
-            self._flush()
+            # etcd sends a ping with each answer, to measure the line. That one is acknowledged with the next call.
+            if not (self.has_answered and is_in_call):
+                self._flush()
         except (ssl.SSLError, UnexplainedError) as error:
             self.close(str(error))
 

@@ -13,6 +13,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.revision_clock import LossEstimate, RevisionSample, estimate_loss
 from quorate.inventory.models import Cluster
+from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.runbooks import list_runbooks
 
 
@@ -234,7 +235,6 @@ METRICS = (
     Metric("quorate_audit_last_seal_timestamp_seconds", "Time when an audit trail was last sealed; 0 if never.", ()),
 )
 
-FEW_CLUSTERS = 100  # with more, the daemon exports fewer series that are 0, and reads stores less often
 ALERTED_KINDS = ("backup", "verify", "prune")  # alerts compare their outcomes, and need the zeros
 FENCED_OUTCOME = "fenced"  # by the daemon: a returned node that a restore had left out
 BACKUP_STATES = ("verified", "degraded", "suspect", "quarantined", "doubted", "damaged")
@@ -249,7 +249,7 @@ def list_outcomes() -> dict[str, tuple[str, ...]]:
 
 def list_kinds_with_zeros(cluster_count: int) -> Collection[str]:
     """List the kinds whose outcomes are exported before they have occurred. All would be 162 series a cluster."""
-    return list_outcomes() if cluster_count <= FEW_CLUSTERS else ALERTED_KINDS
+    return list_outcomes() if cluster_count <= LARGE_FLEET_ABOVE else ALERTED_KINDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -407,7 +407,7 @@ def sample_active_operations(
 ) -> Iterator[MetricSample]:
     """Count running, held and waiting operations by cluster and kind. A large fleet has zeros only for backups."""
     run, wait, ask = Counter(active), Counter(held), Counter(awaiting)
-    kinds = list_outcomes() if len(clusters) <= FEW_CLUSTERS else ("backup",)
+    kinds = list_outcomes() if len(clusters) <= LARGE_FLEET_ABOVE else ("backup",)
     running = [(cluster, kind) for cluster, kind in run if cluster in clusters and kind in list_outcomes()]
     for labels in dict.fromkeys((*product(clusters, kinds), *running)):
         yield MetricSample("quorate_run_active", labels, run[labels])

@@ -1,7 +1,7 @@
 """The check in front of every operation and every scheduled run: the daemon obeys its own inventory."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, get_args
 
 import structlog
@@ -85,13 +85,9 @@ class AdmissionActivity:
 
 def find_due_run(settings: Settings, due: DueRun, workflow_id: str) -> DueRun:
     """Build a scheduled run from the inventory. The server appends the time to the workflow id of a schedule."""
-    name, inventory = due.request.cluster, settings.inventory
-    one_cluster = inventory.model_copy(
-        update={"clusters": {key: each for key, each in inventory.clusters.items() if key == name}}
-    )
     schedules = [
         each
-        for each in list_wanted_schedules(replace(settings, inventory=one_cluster)).values()
+        for each in list_wanted_schedules(settings, only_cluster=due.request.cluster).values()
         if type(each.due) is type(due) and workflow_id.startswith(get_run_workflow_id(each.id))
     ]
     if not schedules:

@@ -18,6 +18,7 @@ from worker.daemon.task_threads import ThreadPerTask
 
 ELECTION_S = 2.5  # after a member has fallen silent, the others need this time to drop or replace their leader
 GROUP_SIZE, GROUP_EVERY_S = 10, 0.1  # clusters begin in groups, which spreads their handshakes and later polls
+HANDSHAKE_TURNS = 8  # of the event loop; if it is overloaded, the next group waits for them
 log = structlog.get_logger("quorate.eyes")  # released logs have this name
 
 
@@ -59,7 +60,8 @@ class MemberPolls:
             if group := [each for each in self.monitors if each not in tasks][:GROUP_SIZE]:
                 due_at = time.monotonic()
                 tasks |= {each: asyncio.create_task(self._poll_cluster(each, due_at)) for each in group}
-                await asyncio.sleep(GROUP_EVERY_S)
+                for _ in range(HANDSHAKE_TURNS):
+                    await asyncio.sleep(GROUP_EVERY_S / HANDSHAKE_TURNS)
             else:
                 await self.has_changed.wait()
                 self.has_changed.clear()

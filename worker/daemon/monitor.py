@@ -5,6 +5,7 @@ They change no cluster and no backup.
 
 import asyncio
 import random
+import sys
 import threading
 import time
 from collections import deque
@@ -69,6 +70,7 @@ SAVE_SAMPLES_S = 2.0
 THIN_CLOCK_S = 3600.0
 IDLE_SSH_S = 2.0
 CATALOGUE_S = 60.0
+FIRST_CATALOGUE_S = 10.0
 RETRY_S = 10.0  # for a store that has failed
 OBSTACLES_S = 5.0
 HIDDEN_S = 600.0  # the store has to list every version for it
@@ -80,6 +82,7 @@ NOTIFICATIONS_S = 5.0
 LATE_STARTS_S = 60.0
 PING_S = 60.0
 
+THREAD_SWITCH_S = 0.0005  # after each of their system calls, the polls wait this long for a thread that computes
 IDLE_SSH_KEPT = 9  # the connections of a backup of three nodes
 ANSWER_S = 30.0  # for one query of Temporal
 T = TypeVar("T")
@@ -182,6 +185,8 @@ class DaemonMonitor:
         self.fleet.follow_inventory()
         self.build_watches()
         raise_descriptor_limit(sum(len(each.cluster.members) for each in self.clusters))
+        if is_large_fleet(self.wiring.settings):
+            sys.setswitchinterval(THREAD_SWITCH_S)
         self.polls.replace_monitors(self.clusters)
         self.pool.cluster_count = len(self.watched_clusters)
         self.pool.replace_checks([check for each in self.watched_clusters.values() for check in each.checks])
@@ -241,16 +246,6 @@ class DaemonMonitor:
         left_out = LeftOutWatch(self.wiring, monitor.board, name, cluster)
         catalogue_checks = tuple(list_catalogue_checks(monitor))
         checks = list(list_cluster_checks(monitor, remedies, removal))
-        if is_large_fleet(settings):  # a start reads the catalogues first, and spreads the other work
-            share = random.random()  # noqa: S311
-            remedy_watch.last_survey_at = time.time() - share * HEALTHY_SURVEY_S
-            if removal:
-                removal.finished_at = time.monotonic() - share * stretch_interval(
-                    REMOVE_EVERY_S, len(inventory.clusters)
-                )
-            for check in checks:
-                first_s = check.every_s if check.stretches else min(check.every_s, CATALOGUE_S)
-                check.due_at = time.monotonic() + share * first_s
         if cluster.backup.continuous:
             proof = DailyLogProof(self.operations, self.query_temporal, partial(self._get_runs, name), name)
             checks.append(PeriodicCheck(f"log proof of {name}", proof.start_if_due, LOOK_EVERY_S, "log proofs"))
@@ -445,6 +440,19 @@ def list_cluster_checks(
         yield PeriodicCheck(f"remedies of {name}", remedies.survey_if_due, LOOK_S, "remedies")
     if removal:
         yield PeriodicCheck(f"old records of {name}", removal.remove_when_due, RECORDS_S, "old records")
+
+
+def spread_first_runs(cluster: WatchedCluster, removal: RecordRemoval | None, cluster_count: int) -> None:
+    """Put off the first checks of a cluster in a large fleet by a random time, so that the polls can begin."""
+    share, now = random.random(), time.monotonic()  # noqa: S311
+    for check in cluster.checks:
+        within_s = check.every_s if check.stretches else min(check.every_s, CATALOGUE_S)
+        within_s = FIRST_CATALOGUE_S if check in cluster.catalogue_checks else within_s
+        check.due_at = now + share * stretch_interval(within_s, cluster_count)
+    if cluster.remedies:
+        cluster.remedies.last_survey_at = time.time() - share * HEALTHY_SURVEY_S
+    if removal:
+        removal.finished_at = now - share * stretch_interval(REMOVE_EVERY_S, cluster_count)
 
 
 def list_running_kinds(running: Iterable[OperationStatus]) -> list[tuple[str, str]]:

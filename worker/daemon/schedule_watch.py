@@ -28,16 +28,13 @@ class ScheduleWatch:
     operations: OperationsClient
     settings: Settings | None = None  # from which `wanted` was built
     wanted: Mapping[str, WantedSchedule] = field(default_factory=dict)
-    digests: Mapping[str, str] = field(default_factory=dict)  # of `wanted`
     statuses: dict[str, ScheduleStatus | None] = field(default_factory=dict)
     read_at: dict[str, float] = field(default_factory=dict)  # by `time.monotonic()`
 
     def follow_settings(self, settings: Settings) -> None:
         """Build the wanted schedules. For a large fleet that is too slow for the event loop and for each round."""
         if settings is not self.settings or not is_large_fleet(settings):
-            wanted = list_wanted_schedules(settings)
-            self.digests = {schedule_id: each.digest for schedule_id, each in wanted.items()}
-            self.wanted, self.settings = wanted, settings
+            self.wanted, self.settings = list_wanted_schedules(settings), settings
 
     async def read_round(self) -> Schedules:
         """Read all schedules of a small fleet. Of a large one, read those that may have changed, and a few others."""
@@ -60,7 +57,7 @@ class ScheduleWatch:
             or status.is_running
             or (status.next_run_at or now) < now
             or status.is_paused != pauses.get(schedule_id)
-            or status.digest != self.digests.get(schedule_id, status.digest)
+            or status.digest != self.wanted.get(schedule_id, status).digest
         )
 
     async def _read_schedules(self, ids: Iterable[str]) -> Schedules:
@@ -74,7 +71,8 @@ class ScheduleWatch:
     async def _list_pauses(self) -> dict[str, bool]:
         """Return whether each schedule on the server is paused. The SDK's list would decode every calendar."""
         client, names = self.operations.client, read_ownership(self.operations.settings).names
-        request, pauses = ListSchedulesRequest(namespace=client.namespace, maximum_page_size=1000), {}
+        request = ListSchedulesRequest(namespace=client.namespace, maximum_page_size=1000)
+        pauses: dict[str, bool] = {}
         while True:
             page = await client.workflow_service.list_schedules(request, retry=True, timeout=RPC_TIMEOUT)
             pauses |= {each.schedule_id: each.info.paused for each in page.schedules if names.lays(each.schedule_id)}

@@ -33,7 +33,7 @@ from temporalio.runtime import Runtime, TelemetryConfig
 from temporalio.service import RPCError, RPCStatusCode
 
 from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
-from quorate.engine.runbook import Lock, Runbook, RunbookResult, get_lock, moves_backups
+from quorate.engine.runbook import Lock, RunbookResult, get_lock, moves_backups
 from quorate.errors import (
     BadInput,
     Busy,
@@ -47,13 +47,16 @@ from quorate.errors import (
     Unreachable,
     list_error_kinds,
 )
-from quorate.runbooks import find_runbook, get_runbook
+from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
+from quorate.runbooks import get_runbook
 from quorate.schedule.temporal_names import DUE_WORKFLOWS, ServerNames
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
-from worker.runtime.activity_status import ActivityStatus, read_activities
+from worker.runtime.activity_status import read_activities
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
+from worker.runtime.operation_status import OperationRun as OperationRun  # noqa: PLC0414 - the client returns it
+from worker.runtime.operation_status import OperationStatus as OperationStatus  # noqa: PLC0414
 from worker.runtime.temporal_connection import (
     RPC_TIMEOUT,
     build_refused_error,
@@ -66,7 +69,7 @@ from worker.state import state_disk
 from workflows.timeouts import describe_failure
 
 if TYPE_CHECKING:
-    from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress
+    from quorate.engine.operation import OperationProgress
     from quorate.runbooks.backup import BackupProgress
 
 STATUS_TIMEOUT = timedelta(seconds=2)
@@ -84,59 +87,6 @@ def get_version() -> str:
         return metadata.version("quorate")
     except metadata.PackageNotFoundError:
         return "unknown"
-
-
-@dataclass(frozen=True, slots=True)
-class OperationRun:
-    """One run of an operation on the server."""
-
-    operation: str
-    cluster: str
-    kind: str
-    actor: str
-    workflow_id: str
-    run_id: str
-    started_at: float
-    state: str  # running | completed | failed | terminated | …
-    version: str = ""  # of the Quorate that started it
-
-    @property
-    def is_open(self) -> bool:
-        return self.state == "running"
-
-    @property
-    def runbook(self) -> Runbook | None:
-        """The runbook; None for one of a later version, which is treated like one that changes nodes."""
-        return find_runbook(self.kind)
-
-    @property
-    def changes_nodes(self) -> bool:
-        return get_lock(self.kind) is Lock.NODES
-
-    @property
-    def is_cancellable(self) -> bool:
-        """Whether the operation cleans up after a cancel."""
-        return self.runbook is None or self.runbook.cancellable
-
-    @property
-    def has_step_history(self) -> bool:
-        """Whether its steps add to its result after it has ended. For the others they only show the last step."""
-        return not moves_backups(self.kind)
-
-
-@dataclass(frozen=True, slots=True)
-class OperationStatus:
-    """The state of an operation at one moment; `note` says why details are missing."""
-
-    run: OperationRun
-    is_closed: bool = False
-    progress: "OperationProgress | None" = None
-    hold: "Hold | None" = None
-    awaiting: "AwaitedApproval | None" = None
-    activities: tuple[ActivityStatus, ...] = ()
-    note: str = ""
-    expected_s: dict[str, float] | None = None  # the usual duration of each step, from the recorded plan
-    child: "OperationStatus | None" = None  # a running operation that the drill has started on the nodes
 
 
 def advise_up(settings: Settings) -> Advice:
@@ -295,8 +245,14 @@ class OperationsClient:
         return [names.workflow(name, lock) for name in self.settings.inventory.clusters for lock in Lock]
 
     async def list_open_runs(self) -> tuple[OperationRun, ...]:
-        """Return the running operations of every cluster of the inventory."""
-        runs = await query_few_at_once(self.read_latest_run, self.list_lock_ids())
+        """Return the running operations of every cluster of the inventory.
+
+        Each lock takes a request, so for a large fleet the server's index says which locks are worth one.
+        """
+        lock_ids = self.list_lock_ids()
+        if len(self.settings.inventory.clusters) > LARGE_FLEET_ABOVE:
+            lock_ids = sorted({each.workflow_id for each in await self.list_indexed_open_runs()})
+        runs = await query_few_at_once(self.read_latest_run, lock_ids)
         return tuple(each for each in runs if each and each.is_open)
 
     async def list_unfinished_runs(self) -> tuple[OperationRun, ...]:
@@ -489,11 +445,19 @@ class OperationsClient:
             else:
                 return result
 
-    async def send_update(self, run: OperationRun, name: str, argument: Any, update_id: str | None = None) -> Any:
+    async def has_update_succeeded(self, run: OperationRun, update_id: str) -> bool:
+        """Tell whether the operation has got an update with this id, and has not refused it."""
+        try:
+            await self.get_run_handle(run).get_update_handle(update_id).result(rpc_timeout=RPC_TIMEOUT)
+        except (RPCError, WorkflowUpdateFailedError, WorkflowUpdateRPCTimeoutOrCancelledError):
+            return False
+        return True
+
+    async def send_update(self, run: OperationRun, name: str, *arguments: Any, update_id: str | None = None) -> Any:
         """Send an update. Refusal has the operation's own message. After a timeout the effect is unknown."""
         try:
             return await self.get_run_handle(run).execute_update(
-                name, argument, id=update_id, rpc_timeout=ANSWER_TIMEOUT
+                name, args=arguments, id=update_id, rpc_timeout=ANSWER_TIMEOUT
             )
         except WorkflowUpdateFailedError as error:
             cause = error.cause

@@ -218,7 +218,7 @@ async def survey_schedules(
 ) -> dict[str, tuple[WantedSchedule | None, ScheduleStatus | None]]:
     """Return the wanted schedules and those on the server by id, of one cluster or of all."""
     ownership = read_ownership(settings)
-    wanted = list_wanted_schedules(settings, ownership)
+    wanted = list_wanted_schedules(settings, ownership, cluster)
     all_ids = sorted({*wanted, *await list_schedule_ids(client, ownership.names)})
     ids = [each for each in all_ids if parse_schedule_cluster(each) == cluster] if cluster else all_ids
     statuses = await query_few_at_once(partial(read_schedule_status, client), ids)

@@ -1,10 +1,12 @@
 """The schedules that the inventory wants, and Temporal's form of each."""
 
 import hashlib
+import threading
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from functools import cached_property
 
 import structlog
 from pydantic import TypeAdapter
@@ -25,6 +27,7 @@ from quorate.drill.authorization import build_drill_request
 from quorate.errors import QuorateError
 from quorate.inventory.backup_policy import Schedule
 from quorate.inventory.fields import format_setting_duration
+from quorate.inventory.models import Inventory
 from quorate.schedule.due_runs import (
     DUE_BACKUP_WORKFLOW,
     DUE_DRILL_WORKFLOW,
@@ -62,7 +65,7 @@ DUE_ADAPTER: TypeAdapter[DueRun] = TypeAdapter(DueRun)
 log = structlog.get_logger("quorate.daemon")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class WantedSchedule:
     """One schedule of the inventory: what it starts, and when. `expected_s` is its longest interval."""
 
@@ -87,7 +90,7 @@ class WantedSchedule:
     def is_maintenance(self) -> bool:
         return parse_schedule_task(self.id) == MAINTAIN_TASK
 
-    @property
+    @cached_property
     def digest(self) -> str:
         """Return a digest of the definition. Digests are compared because the server rewrites cron expressions."""
         definition = {
@@ -181,20 +184,54 @@ def build_calendar_spec(moment: int) -> ScheduleCalendarSpec:
     return ScheduleCalendarSpec(second, minute, hour, day, month, year)
 
 
+@dataclass(frozen=True, slots=True)
+class BackupScheduleCache:
+    """The last backup schedule of each cluster. One takes milliseconds to build, and a reload needs them all."""
+
+    entries: dict[str, tuple[object, WantedSchedule]] = field(default_factory=dict)  # each with what it depends on
+    lock: threading.Lock = field(default_factory=threading.Lock)
+
+    def build_schedule(
+        self, inventory: Inventory, name: str, ownership: NamespaceOwnership, version: str
+    ) -> WantedSchedule:
+        inventory, policy = select_cluster(inventory, name), inventory.clusters[name].backup
+        assert policy.schedule
+        # A bundle has the fields that are set, and the equality of models may ignore which those are.
+        inputs = inventory, hash(inventory.model_dump_json(exclude_unset=True)), ownership, version
+        with self.lock:
+            cached_inputs, schedule = self.entries.get(name, (None, None))
+            if schedule is None or cached_inputs != inputs:
+                due = build_due_backup(inventory, name, version)
+                schedule = WantedSchedule(
+                    ownership.names.schedule(name),
+                    DUE_BACKUP_WORKFLOW,
+                    due,
+                    policy.schedule,
+                    policy.expected_s,
+                    ownership.owner,
+                )
+            self.entries[name] = inputs, schedule
+        return schedule
+
+
+BACKUP_SCHEDULES = BackupScheduleCache()
+
+
+def select_cluster(inventory: Inventory, name: str) -> Inventory:
+    """Return the inventory without its other clusters."""
+    clusters = {name: inventory.clusters[name]} if name in inventory.clusters else {}
+    return inventory.model_copy(update={"clusters": clusters})
+
+
 def list_wanted_schedules(
-    settings: Settings, ownership: NamespaceOwnership | None = None
+    settings: Settings, ownership: NamespaceOwnership | None = None, only_cluster: str = ""
 ) -> dict[str, WantedSchedule]:
-    """List the wanted schedules of every cluster, by id. The inventory's warnings name those that cannot run."""
-    ownership = ownership or read_ownership(settings)
+    """List the wanted schedules by id. The inventory's warnings name those that cannot run."""
+    ownership, version = ownership or read_ownership(settings), get_version()
+    if only_cluster:
+        settings = replace(settings, inventory=select_cluster(settings.inventory, only_cluster))
     schedules = [
-        WantedSchedule(
-            ownership.names.schedule(name),
-            DUE_BACKUP_WORKFLOW,
-            build_due_backup(settings.inventory, name, get_version()),
-            cluster.backup.schedule,
-            cluster.backup.expected_s,
-            ownership.owner,
-        )
+        BACKUP_SCHEDULES.build_schedule(settings.inventory, name, ownership, version)
         for name, cluster in settings.inventory.clusters.items()
         if cluster.backup.schedule
     ]
@@ -202,7 +239,7 @@ def list_wanted_schedules(
         WantedSchedule(
             ownership.names.schedule(name, MAINTAIN_TASK),
             DUE_MAINTENANCE_WORKFLOW,
-            build_due_maintenance(settings.inventory, name, get_version()),
+            build_due_maintenance(settings.inventory, name, version),
             cluster.maintenance.schedule,
             cluster.maintenance.schedule.longest_s,
             ownership.owner,
@@ -210,11 +247,11 @@ def list_wanted_schedules(
         for name, cluster in settings.inventory.clusters.items()
         if cluster.maintenance
     ]
-    schedules += list_drill_schedules(settings, ownership)
+    schedules += list_drill_schedules(settings, ownership, version)
     return {each.id: each for each in schedules if each.schedule.is_usable(each.expected_s)}
 
 
-def list_drill_schedules(settings: Settings, ownership: NamespaceOwnership) -> Iterator[WantedSchedule]:
+def list_drill_schedules(settings: Settings, ownership: NamespaceOwnership, version: str) -> Iterator[WantedSchedule]:
     """Yield the schedules of drills. Log a drill that is not permitted; it does not prevent backups."""
     for name, cluster in settings.inventory.clusters.items():
         for scenario, policy in (cluster.drills.scenarios if cluster.drills else {}).items():
@@ -229,7 +266,7 @@ def list_drill_schedules(settings: Settings, ownership: NamespaceOwnership) -> I
             yield WantedSchedule(
                 ownership.names.schedule(name, format_drill_task(scenario)),
                 DUE_DRILL_WORKFLOW,
-                DueDrill(request, get_version()),
+                DueDrill(request, version),
                 policy.schedule,
                 policy.schedule.longest_s,
                 ownership.owner,

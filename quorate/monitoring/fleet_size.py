@@ -1,0 +1,3 @@
+"""The size from which a fleet counts as large. `docs/daemon.md` lists what changes then."""
+
+LARGE_FLEET_ABOVE = 100  # clusters
