@@ -328,7 +328,7 @@ def find_cancel_refusal(phase: str, *, committed: bool, taken_over: bool = False
     if taken_over:
         return "it was adopted and is held until a person chooses how it continues; see `quorate watch`"
     if committed:
-        return "the start of etcd has begun, so nothing is undone any more; the operation continues or is held"
+        return "it is too late to cancel, and nothing is undone any more; the operation continues or is held"
     return ""
 
 
