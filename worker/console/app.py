@@ -22,7 +22,6 @@ from worker.console.guards import ANSWER_HEADERS, check_request, read_form
 from worker.console.request import ConsoleBackend, ConsoleRequest
 from worker.console.routes import Action, Page, Right
 
-REFRESH_HEADER = "X-Quorate-Refresh"  # the script sends it when it fetches an open page again
 REFRESH_S = 1.0  # for this long, equal open pages share one answer
 COMPRESSED_BYTES_MIN = 2048
 log = structlog.get_logger("quorate.console")
@@ -120,7 +119,7 @@ async def show_page(request: ConsoleRequest, page: Page, *, wants_json: bool) ->
             raise Missing("This page has no JSON.")
         return compress_body(response) if accepts_gzip else response
 
-    if page.json is None or REFRESH_HEADER not in request.http.headers:
+    if page.json is None or not request.is_refresh:
         return await build_response()
     key = (
         request.build_link(),

@@ -27,8 +27,9 @@ TITLE_BY_STATUS = {
 log = structlog.get_logger("quorate.console")
 
 
-def build_json_response(data: dict[str, Any]) -> Response:
-    return Response(json.dumps(data) + "\n", media_type="application/json")
+def build_json_response(data: dict[str, Any] | str) -> Response:
+    """Send an object, or JSON text whose bytes are sealed."""
+    return Response(data if isinstance(data, str) else json.dumps(data) + "\n", media_type="application/json")
 
 
 def classify_error(error: Exception) -> tuple[int, QuorateError]:

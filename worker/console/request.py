@@ -75,6 +75,11 @@ class ConsoleRequest:
         return self.http.query_params
 
     @property
+    def is_refresh(self) -> bool:
+        """Whether the script fetches an open page again."""
+        return "X-Quorate-Refresh" in self.http.headers
+
+    @property
     def wiring(self) -> Wiring:
         return self.backend.wiring
 

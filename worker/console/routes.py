@@ -26,7 +26,7 @@ class Page:
 
     path: str
     handler: Handler
-    json: Callable[[ConsoleRequest], Awaitable[dict[str, Any]]] | None = None
+    json: Callable[[ConsoleRequest], Awaitable[dict[str, Any] | str]] | None = None
     right: Right = Right.VIEW
 
 

@@ -62,7 +62,10 @@ async def test_ten_tabs_load_because_hidden_ones_stop_listening(browser, console
 
 
 async def test_command_is_copied_with_the_inventory(browser, console):
-    page = await browser.open_page(console, permissions=["clipboard-read", "clipboard-write"])
+    worst = console.backend.fleet_source.get_fleet().worst_first[0]
+    page = await browser.open_page(
+        console, f"/clusters/{worst.name}", permissions=["clipboard-read", "clipboard-write"]
+    )
     await page.locator(".cmd button").first.click()
     copied = await page.evaluate("navigator.clipboard.readText()")
     assert copied.startswith(f"quorate --config {console.settings.path} ")
