@@ -16,10 +16,9 @@ from quorate.etcd.members import ListedMember
 from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
-from worker.cli.views.status import format_newest_backup
-from worker.service.cluster_health import ClusterHealth
-from worker.service.json.health import cluster_json
-from worker.service.overview import ServerState
+from worker.service.cluster_health import ClusterHealth, summarize_health
+from worker.service.json.overview import cluster_json
+from worker.service.overview import Overview, ServerState
 
 BACKUP = manifest()
 
@@ -36,9 +35,9 @@ def test_backup_from_before_a_restore_by_hand_is_shown_with_a_warning(tmp_path: 
     (finding,) = collect_findings(case)
     assert (finding.id, finding.level, str(finding.advice)) == ("backup-other-id", "WARN", "quorate backup demo")
     assert f"{BACKUP.id} has the cluster id c1, and the members have c2" in finding.evidence
-    health = ClusterHealth(case, (finding,))
-    assert format_newest_backup(health).endswith(" ago, other id")
-    shown = cluster_json(health, ServerState(), str)
+    summary = summarize_health(ClusterHealth(case, (finding,)))
+    assert summary.format_newest_backup(summary.surveyed_at).endswith(" ago, other id")
+    shown = cluster_json(summary, Overview((summary,), ServerState()), str)
     assert (shown["newest_backup"]["snapshot"], shown["backup_has_other_id"]) == (BACKUP.id, True)
 
 

@@ -28,7 +28,7 @@ from worker.cli.views.findings import render_recovery_options
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.results import render_operation_result
 from worker.cli.views.status import render_overview
-from worker.service.cluster_health import ClusterHealth
+from worker.service.cluster_health import ClusterHealth, mark_running_claim, summarize_health
 from worker.service.overview import Overview, ServerState
 from worker.service.page_index import BACKUP_OUTCOMES
 
@@ -68,11 +68,11 @@ def test_result_of_restore_from_member_ends_with_the_backup_command(capsys: pyte
 
 def test_overview_explains_degraded_backup_and_offers_a_new_one_if_nothing_runs(tmp_path: Path) -> None:
     health = ClusterHealth(build_case(tmp_path, replace(SERVING, manifests=(DEGRADED,))), ())
-    text = render_overview(Overview((health,), ServerState({})), ViewStyle(HERE.format_advice))
+    text = render_overview(Overview((summarize_health(health),), ServerState({})), ViewStyle(HERE.format_advice))
     assert "reason: taken from a alone by restore-1" in text
     assert text.endswith("next: quorate backup demo")
     assert "next:" not in render_overview(
-        Overview((health,), ServerState({"demo": "restore-1"})), ViewStyle(HERE.format_advice)
+        Overview((summarize_health(health),), ServerState({"demo": "restore-1"})), ViewStyle(HERE.format_advice)
     )
 
 
@@ -107,7 +107,9 @@ def test_adoption_is_not_offered_for_an_operation_that_runs(
     tmp_path: Path, runs: dict[str, str] | None, offered: bool
 ) -> None:
     case = build_case(tmp_path, replace(SERVING, nodes=dict.fromkeys("abc", NodeState(claim="restore-1 4 1"))))
-    health = ServerState(runs).add_findings(ClusterHealth(case, collect_findings(case)))
+    health = mark_running_claim(
+        ClusterHealth(case, collect_findings(case)), ServerState(runs).get_running_operation("demo")
+    )
     (claimed,) = (each for each in health.findings if each.id == "claimed")
     assert ("quorate adopt demo" in claimed.evidence, str(claimed.advice)) == (offered, "quorate watch restore-1")
 

@@ -25,7 +25,7 @@ from worker.cli.views.format import TextColours, ViewStyle, wrap_text
 from worker.cli.views.inspect import render_cluster
 from worker.cli.views.status import render_overview
 from worker.cli.views.terminal import measure_text, prepare_for_terminal
-from worker.service.cluster_health import ClusterHealth
+from worker.service.cluster_health import ClusterHealth, summarize_health
 from worker.service.json.health import cluster_health_json
 from worker.service.overview import Overview, ServerState
 
@@ -226,7 +226,7 @@ def test_long_lines_are_wrapped_between_words_and_indented(text: str, columns: i
 def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
     """But for commands, which are pasted whole."""
     text = render_overview(
-        Overview((looked(tmp_path, seen()),), ServerState({"production-eu": "restore-1"})),
+        Overview((summarize_health(looked(tmp_path, seen())),), ServerState({"production-eu": "restore-1"})),
         ViewStyle(HERE.format_advice, TextColours(on=True), 80),
     )
     wide = [line for line in text.splitlines() if measure_text(line) > 80 and "next: " not in line]
@@ -237,7 +237,7 @@ def test_status_screen_fits_80_columns(tmp_path: Path) -> None:
 def test_findings_of_several_clusters_are_numbered_in_one_sequence(tmp_path: Path) -> None:
     cluster = looked(tmp_path, replace(seen(), manifests=()))
     text = render_overview(
-        Overview((cluster, cluster), ServerState({})), ViewStyle(HERE.format_advice, TextColours())
+        Overview((summarize_health(cluster),) * 2, ServerState({})), ViewStyle(HERE.format_advice, TextColours())
     )
     numbers = [int(line.partition(".")[0]) for line in text.splitlines() if line[:1].isdigit()]
     assert numbers == list(range(1, 2 * len(cluster.findings) + 1)) != []
@@ -249,7 +249,9 @@ def test_status_screen_ends_with_command_of_most_urgent_finding(tmp_path: Path, 
     later = replace(silent.findings[0], id="later", level="WARN", advice=advise("doctor"))
     found = replace(silent, findings=(*silent.findings, later))
     text = (
-        render_overview(Overview((found,), ServerState({})), ViewStyle(HERE.format_advice, TextColours()))
+        render_overview(
+            Overview((summarize_health(found),), ServerState({})), ViewStyle(HERE.format_advice, TextColours())
+        )
         if screen == "quorate"
         else render_cluster(found, ViewStyle(HERE.format_advice, TextColours()))
     )
@@ -269,7 +271,7 @@ def test_status_screen_ends_with_command_of_most_urgent_finding(tmp_path: Path, 
 )
 def test_status_screen_ends_with_obstacle_to_backups(tmp_path: Path, trouble: QuorateError, last: str) -> None:
     lines = render_overview(
-        Overview((looked(tmp_path, seen()),), ServerState(error=trouble)),
+        Overview((summarize_health(looked(tmp_path, seen())),), ServerState(error=trouble)),
         ViewStyle(HERE.format_advice, TextColours()),
     ).splitlines()
     assert lines[-1] == last

@@ -1,7 +1,7 @@
 """What the daemon tells of the operations that it sees."""
 
 from worker.daemon.monitor import measure_failing_steps
-from worker.runtime.activity_status import ActivityStatus
+from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
 
 

@@ -14,7 +14,7 @@ from quorate.operation_ids import format_operation_id
 from quorate.ssh_signatures import Signer
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.operations_list import format_operation_cells
-from worker.runtime.activity_status import ActivityStatus
+from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
 from worker.service.json.operations import operation_rows_json
 from worker.service.operations_list import choose_main_operation, choose_operations

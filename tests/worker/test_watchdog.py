@@ -23,7 +23,8 @@ from worker.inventory_file import Settings, load_settings
 from worker.runtime.daemon_status import lock_state_directory
 from worker.runtime.health_file import open_health_file, read_daemon_obstacles
 from worker.service.cluster_health import ClusterHealth
-from worker.service.overview import add_daemon_obstacles
+from worker.service.fresh_overview import build_overview
+from worker.service.overview import ServerState
 
 
 @pytest.fixture
@@ -116,6 +117,6 @@ def test_obstacle_of_the_daemon_is_a_finding_of_the_clusters_concerned(
     case = DiagnosisContext(name="demo", settings=settings.get_cluster("demo"), seen=seen, now=datetime.now(UTC))
     with lock_state_directory(settings), open_health_file(settings) as write_obstacles:
         write_obstacles([BackupObstacle("store", "the key is wrong", advise("doctor"), cluster)])
-        (health,) = add_daemon_obstacles(settings, [ClusterHealth(case, ())])
+        (health,) = build_overview(settings, [ClusterHealth(case, ())], ServerState()).clusters
     expected = [("daemon-blocked", "the key is wrong", "quorate doctor")] if is_shown else []
     assert [(each.id, each.evidence, str(each.advice)) for each in health.findings] == expected

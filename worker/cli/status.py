@@ -1,35 +1,98 @@
 """`quorate status`, or `quorate` alone: every cluster, its problems, and the one command to run next."""
 
+import gc
+from typing import TYPE_CHECKING, Annotated
+
 import typer
 
-from worker.cli.common.context import get_cli_context
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.service.exit_codes import FINDINGS
 from worker.service.settings import gc_disabled
 
+if TYPE_CHECKING:
+    from worker.service.fleet import FleetFilter
+    from worker.service.overview import Overview
 
-def status(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
+StateOption = Annotated[
+    list[str] | None,
+    typer.Option("--state", metavar="STATE", help="Show only clusters in this state: FAIL, unknown, WARN or OK."),
+]
+EnvironmentOption = Annotated[
+    list[str] | None,
+    typer.Option("--env", metavar="NAME", help="Show only clusters of this environment: production or staging."),
+]
+LabelOption = Annotated[
+    list[str] | None,
+    typer.Option("--label", "-l", metavar="KEY=VALUE", help="Show only clusters with this label. You can repeat it."),
+]
+NameOption = Annotated[
+    str, typer.Option("--name", metavar="TEXT", help="Show only clusters with this in their name.")
+]
+AllOption = Annotated[bool, typer.Option("--all", help="Show every row and every finding of a large fleet.")]
+FreshOption = Annotated[
+    bool, typer.Option("--fresh", help="Ask the nodes now, even if the daemon knows their state.")
+]
+
+
+def status(
+    ctx: typer.Context,
+    *,
+    states: StateOption = None,
+    environments: EnvironmentOption = None,
+    labels: LabelOption = None,
+    name: NameOption = "",
+    show_all: AllOption = False,
+    fresh: FreshOption = False,
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
     """Show the state of every cluster, and what to do next.
 
-    The overview has the quorum, the newest backup and the running operations of each cluster. `quorate` without a
-    command shows the same. The exit code is 3 if there are findings.
+    The overview has the quorum, the newest backup and the running operations of each cluster. With more than 10
+    clusters it shows what the daemon knows, and how old that is. `quorate` without a command shows the same. The exit
+    code is 3 if there are findings, or if the state of a cluster is unknown.
     """
-    return show_status(ctx, output)
+    with gc_disabled():
+        from worker.service.fleet import parse_fleet_filter
+
+        cli = get_cli_context(ctx)
+        selection = parse_fleet_filter(
+            name=name, states=states or (), environments=environments or (), labels=labels or ()
+        )
+        overview = load_overview(cli, selection, fresh=fresh or bool(cli.timeout_s))
+        if output is OutputForm.JSON:
+            from worker.service.json.overview import overview_json
+
+            print_json(overview_json(overview, cli.format_advice))
+        else:
+            from worker.cli.views.status import render_overview
+
+            print_text(render_overview(overview, cli.style, show_all=show_all))
+    return FINDINGS if overview.has_findings else 0
 
 
-@gc_disabled()
 def show_status(ctx: typer.Context, output: OutputForm) -> int:
+    return status(ctx, output=output)
+
+
+def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> "Overview":
+    """Use what the daemon knows about a large fleet. Otherwise load the adapters, and ask the nodes."""
+    from worker.service.fleet import FEW_CLUSTERS
+
+    settings = cli.open_settings()
+    if len(settings.inventory.clusters) > FEW_CLUSTERS:
+        from worker.service.fleet_file import read_published_fleet
+        from worker.service.overview import build_fleet_overview
+
+        if not fresh:
+            if fleet := read_published_fleet(settings):
+                return build_fleet_overview(fleet, selection)
+            print_warning("no active daemon on this machine has recent figures, so the nodes are asked")
+        gc.enable()  # many surveys leave much garbage
     import asyncio
 
-    from worker.cli.views.status import render_overview
-    from worker.service.json.health import overview_json
-    from worker.service.overview import read_overview
+    from worker.runtime.wiring import CLI_CHAIN, Wiring
+    from worker.service.fresh_overview import read_overview
 
-    cli = get_cli_context(ctx)
-    overview = asyncio.run(read_overview(cli.build_wiring(), print_warning))
-    if output is OutputForm.JSON:
-        print_json(overview_json(overview, cli.format_advice))
-    else:
-        print_text(render_overview(overview, cli.style))
-    return FINDINGS if overview.has_findings else 0
+    return asyncio.run(read_overview(Wiring(settings, CLI_CHAIN, timeout_s=cli.timeout_s), selection, print_warning))

@@ -213,6 +213,7 @@ async def run_active_daemon(
         for worker in build_workers(operations.client, wiring, inventory_watch.inventory, ownership, stack):
             await stack.enter_async_context(worker)
         background = stack.enter_context(BackgroundWork(wiring, operations, readiness))
+        stack.enter_context(console.show_fleet(background.monitor.fleet))
         await stack.enter_async_context(inventory_watch.keep_applied(background.follow_inventory))
         settings = wiring.settings
         daemon_status.write_ready(settings)

@@ -1,6 +1,5 @@
 """Read the state of running activities from the server: last heartbeat, attempt, error and next attempt."""
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from temporalio.api.common.v1 import Payloads
@@ -10,24 +9,11 @@ from temporalio.client import WorkflowExecutionDescription
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.exceptions import TimeoutType
 
+from worker.runtime.operation_status import ActivityStatus
 from workflows.timeouts import describe_timeout
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationProgress
-
-
-@dataclass(frozen=True, slots=True)
-class ActivityStatus:
-    """The state of one activity that runs or is being retried."""
-
-    place: str
-    text: str  # of the last heartbeat
-    attempt: int
-    heartbeat_at: float | None
-    failure: str = ""  # why the last attempt failed
-    error_kind: str = ""  # kind of that error
-    next_attempt_at: float | None = None  # when the next attempt begins, if none runs
-    started_at: float | None = None  # when the running attempt began
 
 
 async def read_activities(

@@ -16,7 +16,7 @@ from quorate.diagnosis.change_log import diagnose_change_log, diagnose_quarantin
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
-from quorate.diagnosis.quorum import get_quorum_state
+from quorate.diagnosis.quorum import get_quorum_state, mark_claim_running
 from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings, report_awaited_restore
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
@@ -179,6 +179,15 @@ def summarize_change_log(health: ClusterHealth) -> ChangeLogSummary:
     )
 
 
+def mark_running_claim(health: ClusterHealth, running_operation: str | None) -> ClusterHealth:
+    """Say so if the operation that has claimed the nodes still runs."""
+    context = health.context
+    if not context.claim or context.claim != running_operation:
+        return health
+    findings = (mark_claim_running(each, context) if each.id == "claimed" else each for each in health.findings)
+    return replace(health, findings=tuple(findings))
+
+
 def get_process_state(node: NodeState, process: str) -> str:
     unit = node.units.get(process)
     return unit.state if unit and unit.load == "loaded" else "not installed"
@@ -217,14 +226,17 @@ def await_starting_processes(wiring: Wiring, name: str, report_progress: Callabl
         time.sleep(SURVEY_PAUSE_S)
 
 
-def read_detailed_health(wiring: Wiring, name: str, *, waited: bool = False) -> ClusterHealth:
+def read_detailed_health(
+    wiring: Wiring, name: str, all_drills: tuple[DrillCoverage, ...] | None = None, *, waited: bool = False
+) -> ClusterHealth:
     """Survey one cluster and collect details at the same time; wait for the details only if the survey ends first."""
     started_at, cluster = time.monotonic(), shorten_timeouts(wiring.settings.get_cluster(name))
     vitals_query = wiring.health_details.ask(cluster)
     survey = survey_cluster(wiring, name, cluster)
     vitals = vitals_query.heard(max(0.0, started_at + VITALS_S - time.monotonic()))
+    drills = read_drills(wiring) if all_drills is None else all_drills
     health = build_cluster_health(
-        wiring, name, replace(survey, vitals=vitals), read_drills(wiring), waited=waited, is_detailed=True
+        wiring, name, replace(survey, vitals=vitals), drills, waited=waited, is_detailed=True
     )
     # Latencies count from a member's start, so right after one they would give misleading advice.
     return health if waited else replace(health, notes=collect_advice(health.context))

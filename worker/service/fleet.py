@@ -9,12 +9,12 @@ from quorate.diagnosis.finding import Finding
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
+from worker.runtime.operation_status import OperationStatus
 from worker.service.cluster_summary import STATES, ClusterSummary, count_states, sort_worst_first
 from worker.service.open_operation import get_awaited_answer
 
 if TYPE_CHECKING:  # `quorate` reads a fleet without loading an adapter
     from quorate.monitoring.metrics import RunOutcome
-    from worker.runtime.operations_client import OperationStatus
     from worker.service.cluster_health import ClusterHealth
     from worker.service.operation_history import FinishedOperation
     from worker.service.schedule_status import ScheduleStatus
@@ -90,7 +90,7 @@ class Fleet:
     clusters: Mapping[str, ClusterSummary] = field(default_factory=dict)  # by name
     surveys: "Mapping[str, ClusterHealth]" = field(default_factory=dict)  # the last one of each cluster that has one
     machine_findings: tuple[Finding, ...] = ()  # about Quorate's own machine and its inventory
-    open_operations: "tuple[OperationStatus, ...]" = ()  # empty unless `are_operations_known`
+    open_operations: tuple[OperationStatus, ...] = ()  # empty unless `are_operations_known`
     operations_observed_at: float = 0.0
     temporal_silent_since: float | None = None
     schedules: SchedulesById = field(default_factory=dict)
@@ -117,17 +117,17 @@ class Fleet:
         return tuple(sorted({each.environment for each in self.clusters.values()}))
 
     @cached_property
-    def waiting_operations(self) -> "tuple[OperationStatus, ...]":
+    def waiting_operations(self) -> tuple[OperationStatus, ...]:
         """The operations that wait for an approval or are held, the oldest first."""
         return tuple(sorted(filter(get_awaited_answer, self.open_operations), key=lambda each: each.run.started_at))
 
     @cached_property
-    def running_by_cluster(self) -> "Mapping[str, OperationStatus]":
+    def running_by_cluster(self) -> Mapping[str, OperationStatus]:
         """One operation for each cluster that has any: one that changes nodes hides one that does not."""
         by_weight = sorted(self.open_operations, key=lambda each: each.run.changes_nodes)
         return {each.run.cluster: each for each in by_weight}
 
-    def find_open_operation(self, operation: str) -> "OperationStatus | None":
+    def find_open_operation(self, operation: str) -> OperationStatus | None:
         return next((each for each in self.open_operations if each.run.operation == operation), None)
 
     def list_finished_runs(self, cluster: str) -> "list[RunOutcome]":

@@ -9,7 +9,7 @@ from quorate.advice import NO_ADVICE, Advice, advise
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval
-    from worker.runtime.activity_status import ActivityStatus
+    from worker.runtime.operation_status import ActivityStatus
     from worker.runtime.operations_client import OperationStatus
 
 APPROVAL, CHOICE = "approval", "choice"

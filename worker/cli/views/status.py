@@ -1,100 +1,167 @@
-"""Render the overview of all clusters."""
+"""Render the overview of all clusters. That of a large fleet fits one screen, and has the worst clusters first."""
+
+from collections.abc import Iterator, Sequence
 
 from quorate.advice import advise
 from quorate.errors import NoDaemon, StillRunning
 from quorate.text.quantities import format_seconds
 from worker.cli.views.findings import format_page_hint, render_finding, wrap_quoted_lines
-from worker.cli.views.format import ViewStyle
-from worker.cli.views.health import format_loss, format_quorum, format_restore_proof, render_first_command
+from worker.cli.views.format import ViewStyle, wrap_text
+from worker.cli.views.health import render_first_command
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.tables import format_terminal_table
-from worker.service.cluster_health import ClusterHealth
+from worker.service.cluster_summary import UNKNOWN, ClusterSummary, count_states, format_time_ago, sort_worst_first
+from worker.service.fleet import FEW_CLUSTERS
 from worker.service.overview import Overview, ServerState
 
 HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING")
+SHORT_HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RUNNING")
+SHOWN_ROWS = 20
+SHOWN_NAMES = 3  # of the clusters that have the same finding
 
 
-def render_overview(overview: Overview, style: ViewStyle) -> str:
+def render_overview(overview: Overview, style: ViewStyle, *, show_all: bool = False) -> str:
     """Render the clusters, the findings about this machine, and what running operations wait for."""
-    parts = [render_clusters(overview, style)]
+    is_short = len(overview.clusters) > FEW_CLUSTERS and not show_all
+    parts = [render_totals(overview, style)] if len(overview.clusters) > FEW_CLUSTERS or overview.hidden_count else []
+    if overview.clusters:
+        parts += render_worst_clusters(overview, style) if is_short else render_clusters(overview, style)
+    parts.append(render_next_command(overview, style, is_short=is_short))
+    first_number = 1 if is_short else 1 + len(overview.cluster_findings)
     parts += [
         render_finding(number, finding, style, "this machine")
-        for number, finding in enumerate(overview.machine_findings, 1 + len(overview.cluster_findings))
+        for number, finding in enumerate(overview.machine_findings, first_number)
     ]
+    names = {each.name for each in overview.clusters}
     parts += [
         f"{cluster}: {status.run.operation} {line}"
         for cluster, status in overview.server.statuses.items()
+        if cluster in names or not overview.hidden_count
         for line in format_waiting(status, style.format_advice)
     ]
-    return "\n\n".join(parts)
+    return "\n\n".join(filter(None, parts))
 
 
-def render_clusters(overview: Overview, style: ViewStyle) -> str:
-    """Render the table, the findings of all clusters, and the command to run first."""
-    clusters, server = overview.clusters, overview.server
-    rows = [HEADINGS, *(build_cluster_row(each, server, style) for each in clusters)]
-    parts = [format_terminal_table(rows, columns=style.columns)]
-    parts += filter(None, (render_degraded_backup(each, server, style) for each in clusters))
+def render_totals(overview: Overview, style: ViewStyle) -> str:
+    """Count the clusters by state, and say how old the daemon's figures are."""
+    count, total = len(overview.clusters), len(overview.clusters) + overview.hidden_count
+    if not count:
+        return f"no cluster matches the filter; the inventory has {total}"
+    counts = (f"{n} {style.paint.colour_state(state)}" for state, n in count_states(overview.clusters).items() if n)
+    lines = [f"{f'{count} of {total}' if overview.hidden_count else total} clusters: {', '.join(counts)}"]
+    if overview.recalled_at:
+        lines.append(f"as the daemon knows them: {'; '.join(describe_ages(overview))}. `--fresh` asks the nodes now")
+    return "\n".join(wrap_text(line, style.columns, "  ") for line in lines)
+
+
+def describe_ages(overview: Overview) -> Iterator[str]:
+    for subject, times in (
+        ("members asked", [each.quorum.observed_at for each in overview.clusters]),
+        ("backups listed", [each.store.observed_at for each in overview.clusters]),
+        ("nodes inspected", [each.surveyed_at for each in overview.clusters]),
+    ):
+        if not any(times):
+            yield f"no {subject} yet"
+            continue
+        age = format_time_ago(min(filter(None, times)), overview.recalled_at)
+        yield f"{subject} up to {age}" + ("" if all(times) else f", for {times.count(0)} of them not yet")
+
+
+def render_worst_clusters(overview: Overview, style: ViewStyle) -> Iterator[str]:
+    """Render the first rows, and each kind of finding once."""
+    clusters = sort_worst_first(overview.clusters)
+    yield render_table(SHORT_HEADINGS, clusters[:SHOWN_ROWS], overview, style)
+    if len(clusters) > SHOWN_ROWS:
+        yield f"and {len(clusters) - SHOWN_ROWS} more: add --all, or select with --state, --env, --label or --name"
+    names_by_finding: dict[tuple[str, str], list[str]] = {}
+    for cluster in clusters:
+        for key in dict.fromkeys((each.level, each.id) for each in cluster.findings):
+            names_by_finding.setdefault(key, []).append(cluster.name)
+    yield "\n".join(
+        wrap_text(f"{style.paint.colour_state(level)} {finding_id}: {format_names(names)}", style.columns)
+        for (level, finding_id), names in sorted(names_by_finding.items(), key=lambda each: each[0][0] != "FAIL")
+    )
+    yield render_unknown_reasons(clusters, style)
+
+
+def render_clusters(overview: Overview, style: ViewStyle) -> Iterator[str]:
+    """Render the whole table, and every finding."""
+    clusters = overview.clusters
+    yield render_table(HEADINGS, clusters, overview, style)
+    yield render_unknown_reasons(clusters, style)
+    yield from (render_degraded_backup(each, overview.server, style) for each in clusters)
     if findings := [(each.name, finding) for each in clusters for finding in each.findings]:
-        lines = (render_finding(number, finding, style, name) for number, (name, finding) in enumerate(findings, 1))
-        parts += [format_page_hint("finding", findings[0][1].id), "\n".join(lines)]
-    for each in clusters:
-        if compared_at := each.survey.compared:
-            age = format_seconds(each.context.now.timestamp() - compared_at)
-            parts.append(f"{each.name}: backups as of the comparison with the store {age} ago")
-    text = "\n\n".join(parts)
-    if error := server.error:
-        text += f"\n\n{error}"
-        if not isinstance(error, StillRunning):
-            return f"{text}: no backup and no restore can start\n  next: {style.format_advice(error.advice)}"
-    return text + render_first_command(overview.cluster_findings, style)
+        yield format_page_hint("finding", findings[0][1].id)
+        yield "\n".join(render_finding(number, each, style, name) for number, (name, each) in enumerate(findings, 1))
+    for each in () if overview.recalled_at else clusters:
+        if age_s := each.surveyed_at - each.store.observed_at:
+            yield f"{each.name}: backups as of the comparison with the store {format_seconds(age_s)} ago"
 
 
-def build_cluster_row(health: ClusterHealth, server: ServerState, style: ViewStyle) -> tuple[str, ...]:
-    objectives = health.context.settings.objectives
-    unknown = "unknown: no daemon" if isinstance(server.error, NoDaemon) else "unknown"
-    return (
-        health.name,
-        style.paint.colour_state(health.state),
-        format_quorum(health),
-        format_newest_backup(health),
-        format_seconds(objectives.rpo) if objectives else "none set",
-        format_loss(health),
-        format_restore_proof(health),
-        format_last_drill(health),
-        unknown if server.runs is None else server.runs.get(health.name, "nothing"),
+def render_next_command(overview: Overview, style: ViewStyle, *, is_short: bool) -> str:
+    """Render the command to run first. Where findings lack their evidence, it is the one that shows it."""
+    error = overview.server.error
+    if error and not isinstance(error, StillRunning):
+        return f"{error}: no backup and no restore can start\n  next: {style.format_advice(error.advice)}"
+    text = str(error or "")
+    if not is_short and overview.cluster_findings:
+        text += render_first_command(overview.cluster_findings, style)
+    elif overview.clusters and (worst := sort_worst_first(overview.clusters)[0]).state != "OK":
+        advice = advise("status", "--name", worst.name) if worst.state == "WARN" else advise("inspect", worst.name)
+        text += f"\n\nstart with {worst.name}:\n  next: {style.emphasize_advice(advice)}"
+    return text.lstrip("\n")
+
+
+def render_unknown_reasons(clusters: Sequence[ClusterSummary], style: ViewStyle) -> str:
+    names_by_reason: dict[str, list[str]] = {}
+    for cluster in clusters:
+        for reason in cluster.unknown_reasons:
+            names_by_reason.setdefault(reason, []).append(cluster.name)
+    return "\n".join(
+        wrap_quoted_lines(f"{style.paint.colour_state(UNKNOWN)}: {format_names(names)}: {reason}", style.columns)
+        for reason, names in names_by_reason.items()
     )
 
 
-def render_degraded_backup(health: ClusterHealth, server: ServerState, style: ViewStyle) -> str:
+def format_names(names: Sequence[str]) -> str:
+    more = f" and {len(names) - SHOWN_NAMES} more" if len(names) > SHOWN_NAMES else ""
+    return ", ".join(names[:SHOWN_NAMES]) + more
+
+
+def render_table(
+    headings: Sequence[str], clusters: Sequence[ClusterSummary], overview: Overview, style: ViewStyle
+) -> str:
+    rows = (dict(zip(HEADINGS, build_cluster_row(each, overview, style), strict=True)) for each in clusters)
+    return format_terminal_table(
+        [headings, *([row[each] for each in headings] for row in rows)], columns=style.columns
+    )
+
+
+def build_cluster_row(cluster: ClusterSummary, overview: Overview, style: ViewStyle) -> tuple[str, ...]:
+    server, now = overview.server, overview.get_time(cluster)
+    unknown = "unknown: no daemon" if isinstance(server.error, NoDaemon) else UNKNOWN
+    return (
+        cluster.name,
+        style.paint.colour_state(cluster.state),
+        cluster.quorum.text,
+        cluster.format_newest_backup(now),
+        cluster.format_rpo_objective(),
+        cluster.format_loss(),
+        cluster.format_restore_proof(now),
+        cluster.format_last_drill(now),
+        unknown if server.runs is None else server.runs.get(cluster.name, "nothing"),
+    )
+
+
+def render_degraded_backup(cluster: ClusterSummary, server: ServerState, style: ViewStyle) -> str:
     """Explain why the newest backup is degraded; nothing if it is not. It is usable, so this is no finding."""
-    newest = health.context.newest
+    newest = cluster.store.newest
     if newest is None or newest.outcome != "degraded":
         return ""
-    lines = [f"{health.name}: the newest backup is degraded. You can restore it, but it is not fully verified."]
+    lines = [f"{cluster.name}: the newest backup is degraded. You can restore it, but it is not fully verified."]
     lines += [f"  reason: {each}" for each in newest.findings]
     lines = [wrap_quoted_lines(line, style.columns) for line in lines]
     lines.append("  what that means: quorate page degraded")
-    if server.can_back_up(health):
-        lines.append(f"  next: {style.emphasize_advice(advise('backup', health.name))}")
+    if server.can_back_up(cluster):
+        lines.append(f"  next: {style.emphasize_advice(advise('backup', cluster.name))}")
     return "\n".join(lines)
-
-
-def format_newest_backup(health: ClusterHealth) -> str:
-    if health.survey.store:
-        return "unknown"
-    if (newest := health.context.newest) is None:
-        return "none"
-    age = f"{format_seconds(health.get_age_s(newest.created_at))} ago"
-    if health.context.is_newest_unlinked:
-        return f"{age}, other id"
-    return age if newest.outcome == "verified" else f"{age}, {newest.outcome}"
-
-
-def format_last_drill(health: ClusterHealth) -> str:
-    """Describe the last drill of any scenario on this cluster; drills that are due are among the findings."""
-    drills = [(each.held, each) for each in health.drills if each.held]
-    if not drills:
-        return "never"
-    held_at, last = max(drills, key=lambda each: each[0])
-    return f"{last.scenario} {last.verdict}, {format_seconds((last.now - held_at).total_seconds())} ago"

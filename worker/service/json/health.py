@@ -1,140 +1,52 @@
-"""The JSON of `quorate` and `quorate inspect`."""
+"""The JSON of `quorate inspect`."""
 
+import asyncio
+import time
 from typing import Any
 
-from quorate.advice import AdviceFormat
-from quorate.backup.catalogue import Manifest
-from quorate.continuous.stored_log import StoredLog
-from quorate.diagnosis.finding import Finding, Remedy
-from quorate.diagnosis.quorum import get_quorum_state
+from quorate.advice import AdviceFormat, advise
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions
-from quorate.errors import NoAnswer
-from worker.service.cluster_health import ClusterHealth, get_process_state
-from worker.service.json.open_operation import open_operation_json
+from quorate.errors import NoAnswer, Unreachable
+from worker.service.cluster_health import ClusterHealth, get_process_state, summarize_health
+from worker.service.cluster_summary import ClusterSummary
+from worker.service.fleet import FleetSource
+from worker.service.json.overview import backup_json, figures_json, finding_json
 from worker.service.json.values import to_json_value
-from worker.service.overview import Overview, ServerState
+
+FIRST_SURVEY_WAIT_S = 8.0
+POLL_S = 0.1
 
 
-def overview_json(overview: Overview, format_advice: AdviceFormat) -> dict[str, Any]:
+async def read_cluster_json(source: FleetSource, name: str, format_advice: AdviceFormat) -> dict[str, Any]:
+    """Describe a cluster from what the daemon knows, and request a new survey. Wait only for the first one."""
+    source.request_survey(name)
+    deadline = time.monotonic() + FIRST_SURVEY_WAIT_S
+    while (health := (fleet := source.get_fleet()).find_health(name)) is None:
+        if time.monotonic() > deadline:
+            raise Unreachable(f"the daemon has not inspected the nodes of {name} yet", next=advise("inspect", name))
+        await asyncio.sleep(POLL_S)
+    return cluster_health_json(health, format_advice, fleet.clusters[name])
+
+
+def cluster_health_json(
+    health: ClusterHealth, format_advice: AdviceFormat, latest: ClusterSummary | None = None
+) -> dict[str, Any]:
+    """Describe a survey. `latest` has the figures that the daemon has observed since."""
+    survey, summary = health.survey, latest or summarize_health(health)
+    now = time.time() if latest else summary.surveyed_at
     return {
-        "daemon": overview.has_daemon,
-        "clusters": [cluster_json(each, overview.server, format_advice) for each in overview.clusters],
-        "findings": [finding_json(each, format_advice) for each in overview.machine_findings],
-    }
-
-
-def cluster_json(health: ClusterHealth, server: ServerState, format_advice: AdviceFormat) -> dict[str, Any]:
-    """Describe a cluster in the overview. `now` says what its operation waits for, if it may have to wait."""
-    status = server.statuses.get(health.name)
-    return {
-        "cluster": health.name,
-        "state": health.state,
-        "quorum": quorum_json(health),
-        "newest_backup": backup_json(health, health.context.newest) if health.context.newest else None,
-        "backup_has_other_id": health.context.is_newest_unlinked,
-        "rpo_now": to_json_value(health.loss) if health.loss else None,
-        "change_log": change_log_json(health),
-        "restore_proof": restore_proof_json(health),
-        "drills": [to_json_value(each) for each in health.drills],
-        "running": server.get_running_operation(health.name),
-        "findings": [finding_json(each, format_advice) for each in health.findings],
-        "now": open_operation_json(status, format_advice) if status else None,
-    }
-
-
-def quorum_json(health: ClusterHealth) -> dict[str, Any]:
-    survey = health.survey
-    return {
-        "state": get_quorum_state(health.context),
-        "holds": survey.has_quorum,
-        "answering": len(survey.answering),
-        "needed": survey.quorum,
-        "voters": survey.voters,
-    }
-
-
-def backup_json(health: ClusterHealth, manifest: Manifest) -> dict[str, Any]:
-    return {
-        "snapshot": manifest.id,
-        "revision": manifest.revision,
-        "size_bytes": manifest.size_bytes,
-        "outcome": manifest.outcome,
-        "age_s": round(health.get_age_s(manifest.created_at)),
-    }
-
-
-def change_log_json(health: ClusterHealth) -> dict[str, Any] | None:
-    """Describe the change log; None if the cluster has none. A field that is unknown is None."""
-    if health.context.settings.backup.continuous is None:
-        return None
-    follower, now = health.follower, health.context.now.timestamp()
-    stored = health.stored_log if isinstance(health.stored_log, StoredLog) else StoredLog()
-    behind_s = (follower or stored).compute_behind_s(now)
-    return {
-        "behind_s": None if behind_s is None else round(behind_s, 3),
-        "stored_revision": (follower.stored_revision if follower else stored.revision) or None,
-        "spooled_bytes": follower.spooled_bytes if follower else None,
-        "reported_s": round(now - follower.published_at, 3) if follower else None,
-    }
-
-
-def restore_proof_json(health: ClusterHealth) -> dict[str, Any] | None:
-    proved_at = health.survey.proved
-    if not (proved_at or health.proof_objective_s):
-        return None
-    return {
-        "at": proved_at.isoformat() if proved_at else None,
-        "age_s": round(health.get_age_s(proved_at)) if proved_at else None,
-        "objective_s": health.proof_objective_s,
-    }
-
-
-def finding_json(finding: Finding, format_advice: AdviceFormat) -> dict[str, Any]:
-    return {
-        "id": finding.id,
-        "level": finding.level,
-        "message": finding.message,
-        "evidence": finding.evidence,
-        "next": format_advice(finding.advice),
-        "ways": [{**to_json_value(way), "command": format_advice(way.advice)} for way in finding.ways],
-        "remedy": remedy_json(finding.remedy, format_advice) if finding.remedy else None,
-    }
-
-
-def remedy_json(remedy: Remedy, format_advice: AdviceFormat) -> dict[str, Any]:
-    return {
-        "fault": remedy.fault.value,
-        "member": remedy.member,
-        "runbook": remedy.runbook,
-        "mode": remedy.mode,
-        "command": format_advice(remedy.advice),
-        "steps": list(remedy.steps),
-        "earliest_at": to_json_value(remedy.earliest_at),
-        "waits_for": remedy.waits_for,
-    }
-
-
-def cluster_health_json(health: ClusterHealth, format_advice: AdviceFormat) -> dict[str, Any]:
-    survey = health.survey
-    return {
-        "cluster": health.name,
-        "environment": health.context.settings.environment,
+        **figures_json(summary, now),
         "cluster_id": survey.cluster_id,
         "cluster_ids": list(survey.cluster_ids),
-        "state": health.state,
-        "quorum": quorum_json(health),
         "versions": {
             "etcd": get_etcd_versions(health.context),
             "kubernetes": get_kubernetes_versions(health.context),
         },
         "kubernetes_nodes": survey.vitals.nodes,
         "members": [member_json(health, name) for name in survey.etcd],
-        "backups": [backup_json(health, each) for each in reversed(survey.manifests)],
+        "backups": [backup_json(each, now) for each in reversed(survey.manifests)],
         "older_backups": survey.older,
         "store_error": survey.store or None,
-        "rpo_now": to_json_value(health.loss) if health.loss else None,
-        "change_log": change_log_json(health),
-        "restore_proof": restore_proof_json(health),
         "findings": [finding_json(each, format_advice) for each in health.findings],
         "advice": [finding_json(each, format_advice) for each in health.notes],
     }

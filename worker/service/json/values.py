@@ -1,16 +1,26 @@
 """The parts that all JSON outputs share: plain values, the `error` object, and the end of a dry run."""
 
-from typing import Any
+from functools import cache
+from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat
 from quorate.errors import QuorateError
 
+if TYPE_CHECKING:
+    from pydantic import TypeAdapter
+
 
 def to_json_value(value: object) -> Any:
     """Convert dataclasses and models to JSON values."""
+    kind: type = type(value)
+    return get_json_adapter(kind).dump_python(value, mode="json")
+
+
+@cache
+def get_json_adapter(kind: type) -> "TypeAdapter[Any]":
     from pydantic import TypeAdapter  # `--help` does not need pydantic
 
-    return TypeAdapter(type(value)).dump_python(value, mode="json")
+    return TypeAdapter(kind)
 
 
 def error_json(error: QuorateError, format_advice: AdviceFormat) -> dict[str, str]:

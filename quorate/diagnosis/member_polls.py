@@ -1,0 +1,61 @@
+"""What the status of the members shows without a login to their nodes: the quorum, and who is silent.
+
+The daemon reports this until a survey has found the cause. So the next command is always to inspect the cluster.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+
+from quorate.advice import advise
+from quorate.cluster.state import ClusterState
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.finding import Finding, join_names
+from quorate.diagnosis.quorum import count_answering_voters
+from quorate.errors import NoAnswer
+from quorate.etcd.members import EtcdStatus
+
+MemberStatuses = Mapping[str, EtcdStatus | NoAnswer]
+
+
+def fingerprint_members(statuses: MemberStatuses) -> int:
+    """Hash what a diagnosis depends on. Writes and a change of the leader leave the result as it is."""
+    return hash(
+        frozenset(
+            (name, each.cluster_id, bool(each.leader), each.learner, frozenset(each.alarms), len(each.members))
+            for name, each in statuses.items()
+            if isinstance(each, EtcdStatus)
+        )
+    )
+
+
+def get_polled_quorum_state(seen: ClusterState) -> str:
+    """Return `holds` if a majority agrees on a leader, and `lost` if only a minority without a leader answers.
+
+    Anything else is `unknown`: an election may be under way, or the silent members may serve.
+    """
+    voters = [each for each in seen.answering.values() if not each.learner]
+    votes = Counter((each.cluster_id, each.leader) for each in voters if each.leader)
+    if max(votes.values(), default=0) >= seen.quorum:
+        return "holds"
+    return "lost" if not votes and 0 < len(voters) < seen.quorum else "unknown"
+
+
+def diagnose_polled_members(case: DiagnosisContext) -> Iterator[Finding]:
+    seen, advice = case.seen, advise("inspect", case.name)
+    silent = {name: each for name, each in seen.etcd.items() if isinstance(each, NoAnswer)}
+    evidence = "; ".join(f"{name}: {each.reason}" for name, each in sorted(silent.items()))
+    if (state := get_polled_quorum_state(seen)) == "holds":
+        if any(not each.late for each in silent.values()):
+            yield Finding("member-lost", "FAIL", f"{join_names(silent)} is lost, the quorum holds", evidence, advice)
+        elif silent:
+            message = f"{join_names(silent)} did not answer in time, the quorum holds"
+            yield Finding("timed-out", "WARN", message, evidence, advice)
+    elif (answering := count_answering_voters(seen)) < seen.quorum:
+        count = f"{answering} of {seen.voters} members answer, {seen.quorum} are needed"
+        evidence += ". Do NOT restore before the nodes have been inspected"
+        if state == "lost":
+            yield Finding("quorum-lost", "FAIL", f"quorum is lost: {count}", evidence, advice)
+        else:
+            yield Finding(
+                "majority-unreachable", "FAIL", f"the state of the cluster is unknown: {count}", evidence, advice
+            )
