@@ -33,7 +33,7 @@ def judge_outcome(kind: str, outcome: str, findings: Sequence[object]) -> Judgem
     """Judge the outcome of a runbook or a command; without one the operation is not over."""
     if not outcome:
         return Judgement.OPEN
-    runbook = find_runbook(kind)
+    runbook = find_runbook("backup" if kind == "import" else kind)
     passed = Judgement.PASSED if outcome in COMMAND_SENTENCES else Judgement.FAILED
     found = runbook.get_ending(outcome).judgement if runbook else passed
     return Judgement.FINDINGS if found is Judgement.PASSED and findings else found
@@ -43,7 +43,7 @@ def explain_outcome(kind: str, outcome: str) -> str:
     """Say in a sentence what the outcome means."""
     if not outcome:
         return "No outcome is on record."
-    runbook = find_runbook(kind)
+    runbook = find_runbook("backup" if kind == "import" else kind)
     return runbook.get_ending(outcome).sentence if runbook else COMMAND_SENTENCES.get(outcome, FAILED_ENDING.sentence)
 
 

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
 
+OTHERS_STEPS = ("approval", "decision")  # in the audit trail, their actor need not be the requester
+
 
 @dataclass(frozen=True, slots=True)
 class OperationList:
@@ -125,7 +127,9 @@ def read_time_span(record: OperationRecord) -> tuple[float, float, str | None]:
         parse_audit_entry(line) for lines in record.chains.values() for line in lines if '"actor":"' in line
     ]
     actors = sorted(
-        (entry["time"], entry["actor"]) for entry in actor_entries if entry.get("actor") and "time" in entry
+        (entry["time"], entry["actor"])
+        for entry in actor_entries
+        if entry.get("actor") and "time" in entry and entry.get("step") not in OTHERS_STEPS
     )
     ended_at = max((parse_time_or_zero(entry.get("time")) for entry in last_entries), default=0.0)
     return parse_start_time(record.operation), ended_at, actors[0][1] if actors else None
