@@ -1,11 +1,14 @@
 """Serve `/metrics` with the last published samples. A scrape measures nothing."""
 
+import gzip
 import json
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from prometheus_client import (
     CollectorRegistry,
@@ -15,14 +18,21 @@ from prometheus_client import (
     start_http_server,
 )
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.exposition import generate_latest, gzip_accepted
 from prometheus_client.registry import Collector
 
 from quorate.backup.catalogue import Manifest
 from quorate.errors import Unreachable
+from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.monitoring.metrics import METRICS, MetricSample
 from worker.daemon.health import DaemonReadiness, add_health_paths
 from worker.runtime import temporal_server
 
+if TYPE_CHECKING:
+    from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
+
+TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"
+LABEL_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
 FAMILIES = {"gauge": GaugeMetricFamily, "counter": CounterMetricFamily}
 
 
@@ -36,25 +46,61 @@ class MetricBoard(Collector):
     def publish(self, source: str, samples: Iterable[MetricSample]) -> None:
         self.samples[source] = tuple(samples)
 
-    def collect(self) -> Iterator[Metric]:
+    def _group_samples(self) -> dict[str, list[MetricSample]]:
         samples_by_name: dict[str, list[MetricSample]] = {}
         for samples in (each for board in (self, *self.cluster_boards) for each in board.samples.copy().values()):
             for sample in samples:
                 samples_by_name.setdefault(sample.name, []).append(sample)
+        return samples_by_name
+
+    def collect(self) -> Iterator[Metric]:
+        samples_by_name = self._group_samples()
         for metric in METRICS:
             family = FAMILIES[metric.kind](metric.name, metric.help, labels=metric.labels)
             for sample in samples_by_name.get(metric.name, ()):
                 family.add_metric(sample.labels, sample.value)
             yield family
 
+    def format_text(self) -> Iterator[bytes]:
+        """Yield each metric in the text format of Prometheus."""
+        samples_by_name, escape = self._group_samples(), cache(lambda label: label.translate(LABEL_ESCAPES))
+        for metric in METRICS:
+            name = f"{metric.name}_total" if metric.kind == "counter" else metric.name
+            labels = ",".join(f'{label}="%s"' for label in metric.labels)
+            line = f"{name}{{{labels}}} %r\n" if labels else f"{name} %r\n"
+            samples = samples_by_name.get(metric.name, ())
+            lines = "".join([line % (*map(escape, each.labels), float(each.value)) for each in samples])
+            yield f"# HELP {name} {metric.help}\n# TYPE {name} {metric.kind}\n{lines}".encode()
 
-def build_registry(board: MetricBoard) -> CollectorRegistry:
+
+def build_registry(board: MetricBoard | None) -> CollectorRegistry:
     """Build a registry with the metrics of the process and the samples of the board."""
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
     PlatformCollector(registry=registry)
-    registry.register(board)
+    if board:
+        registry.register(board)
     return registry
+
+
+def build_metrics_app(board: MetricBoard) -> "WSGIApplication":
+    """Answer scrapes. Those of a large fleet bypass the library, which would keep the daemon busy for a second."""
+    library_app: WSGIApplication = make_wsgi_app(build_registry(board))
+    process_registry = build_registry(None)
+
+    def serve_request(request: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
+        is_plain_scrape = request["REQUEST_METHOD"] == "GET" and not request.get("QUERY_STRING")
+        if len(board.cluster_boards) <= LARGE_FLEET_ABOVE or not is_plain_scrape:
+            return library_app(request, start_response)
+        body = b"".join((generate_latest(process_registry), *board.format_text()))
+        headers = [("Content-Type", TEXT_FORMAT)]
+        if gzip_accepted(request.get("HTTP_ACCEPT_ENCODING", "")):
+            body = gzip.compress(body, compresslevel=1)
+            headers.append(("Content-Encoding", "gzip"))
+        start_response("200 OK", headers)
+        return [body]
+
+    return serve_request
 
 
 @contextmanager
@@ -68,7 +114,7 @@ def serve_metrics(board: MetricBoard, host: str, port: int, readiness: DaemonRea
         server, _ = start_http_server(port, host, registry)
     except OSError as error:
         raise Unreachable(f"/metrics cannot be served on {host}:{port}: {error.strerror}") from error
-    server.set_app(add_health_paths(make_wsgi_app(registry), readiness))
+    server.set_app(add_health_paths(build_metrics_app(board), readiness))
     try:
         yield int(server.server_port)
     finally:

@@ -5,7 +5,6 @@ They change no cluster and no backup.
 
 import asyncio
 import random
-import sys
 import threading
 import time
 from collections import deque
@@ -82,7 +81,6 @@ NOTIFICATIONS_S = 5.0
 LATE_STARTS_S = 60.0
 PING_S = 60.0
 
-THREAD_SWITCH_S = 0.0005  # after each of their system calls, the polls wait this long for a thread that computes
 IDLE_SSH_KEPT = 9  # the connections of a backup of three nodes
 ANSWER_S = 30.0  # for one query of Temporal
 T = TypeVar("T")
@@ -185,8 +183,6 @@ class DaemonMonitor:
         self.fleet.follow_inventory()
         self.build_watches()
         raise_descriptor_limit(sum(len(each.cluster.members) for each in self.clusters))
-        if is_large_fleet(self.wiring.settings):
-            sys.setswitchinterval(THREAD_SWITCH_S)
         self.polls.replace_monitors(self.clusters)
         self.pool.cluster_count = len(self.watched_clusters)
         self.pool.replace_checks([check for each in self.watched_clusters.values() for check in each.checks])
@@ -249,9 +245,12 @@ class DaemonMonitor:
         if cluster.backup.continuous:
             proof = DailyLogProof(self.operations, self.query_temporal, partial(self._get_runs, name), name)
             checks.append(PeriodicCheck(f"log proof of {name}", proof.start_if_due, LOOK_EVERY_S, "log proofs"))
-        return WatchedCluster(
+        watched = WatchedCluster(
             relevant_settings, monitor, left_out, remedies, catalogue_checks, (*catalogue_checks, *checks)
         )
+        if is_large_fleet(settings):
+            spread_first_runs(watched, removal, len(inventory.clusters))
+        return watched
 
     def save_ticks(self) -> None:
         """Write the new samples of all revision clocks at once. Those that cannot be written are dropped."""
