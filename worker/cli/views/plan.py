@@ -1,5 +1,7 @@
 """The plans of all runbooks as text, for whoever confirms or approves them."""
 
+import time
+
 from quorate.engine.operation import AdoptedOperation
 from quorate.engine.plan import Plan
 from quorate.text.control_characters import show_on_one_line
@@ -78,7 +80,7 @@ def render_restore_plan(plan: Plan, style: ViewStyle) -> str:
     chosen, colour = plan.chosen, style.paint
     parts = [
         f"{colour('RESTORE ' + chosen.cluster, 'bold')}  cluster {chosen.cluster_id or 'id unknown'}",
-        "\n         ".join(describe_restore_source(plan)),
+        "\n         ".join(describe_restore_source(plan, time.time())),
         "state now:\n" + "\n".join(f"  {line}" for line in plan.seen),
         *map(format_section, list_plan_actions(plan)),
         colour("what will be lost:", "yellow") + "\n" + "\n".join(f"  {line}" for line in plan.losses),

@@ -18,7 +18,7 @@ def describe_intact_trail(verification: TrailVerification) -> str:
 
 
 def build_audit_rows(records: list[dict[str, Any]], command_width: int = 0) -> list[list[str]]:
-    """Build one row for each action and its outcome, in the order in which they began. A width of 0 cuts no command."""
+    """Build one row for each action and its outcome, the oldest first. A width of 0 cuts no command."""
     outcomes = {(each["chain"], each.get("of")): each for each in records if each.get("event") == "outcome"}
     rows = []
     for each in records:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import datetime
 
 from quorate.continuous.moment_text import describe_moment
 from quorate.engine.approved_plan import NodePlan
@@ -63,7 +63,7 @@ def list_plan_actions(plan: Plan) -> list[PlanSection]:
     return [each for each in sections if each.lines]
 
 
-def describe_restore_source(plan: Plan) -> list[str]:
+def describe_restore_source(plan: Plan, now: float) -> list[str]:
     """Describe the source of the restored data. The first line names it, and the others identify it."""
     source, snapshot = plan.chosen.source, plan.chosen.snapshot
     if plan.chosen.moment:
@@ -74,7 +74,7 @@ def describe_restore_source(plan: Plan) -> list[str]:
             f"chain hash {moment.chain_hash or 'none: the moment is the backup itself'}",
         ]
     if source is None:
-        age_s = (datetime.now(UTC) - datetime.fromisoformat(snapshot.created_at)).total_seconds()
+        age_s = now - datetime.fromisoformat(snapshot.created_at).timestamp()
         facts = f"revision {snapshot.revision}, {format_size(snapshot.size_bytes)}, etcd {snapshot.etcd_version}"
         return [f"snapshot {snapshot.id}, {format_seconds(age_s)} old, {facts}", f"sha256 {snapshot.sha256}"]
     if source.scratch is None:

@@ -1,0 +1,55 @@
+"""Whether another way loses less than a planned restore."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.option_comparison import compare_recovery_options
+from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.engine.approved_plan import MomentSource
+from quorate.engine.plan import NO_LOSS, RecoveryOption
+from tests.support.cluster_states import QUORUM_LOST
+from tests.support.demo_plans import plan_from_member
+from tests.support.manifests import manifest
+from tests.support.moment_on_fakes import MOMENT
+from tests.support.restore_request import restore_request
+
+SURVEY = replace(QUORUM_LOST, latest_moment=replace(MOMENT, backup=manifest().id))
+WAYS = find_recovery_options(
+    DiagnosisContext("demo", restore_request(Path("/srv")).settings, SURVEY, manifest().created_at)
+)
+PLAN = plan_from_member()
+LATEST = MomentSource(MOMENT, "demo/manifest.json", "b" * 64)
+START, LAY = (RecoveryOption(each, each, NO_LOSS, "quorate") for each in ("start", "lay"))
+
+
+def compare_plan(ways=WAYS, *, snapshot="demo/older", source=None, moment=None):
+    chosen = replace(PLAN.chosen, snapshot=replace(PLAN.snapshot, id=snapshot), source=source, moment=moment)
+    comparison = compare_recovery_options(replace(PLAN, chosen=chosen, ways=ways))
+    return comparison.is_best, [way.id for way in comparison.better]
+
+
+def test_ways_that_are_ranked_before_the_plan_are_better():
+    assert compare_plan(moment=LATEST) == (True, [])
+    assert compare_plan(source=PLAN.chosen.source) == (False, ["moment"])
+    assert compare_plan(snapshot=manifest().id) == (False, ["moment", "from-member"])
+
+
+@pytest.mark.parametrize(
+    "origin",
+    [
+        {"snapshot": manifest().id[:-1]},
+        {"moment": replace(LATEST, moment=replace(MOMENT, revision=5))},
+        {"source": replace(PLAN.chosen.source, member="b")},
+        {"source": replace(PLAN.chosen.source, operation="restore-0")},
+    ],
+)
+def test_plan_that_is_not_ranked_is_never_called_the_best(origin):
+    assert compare_plan(**origin) == compare_plan((), **origin) == (False, [])
+    assert compare_plan((START, *WAYS), **origin) == (False, ["start"])
+
+
+def test_laying_files_is_no_better_way():
+    assert compare_plan((LAY, *WAYS), moment=LATEST) == (True, [])

@@ -1,0 +1,96 @@
+"""The page of one cluster."""
+
+import time
+from dataclasses import replace
+from urllib.parse import quote
+
+import pytest
+from playwright.async_api import expect
+
+from quorate.advice import advise
+from quorate.diagnosis.finding import Finding, Remedy
+from quorate.inventory.remedy_policy import FaultKind
+from tests.support.browser import check_appearance
+from tests.support.cluster_states import QUORUM_LOST
+from tests.support.console import run_fleet_console
+from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health, build_mixed_fleet
+from worker.service.cluster_health import summarize_health
+from worker.service.fleet import Fleet
+from worker.service.operation_history import FinishedOperation, RunOutcome
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def console(tmp_path):
+    with run_fleet_console(build_mixed_fleet(), tmp_path) as console:
+        yield console
+
+
+def read_page(console, fleet, **options):
+    console.backend.fleet_source.set_fleet(fleet)
+    answer = console.get("/clusters/demo", **options)
+    assert answer.status == 200
+    return answer.text
+
+
+async def test_open_page_shows_a_lost_quorum_with_its_command_and_asks_for_one_survey(console, browser):
+    source = console.backend.fleet_source
+    source.set_fleet(build_fleet(build_health("prod-eu")))
+    page = await browser.open_page(console, "/clusters/prod-eu", permissions=["clipboard-read", "clipboard-write"])
+    await expect(page.locator("#findings")).to_contain_text("Quorate has found no problem.")
+
+    source.set_fleet(build_mixed_fleet())
+    await expect(page.locator(".verdict")).to_contain_text("Quorum LOST")
+    await expect(page.locator("#running")).to_contain_text("1 of 2 approvals")
+    await expect(page.locator("#members")).to_contain_text("Revision unknown")
+    await expect(page.locator(".findings .id").first).to_have_attribute("href", "/runbooks/findings/quorum-lost")
+    await page.locator(".findings .cmd button").first.click()
+    finding = build_health("prod-eu", QUORUM_LOST).findings[0]
+    command = finding.advice.format_command(config=str(console.settings.path))
+    assert (await page.evaluate("navigator.clipboard.readText()")).startswith(command)
+    await check_appearance(page, "cluster")
+    assert source.requested_surveys == ["prod-eu"]
+
+
+def test_cluster_that_was_never_observed_is_unknown(console):
+    text = read_page(console, Fleet())
+    assert "demo: unknown" in text
+    assert "The backups are unknown" in text
+    assert "no problem" not in text
+    assert ">never<" not in text
+
+
+@pytest.mark.parametrize(("objective_s", "word"), [(3600, "met"), (595, "unknown"), (60, "missed")])
+def test_loss_is_compared_with_its_objective(console, objective_s, word):
+    summary = replace(summarize_health(build_health(backup_age_s=600)), rpo_objective_s=objective_s)
+    assert (
+        f" {word}<" in read_page(console, build_fleet(summary)).partition("The objective is")[2].partition("</p>")[0]
+    )
+
+
+def test_backup_button_needs_an_operator_and_temporal(console):
+    fleet, button = build_fleet(build_health()), 'action="/clusters/demo/backup"'
+    assert button in read_page(console, fleet)
+    assert button not in read_page(console, fleet, cookie=console.make_cookie("auditor", may="view"))
+    assert button not in read_page(console, replace(fleet, temporal_silent_since=time.time()))
+
+
+def test_hourly_backups_do_not_hide_a_restore(console):
+    runs = [RunOutcome("demo", "backup", "verified", hour * 3600, f"backup-{hour}") for hour in range(2, 50)]
+    runs.append(RunOutcome("demo", "restore", "restored", 3600, "restore-1"))
+    finished = {run.operation: FinishedOperation((run,)) for run in runs}
+    text = read_page(console, build_fleet(build_health(), finished_operations=finished))
+    assert [run.operation for run in runs if f'/{run.operation}"' in text] == ["backup-49", "restore-1"]
+
+
+async def test_hostile_name_finding_and_remedy_are_text(tmp_path, browser):
+    remedy = Remedy(next(iter(FaultKind)), "a", "maintain", "propose", advise("maintain", HOSTILE_TEXT), ("claim",))
+    finding = Finding("quota", "WARN", HOSTILE_TEXT, HOSTILE_TEXT, advise("inspect", HOSTILE_TEXT), remedy=remedy)
+    health = replace(build_health(HOSTILE_TEXT, labels={"a": HOSTILE_TEXT}), findings=(finding,), notes=(finding,))
+    with run_fleet_console(build_fleet(health), tmp_path) as console:
+        page = await browser.open_page(console, f"/clusters/{quote(HOSTILE_TEXT)}")
+        await expect(page.locator("h1")).to_contain_text("onerror=alert(1)> {{ 7*7 }} \\u202e")
+        await expect(page.locator("#findings")).to_contain_text("Remedy: maintain")
+        await expect(page.locator("#findings")).to_contain_text("maintain '\"><img")
+        await expect(page.locator("img")).to_have_count(0)

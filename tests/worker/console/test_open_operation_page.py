@@ -1,0 +1,159 @@
+"""The page of an operation that is open on a real Temporal server."""
+
+import asyncio
+import time
+from dataclasses import replace
+
+import pytest
+from playwright.async_api import expect
+from temporalio.client import Client, Interceptor, OutboundInterceptor
+
+from quorate.engine.operation import GivenApproval
+from quorate.engine.operation_records import encode_plan
+from quorate.engine.plan import Gate, HoldChoice, RecoveryOption
+from quorate.errors import DidNotConverge
+from tests.support.browser import PHONE, check_appearance
+from tests.support.cluster_states import QUORUM_LOST
+from tests.support.console import run_fleet_console
+from tests.support.daemon_workers import wait_for_answer
+from tests.support.demo_plans import plan_without_c, snapshot_ref
+from tests.support.recorded_restore import RecordedRestore, make_operation_id
+from tests.support.restore_on_fakes import approve, resolve_hold, wait_for_approval_request
+from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health
+from worker.console.operation_cache import DETAIL_AGE_S
+
+pytestmark = [pytest.mark.server, pytest.mark.slow]
+
+LOSS = "every write after 03:01:06Z: at least 2316 revisions"
+FROM_MEMBER = RecoveryOption(
+    "from-member", "restore from c", "every write that c does not hold", "quorate restore demo --from-member c", "c"
+)
+REMARKS = {
+    "had_quorum": False,
+    "reason": "INC-4711: the disks of a and b are lost",
+    "seen": ("a: etcd.service is failed", "b: etcd.service is failed", "c: answers at revision 2357, no leader"),
+    "losses": (LOSS, "leases start again with their full time"),
+    "overridden": (Gate("snapshot-age", "the snapshot is 3 h old"),),
+    "ways": (FROM_MEMBER, RecoveryOption("backup", f"restore {snapshot_ref().id}", LOSS, "quorate restore demo")),
+}
+
+
+@pytest.fixture
+async def restore(client, tmp_path):
+    fleet = build_fleet(build_health("demo", QUORUM_LOST, environment="production"))
+    with run_fleet_console(fleet, tmp_path, client=client) as console:
+        restore = RecordedRestore(client, tmp_path, console=console, remarks=dict(REMARKS))
+        async with restore.worker():
+            yield restore
+
+
+async def read_page(restore):
+    return (await asyncio.to_thread(restore.console.get, f"/operations/{restore.operation}")).text
+
+
+@pytest.mark.parametrize("checks_appearance", [False, pytest.param(True, marks=pytest.mark.long)])
+async def test_one_page_follows_a_restore_from_the_approval_to_its_end(restore, browser, checks_appearance):
+    async def expect_face(name, verdict, *texts):
+        await expect(page.locator(".verdict .word")).to_contain_text(verdict)
+        for text in texts:
+            await expect(page.locator("#reading")).to_contain_text(text)
+        if checks_appearance or name == "approval":
+            await check_appearance(page, f"operation-{name}")
+
+    restore.cluster.wrong["members.verify"] = DidNotConverge("the members elect no leader\nb: address already in use")
+    handle = await restore.start()
+    awaiting = await wait_for_approval_request(handle)
+    page = await browser.open_page(restore.console, f"/operations/{restore.operation}", viewport=PHONE)
+    await page.evaluate("window.isFirstLoad = true")
+    await expect_face(
+        "approval", "Waits for approval", "ann asked", "INC-4711", LOSS, "snapshot-age", awaiting.digest
+    )
+    await expect(page.locator("[aria-labelledby=ways] .callout")).to_contain_text("restore demo --from-member c")
+
+    await approve(handle, GivenApproval(awaiting.digest, "kim"))
+    await expect_face("running", "Step", "b 12.0 MiB sent", "From here on, a failure waits for your decision")
+    restore.may_continue.set()
+    await expect_face("held", "Held at step", "the members elect no leader", "address already in use")
+    restore.cluster.wrong.clear()
+    await resolve_hold(handle, 1, HoldChoice.RETRY)
+    await expect_face("ended", "restored", "approved by kim", "retry at step verify by ann")
+
+    await expect(page.locator("#top")).to_contain_text("requested by ann")
+    await expect(page.locator(".steps .failed")).to_have_count(0)
+    assert await page.evaluate("window.isFirstLoad")
+
+
+async def test_phone_without_script_shows_the_loss_before_the_answer_and_hostile_text_as_text(restore, browser):
+    way = replace(FROM_MEMBER, what=HOSTILE_TEXT, loses=HOSTILE_TEXT)
+    restore.remarks |= {"reason": HOSTILE_TEXT, "losses": (HOSTILE_TEXT,), "seen": (HOSTILE_TEXT,), "ways": (way,)}
+    restore.remarks["overridden"] = (Gate(HOSTILE_TEXT, HOSTILE_TEXT),)
+    await wait_for_approval_request(await restore.start())
+    page = await browser.open_page(restore.console, f"/operations/{restore.operation}", viewport=PHONE, script=False)
+
+    text = await page.inner_text("#reading")
+    assert text.count(HOSTILE_TEXT.replace("\u202e", "\\u202e")) == 7
+    assert "This is unknown. The plan is none of the ways" in text
+    loss, answer = [await page.locator(each).bounding_box() for each in ("#losses", ".answer")]
+    assert loss["y"] < min(answer["y"], 1.5 * PHONE["height"])
+
+
+async def test_approver_is_told_if_the_quorum_has_come_back(restore):
+    await wait_for_approval_request(await restore.start())
+    assert "has a quorum again" not in await read_page(restore)
+    restore.console.backend.fleet_source.set_fleet(build_fleet(build_health("demo")))
+    assert "The cluster has a quorum again" in await read_page(restore)
+
+
+async def test_plan_with_another_digest_is_not_shown_to_the_approver(restore):
+    await wait_for_approval_request(await restore.start())
+    other_plan = replace(plan_without_c(), losses=("nothing at all",))
+    (restore.console.settings.operations / restore.operation / "plan.json").write_text(encode_plan(other_plan))
+    text = await read_page(restore)
+    assert "What will be lost is unknown" in text
+    assert "nothing at all" not in text
+
+
+async def test_plan_of_another_daemon_is_read_from_the_store(restore):
+    await wait_for_approval_request(await restore.start())
+    (restore.console.settings.operations / restore.operation / "plan.json").unlink()
+    assert LOSS in await read_page(restore)
+
+
+async def test_terminated_operation_is_shown_without_an_outcome(restore):
+    handle = await restore.start()
+    await wait_for_approval_request(handle)
+    await handle.terminate()
+    assert "No outcome is on record here, and Temporal does not run it" in await read_page(restore)
+
+
+async def test_drill_leads_to_the_restore_that_it_waits_for(restore, browser):
+    drill = make_operation_id("drill")
+    await restore.start(drill=drill)
+
+    async def is_listed():
+        return drill in {each.operation for each in await restore.console.backend.operations.list_indexed_open_runs()}
+
+    await wait_for_answer(is_listed)
+    page = await browser.open_page(restore.console, f"/operations/{drill}")
+    await expect(page.locator(".verdict")).to_contain_text("Restore the cluster")
+    await page.get_by_role("link", name="Read the plan").click()
+    await expect(page.locator("#reading")).to_contain_text(LOSS)
+
+
+async def test_200_pages_share_their_queries_to_temporal(restore, client):
+    queries = []
+
+    class QueryCounter(OutboundInterceptor):
+        async def query_workflow(self, query):
+            queries.append(query)
+            return await super().query_workflow(query)
+
+    class Counting(Interceptor):
+        intercept_client = QueryCounter
+
+    restore.console.backend.operations.client = Client(**client.config() | {"interceptors": [Counting()]})
+    await wait_for_approval_request(await restore.start())
+    started_at = time.monotonic()
+    pages = await asyncio.gather(*(read_page(restore) for _ in range(200)))
+    assert all(LOSS in each for each in pages)
+    assert 1 <= len(queries) <= 1 + (time.monotonic() - started_at) / DETAIL_AGE_S

@@ -1,0 +1,134 @@
+"""What the page of an operation shows. It is the same for every person, so that open pages can share it."""
+
+import time
+from dataclasses import dataclass, field
+from typing import Any
+
+from quorate.advice import NO_ADVICE, Advice, decode_advice
+from quorate.diagnosis.option_comparison import OptionComparison, compare_recovery_options
+from quorate.engine.operation import OperationResult
+from quorate.engine.plan import Plan
+from quorate.errors import QuorateError
+from quorate.report.html_elements import JUDGEMENT_SIGNS
+from quorate.report.input import get_operation_title
+from quorate.report.objectives import explain_outcome, judge_outcome
+from worker.console.step_rows import StepRow, build_recorded_progress, list_step_rows
+from worker.service.open_operation import list_slow_steps
+from worker.service.operation_detail import OperationDetail
+from worker.service.results import advise_after_failure, is_done_by_command, read_recorded_result
+from worker.service.text import plan as plan_text
+from worker.service.text.results import Fact, list_outcome_fields, list_result_facts
+from worker.service.text.steps import ByteRates, describe_slow_step
+
+
+@dataclass(frozen=True, slots=True)
+class PlanView:
+    digest: str
+    source: list[str]
+    actions: list[plan_text.PlanSection]
+    estimate: str
+    undo: str
+    comparison: OptionComparison | None  # only of a restore
+
+
+@dataclass(frozen=True, slots=True)
+class EndingView:
+    word: str
+    tone: str
+    sentence: str
+    result: Any  # None if it has failed without one, or if a command did the work itself
+    facts: list[tuple[str, list[str]]]
+    error: str
+    advice: Advice
+
+
+@dataclass(frozen=True, slots=True)
+class OperationPageView:
+    detail: OperationDetail
+    title: str
+    plan: PlanView | None
+    ending: EndingView | None
+    steps: list[StepRow]
+    slow_steps: list[tuple[str, Advice]]
+    child_steps: list[StepRow]  # of the operation that a drill runs now
+    read_at: float = field(default_factory=time.time)
+
+    @property
+    def current_step(self) -> StepRow | None:
+        if self.detail.status and (hold := self.detail.status.hold):
+            return next((row for row in self.steps if row.key == hold.step), None)
+        return next((row for row in reversed(self.steps) if row.state == "running"), None)
+
+    @property
+    def step_count(self) -> int:
+        """The number of planned steps. It is 0 for a drill, which names its steps only when it begins them."""
+        return 0 if self.detail.kind == "drill" else sum(1 for row in self.steps if row.number)
+
+
+def build_page_view(detail: OperationDetail) -> OperationPageView:
+    status, child = detail.status, detail.status.child if detail.status else None
+    ending = build_ending_view(detail.kind, detail.outcome) if detail.outcome else None
+    records = ending.result.steps if ending and isinstance(ending.result, OperationResult) else ()
+    progress = (status and status.progress) or build_recorded_progress(detail.plan, records)
+    measure = ByteRates().measure_activities
+    slow_steps = list_slow_steps(status) if status else []
+    return OperationPageView(
+        detail=detail,
+        title=format_operation_title(detail.kind, detail.cluster),
+        plan=build_plan_view(detail.plan, detail.requested_at or time.time()) if detail.plan else None,
+        ending=ending,
+        steps=list_step_rows(detail.plan, progress, measure(status) if status else ()),
+        slow_steps=[(describe_slow_step(progress, each), each.advice) for each in slow_steps],
+        child_steps=list_step_rows(None, child.progress, measure(child)) if child and child.progress else [],
+    )
+
+
+def format_operation_title(kind: str, cluster: str) -> str:
+    return " of ".join(filter(None, (get_operation_title(kind), cluster)))
+
+
+def get_outcome_tone(kind: str, outcome: str, findings: tuple[object, ...] = ()) -> str:
+    """Return the colour that a report gives to this outcome."""
+    return JUDGEMENT_SIGNS[judge_outcome(kind, outcome, findings)][1]
+
+
+def build_plan_view(plan: Plan, requested_at: float) -> PlanView:
+    """Describe the plan as its requester saw it, so that the age of its snapshot stays the same a year later."""
+    is_restore, source = plan.chosen.runbook == "restore", []
+    if is_restore:
+        source = plan_text.describe_restore_source(plan, requested_at)
+    elif plan.chosen.undeletion:
+        source = [f"{plan_text.describe_undelete_scope(plan)}: {plan_text.describe_undelete_source(plan)}"]
+    return PlanView(
+        digest=plan.chosen.digest(),
+        source=source,
+        actions=plan_text.list_plan_actions(plan),
+        estimate=plan_text.estimate_plan_time(plan),
+        undo=plan_text.describe_undo(plan),
+        comparison=compare_recovery_options(plan) if is_restore else None,
+    )
+
+
+def build_ending_view(kind: str, outcome: dict[str, Any]) -> EndingView:
+    word, result, error, advice = str(outcome.get("outcome", "unknown")), None, "", NO_ADVICE
+    try:
+        result = None if is_done_by_command(outcome) else read_recorded_result(outcome)
+    except QuorateError as failure:
+        error = str(failure)
+    if isinstance(result, OperationResult):
+        error = result.error.message if result.error else ""
+        advice = advise_after_failure(result) if result.error else decode_advice(result.next)
+    facts = list_result_facts(result) if result else list(list_outcome_fields(outcome))
+    findings = (*getattr(result, "findings", ()), *getattr(result, "worse", ()))
+    tone, sentence = get_outcome_tone(kind, word, findings), explain_outcome(kind, word)
+    return EndingView(word, tone, sentence, result, group_facts(facts), error, advice)
+
+
+def group_facts(facts: list[Fact]) -> list[tuple[str, list[str]]]:
+    """Put the texts of consecutive facts under one label."""
+    groups: list[tuple[str, list[str]]] = []
+    for label, text in facts:
+        if not groups or label not in {"", groups[-1][0]}:
+            groups.append((label, []))
+        groups[-1][1].append(text)
+    return groups

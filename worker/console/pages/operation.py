@@ -1,0 +1,124 @@
+"""The page of one operation, its sealed report and its audit trail."""
+
+import asyncio
+import base64
+import hashlib
+from collections.abc import Awaitable
+from typing import Any
+
+from starlette.responses import HTMLResponse, Response
+
+from quorate.advice import advise
+from quorate.errors import BadInput, Missing
+from quorate.report.html_style import PAGE_STYLE
+from worker.console.lists import select_page
+from worker.console.operation_cache import DETAIL_AGE_S, read_detail, read_fresh_detail
+from worker.console.operation_view import OperationPageView, build_page_view, format_operation_title
+from worker.console.request import ConsoleRequest
+from worker.console.routes import Page
+from worker.service.audit_trail import parse_audit_records, verify_trail
+from worker.service.json.audit import trail_json
+from worker.service.json.operations import operation_json
+from worker.service.operation_detail import OperationDetail
+from worker.service.reports import build_sealed_report
+from worker.service.text.audit import AUDIT_HEADINGS, build_audit_rows, describe_intact_trail
+from worker.state.operation_record import OperationRecord
+
+ACTIONS_SHOWN = 200
+# The style of a report is inside its sealed text, so the policy of the other pages would forbid it.
+STYLE_HASH = base64.b64encode(hashlib.sha256(PAGE_STYLE.encode()).digest()).decode()
+REPORT_POLICY = (
+    f"default-src 'none'; style-src 'sha256-{STYLE_HASH}'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+REPORT_TYPES = {"html": "text/html", "md": "text/markdown", "json": "application/json"}
+
+
+async def show_operation(request: ConsoleRequest) -> Response:
+    view = await read_page_view(request, request.path["operation"])
+    detail = view.detail
+    return request.render(
+        "operation.html",
+        of="fleet" if view.ending else detail.operation,
+        view=view,
+        detail=detail,
+        cluster=request.fleet.clusters.get(detail.cluster),
+    )
+
+
+def read_page_view(request: ConsoleRequest, operation: str) -> Awaitable[OperationPageView]:
+    async def read() -> OperationPageView:
+        return build_page_view(await read_fresh_detail(request, operation))
+
+    return request.read_cached(("operation page", operation), DETAIL_AGE_S, read)
+
+
+async def read_operation_json(request: ConsoleRequest) -> dict[str, Any]:
+    detail = await read_detail(request, request.path["operation"])
+    return operation_json(require_record(detail), detail.status, request.format_advice)
+
+
+def require_record(detail: OperationDetail, *, with_trail: bool = False) -> OperationRecord:
+    if detail.record is None or (with_trail and not detail.record.chains):
+        part = "audit trail" if with_trail else "record"
+        raise Missing(f"{detail.operation} has no {part} yet.", next=advise("watch", detail.operation))
+    return detail.record
+
+
+async def show_report(request: ConsoleRequest) -> Response:
+    """Show the report exactly as it is sealed. With a format, the browser saves it as a file."""
+    form = request.query.get("format", "")
+    if form and form not in REPORT_TYPES:
+        raise BadInput(f"{form!r} is not a format of a report; the formats are {', '.join(REPORT_TYPES)}")
+    text = await seal_report_text(request, form or "html")
+    if not form:
+        return HTMLResponse(text, headers={"Content-Security-Policy": REPORT_POLICY})
+    headers = {"Content-Disposition": f'attachment; filename="{request.path["operation"]}.{form}"'}
+    return Response(text, media_type=REPORT_TYPES[form], headers=headers)
+
+
+async def read_report_json(request: ConsoleRequest) -> str:
+    return await seal_report_text(request, "json")
+
+
+async def seal_report_text(request: ConsoleRequest, form: str) -> str:
+    detail = await read_detail(request, request.path["operation"])
+    operation = require_record(detail).operation
+    peers = {run.operation for run in request.fleet.list_finished_runs(detail.cluster)}
+    _, text = await asyncio.to_thread(
+        build_sealed_report,
+        request.wiring,
+        operation,
+        form,
+        request.person.name,
+        peers=peers if operation in peers else (),  # otherwise the fleet is older than the operation
+    )
+    return text
+
+
+async def show_audit(request: ConsoleRequest) -> Response:
+    detail = await read_detail(request, request.path["operation"])
+    operation = require_record(detail, with_trail=True).operation
+    verification = await asyncio.to_thread(verify_trail, request.wiring, operation)
+    return request.render(
+        "audit.html",
+        of="",
+        detail=detail,
+        title=format_operation_title(detail.kind, detail.cluster),
+        verification=verification,
+        summary=describe_intact_trail(verification),
+        headings=AUDIT_HEADINGS,
+        page=select_page(request, build_audit_rows(parse_audit_records(verification.record)), ACTIONS_SHOWN),
+    )
+
+
+async def read_audit_json(request: ConsoleRequest) -> dict[str, Any]:
+    detail = await read_detail(request, request.path["operation"])
+    return trail_json(detail.operation, require_record(detail, with_trail=True))
+
+
+ROUTES = (
+    Page("/operations/{operation}", show_operation, json=read_operation_json),
+    Page("/operations/{operation}/report", show_report, json=read_report_json),
+    Page("/operations/{operation}/audit", show_audit, json=read_audit_json),
+)

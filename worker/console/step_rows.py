@@ -1,0 +1,70 @@
+"""The list of an operation's steps: those that are planned, with what has happened to each."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from quorate.engine.operation import OperationProgress, StepRecord
+from quorate.engine.plan import Plan
+from quorate.text.quantities import format_seconds
+from worker.service.plans import list_step_hosts
+from worker.service.text.plan import format_estimate, mark_undo_limits
+from worker.service.text.steps import PlaceActivity, combine_states, get_step_title
+
+
+@dataclass(frozen=True, slots=True)
+class StepRow:
+    key: str
+    number: int | None  # as in the plan; None for an undo or an adoption
+    title: str
+    state: str
+    place: str
+    duration: str  # measured if it has ended, else expected
+    started_at: float | None
+    undo_limit: str  # what a failure leads to from this step on, if that changes here
+    activities: dict[str, str]  # by node, while the step runs or after it has failed
+
+
+def build_recorded_progress(plan: Plan | None, steps: tuple[StepRecord, ...] = ()) -> OperationProgress:
+    """Build the progress of an operation that cannot be asked for it."""
+    titles = {step.key: step.title for step in plan.chosen.steps} if plan else {}
+    unplanned = {step.id: step.id for step in steps if step.id.removeprefix("undo-") not in titles}
+    return OperationProgress("", "", "", steps, unplanned | titles)
+
+
+def list_step_rows(
+    plan: Plan | None, progress: OperationProgress, activities: Sequence[PlaceActivity] = ()
+) -> list[StepRow]:
+    planned = {step.key: step for step in plan.chosen.steps} if plan else {}
+    numbers = {key: number for number, key in enumerate(planned or progress.titles, 1)}
+    limits, rows = mark_undo_limits(plan) if plan else {}, []
+    for key in dict.fromkeys((*progress.titles, *(step.id for step in progress.steps))):
+        records = list({step.host: step for step in progress.steps if step.id == key}.values())  # the last attempts
+        hosts = list_step_hosts(plan, key) if plan and key in planned else [step.host for step in records]
+        rows.append(
+            StepRow(
+                key=key,
+                number=numbers.get(key),
+                title=get_step_title(progress, key),
+                state=combine_states(records),
+                place=f"{len(hosts)} nodes" if len(hosts) > 1 else "".join(hosts),
+                duration=format_step_duration(records, planned[key].expected_s if key in planned else 0.0),
+                started_at=min((step.started for step in records if step.started), default=None),
+                undo_limit=limits.get(key, ""),
+                activities=describe_node_activities(records, activities),
+            )
+        )
+    return rows
+
+
+def format_step_duration(records: Sequence[StepRecord], expected_s: float) -> str:
+    if combine_states(records) in {"pending", "running"}:
+        return f"about {format_estimate(expected_s)}" if expected_s else ""
+    durations = [step.duration_s for step in records if step.duration_s is not None]
+    return format_seconds(max(durations)) if durations else ""
+
+
+def describe_node_activities(records: Sequence[StepRecord], activities: Sequence[PlaceActivity]) -> dict[str, str]:
+    if combine_states(records) not in {"running", "failed"}:
+        return {}
+    texts = {each.host: str(each) for each in activities}
+    return {step.host: (step.state == "running" and texts.get(step.host)) or step.state for step in records}

@@ -1,0 +1,125 @@
+"""Everything that is known about one operation: its record, its plan, and its status while it is open."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any
+
+from quorate.engine.plan import Plan
+from quorate.engine.runbook import Outcome, get_lock
+from quorate.errors import QuorateError
+from worker.service.fleet import FEW_CLUSTERS, Fleet
+from worker.service.operations_list import read_time_span
+from worker.service.record_lookup import find_stored_record, read_local_record, read_stored_record
+from worker.service.report_input import get_record_cluster
+from worker.service.results import get_operation_kind
+from worker.state.operation_record import OperationRecord, read_plan
+
+if TYPE_CHECKING:
+    from worker.runtime.operations_client import OperationsClient, OperationStatus
+    from worker.runtime.wiring import Wiring
+
+
+class Face(StrEnum):
+    """The situation of an operation, which decides what a person needs to read first."""
+
+    APPROVAL = "approval"
+    RUNNING = "running"
+    HELD = "held"
+    ENDED = "ended"
+    LOST = "lost"  # it has no outcome on record, and Temporal does not run it
+    UNKNOWN = "unknown"  # it has no outcome on record, and Temporal does not answer
+
+
+@dataclass(frozen=True, slots=True)
+class OperationDetail:
+    operation: str
+    cluster: str  # "" if its record names none
+    actor: str
+    requested_at: float  # 0 if unknown
+    recorded_at: float  # the time of the last entry of its audit trail; 0 if there is none
+    record: OperationRecord | None
+    plan: Plan | None  # None also if the recorded plan is not the one that awaits approval
+    outcome: dict[str, Any] | None  # None while it is open: an adopted operation has an earlier outcome
+    status: "OperationStatus | None"  # None unless it is open
+    is_server_silent: bool
+
+    @property
+    def kind(self) -> str:
+        return self.status.run.kind if self.status else get_operation_kind(self.operation)
+
+    @property
+    def face(self) -> Face:
+        if status := self.status:
+            return Face.APPROVAL if status.awaiting else Face.HELD if status.hold else Face.RUNNING
+        if self.outcome:
+            return Face.ENDED
+        return Face.UNKNOWN if self.is_server_silent else Face.LOST
+
+
+def may_be_open(fleet: Fleet, operation: str, record: OperationRecord | None) -> bool:
+    """Tell whether Temporal has to be asked. An operation that was aborted runs again if it is adopted."""
+    outcome = record.outcome if record else None
+    return not outcome or outcome.get("outcome") == Outcome.HELD or bool(fleet.find_open_operation(operation))
+
+
+async def find_open_status(
+    client: "OperationsClient", fleet: Fleet, operation: str, record: OperationRecord | None
+) -> "OperationStatus | None":
+    """Read the status of an open operation. The number of requests does not depend on the number of clusters."""
+    if cluster := record and get_record_cluster(record):
+        run = await client.read_latest_run(client.names.workflow(cluster, get_lock(get_operation_kind(operation))))
+    elif known_status := fleet.find_open_operation(operation):
+        run = known_status.run
+    else:
+        run = next((each for each in await client.list_indexed_open_runs() if each.operation == operation), None)
+    if run is None or run.operation != operation or not run.is_open:
+        return None
+    status = await client.read_status(run)
+    return None if status.is_closed else status
+
+
+def read_operation_detail(
+    wiring: "Wiring", operation: str, status: "OperationStatus | None", *, is_server_silent: bool
+) -> OperationDetail | None:
+    """Add the record to the status; None if there is neither.
+
+    The status is read first, so that an operation that ends meanwhile has its outcome.
+    """
+    record = find_nearest_record(wiring, operation, status)
+    requested_at, recorded_at, actor = read_time_span(record) if record else (0.0, 0.0, None)
+    if status:
+        cluster, actor, requested_at = status.run.cluster, status.run.actor or actor, status.run.started_at
+    elif record:
+        cluster = get_record_cluster(record)
+    else:
+        return None
+    plan = read_plan(record) if record else None
+    if plan and status and status.awaiting and plan.chosen.digest() != status.awaiting.digest:
+        plan = None
+    return OperationDetail(
+        operation=operation,
+        cluster=cluster,
+        actor=actor or "",
+        requested_at=requested_at,
+        recorded_at=recorded_at,
+        record=record,
+        plan=plan,
+        outcome=record.outcome if record and not status else None,
+        status=status,
+        is_server_silent=is_server_silent,
+    )
+
+
+def find_nearest_record(wiring: "Wiring", operation: str, status: "OperationStatus | None") -> OperationRecord | None:
+    """Read the record of this machine. A store has it if another daemon has planned or run the operation.
+
+    An id does not name its cluster, so the stores of a large fleet are not searched.
+    """
+    record = read_local_record(wiring.settings.operations, operation)
+    if status and (status.awaiting or status.hold) and not (record and record.plan):
+        with suppress(QuorateError):
+            return read_stored_record(wiring, status.run.cluster, operation) or record
+    if record or status or len(wiring.settings.inventory.clusters) > FEW_CLUSTERS:
+        return record
+    return find_stored_record(wiring, operation)[0]
