@@ -63,11 +63,17 @@ async def read_pending_approval(control: OperationControl) -> PendingApproval:
 
 
 async def send_approval(
-    control: OperationControl, pending: PendingApproval, *, digest: str, actor: str, signature: str = ""
+    control: OperationControl,
+    pending: PendingApproval,
+    *,
+    digest: str,
+    actor: str,
+    signature: str = "",
+    update_id: str | None = None,
 ) -> str:
     """Send the approval, and return the operation's answer. The operation checks digest, person and signature."""
-    approval = GivenApproval(pending.complete_digest(digest), actor, signature, pending.awaiting.until)
-    return str(await control.client.send_update(control.run, "approve", approval))
+    approval = GivenApproval(pending.complete_digest(digest), actor, signature, pending.awaiting.until, control.login)
+    return str(await control.client.send_update(control.run, "approve", approval, update_id=update_id))
 
 
 def advise_handing_in(operation: str, digest: str) -> Advice:

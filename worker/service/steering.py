@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from quorate.advice import PROGRAM, Advice, advise
-from quorate.engine.operation import HoldResolution
+from quorate.engine.operation import Hold, HoldResolution, find_resolution_refusal
 from quorate.engine.plan import HoldChoice
 from quorate.errors import BadInput, Failed, Refusal, StillRunning
 from worker.service.server_query import ignore, open_operations
@@ -27,6 +27,7 @@ class OperationControl:
 
     client: "OperationsClient"
     run: "OperationRun"
+    login: str = ""  # how the person has logged in to the console; "" at a terminal
 
     async def resolve_hold(self, choice: str, actor: str) -> str:
         """Resolve the present hold with a `HoldChoice`, and say what was done. Refusal if there is no hold."""
@@ -42,9 +43,16 @@ class OperationControl:
             raise Refusal(
                 f"{operation} is not held, so there is nothing to {choice}", next=advise("watch", operation)
             )
-        resolution = HoldResolution(hold.number, HoldChoice(choice), actor)
-        await self.client.send_update(run, "resolve", resolution, f"{operation}/{hold.number}/{choice}")
+        await self.send_choice(hold.number, HoldChoice(choice), actor, hold)
         return f"{choice} at step {hold.step} by {actor}"
+
+    async def send_choice(self, number: int, choice: HoldChoice, actor: str, present_hold: Hold | None) -> None:
+        """Send the choice for the hold with that number. The same choice a second time is the same Update."""
+        operation, resolution = self.run.operation, HoldResolution(number, choice, actor, self.login)
+        # The server would repeat its answer to an earlier hold, as if the present one were resolved.
+        if present_hold and (refusal := find_resolution_refusal(resolution, present_hold)):
+            raise Refusal(f"{operation}: {refusal}", next=advise("watch", operation))
+        await self.client.send_update(self.run, "resolve", resolution, update_id=f"{operation}/{number}/{choice}")
 
     async def abort(self, actor: str) -> "RunbookResult":
         """End a held operation, and wait until its outcome is recorded. An unavailable store delays that."""
@@ -57,11 +65,12 @@ class OperationControl:
                 next=advise("watch", self.run.operation),
             ) from None
 
-    async def cancel(self, actor: str) -> str:
+    async def cancel(self, actor: str, update_id: str | None = None) -> str:
         """Stop the operation, and say what happens next. Refusal if it cannot be undone."""
         if not self.run.is_cancellable:
             raise Refusal(f"{self.run.operation} is a {self.run.kind}, which cannot be undone; it ends by itself")
-        effect = await self.client.send_update(self.run, "cancel", actor)
+        arguments = (actor, self.login) if self.login else (actor,)  # an older daemon takes only the name
+        effect = await self.client.send_update(self.run, "cancel", *arguments, update_id=update_id)
         return f"cancelled by {actor}: {effect}"
 
 
