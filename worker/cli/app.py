@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.advice import advise
 from quorate.errors import BadInput
 from worker.cli import status, version
 from worker.cli.common.context import get_cli_context
@@ -91,11 +92,32 @@ def quorate(
             "--version", callback=version.print_version_and_exit, is_eager=True, help="Print the version of Quorate."
         ),
     ] = False,
+    *,
+    states: status.StateOption = None,
+    environments: status.EnvironmentOption = None,
+    labels: status.LabelOption = None,
+    name: status.NameOption = "",
+    show_all: status.AllOption = False,
+    fresh: status.FreshOption = False,
 ) -> int:
     get_cli_context(ctx).config = config
     get_cli_context(ctx).timeout_s = parse_timeout_option(timeout)
     if ctx.invoked_subcommand is None:
-        return status.show_status(ctx, output)
+        return status.status(
+            ctx,
+            states=states,
+            environments=environments,
+            labels=labels,
+            name=name,
+            show_all=show_all,
+            fresh=fresh,
+            output=output,
+        )
+    if any((states, environments, labels, name, show_all, fresh)):
+        raise BadInput(
+            "--state, --env, --label, --name, --all and --fresh belong to the overview, and cannot precede a command",
+            next=advise("help", "status"),
+        )
     if output is not OutputForm.TABLE:
         ctx.default_map = build_defaults(ctx.command, output)
     return 0

@@ -72,10 +72,6 @@ def status(
     return FINDINGS if overview.has_findings else 0
 
 
-def show_status(ctx: typer.Context, output: OutputForm) -> int:
-    return status(ctx, output=output)
-
-
 def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> "Overview":
     """Use what the daemon knows about a large fleet. Otherwise load the adapters, and ask the nodes."""
     from worker.service.fleet import FEW_CLUSTERS

@@ -12,6 +12,7 @@ from quorate.errors import NoDaemon, QuorateError
 from quorate.inventory.models import Cluster
 from quorate.schedule.temporal_names import parse_schedule_cluster
 from worker.inventory_file import Settings
+from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.daemon_status import is_daemon_running
 from worker.runtime.health_file import read_daemon_obstacles
 from worker.runtime.survey_wiring import open_survey_wiring
@@ -39,7 +40,8 @@ if TYPE_CHECKING:  # without a daemon, Temporal's client is never loaded
     from worker.runtime.operations_client import OperationsClient
 
 
-SURVEYS_AT_ONCE = 16  # each takes about 14 threads for three members
+SCHEDULE_S = 0.2  # more time for the server, for the schedules of each cluster
+FRESH_SURVEYS_AT_ONCE = 16  # each takes about 14 threads for three members
 
 
 async def read_overview(
@@ -64,7 +66,7 @@ def survey_clusters(wiring: Wiring, names: Sequence[str]) -> tuple[ClusterHealth
         with open_survey_wiring(wiring) as own_wiring:
             return read_cluster_health(own_wiring, name, all_drills)
 
-    with ThreadPoolExecutor(SURVEYS_AT_ONCE) as pool:
+    with ThreadPoolExecutor(FRESH_SURVEYS_AT_ONCE) as pool:
         return tuple(pool.map(read_health, names))
 
 
@@ -91,7 +93,9 @@ def build_overview(
 async def read_server_state(settings: Settings, names: Sequence[str], warn: Callable[[str], None]) -> ServerState:
     """Query the server. If it does not answer, the state has the error."""
     try:
-        return await query_server(settings, partial(query_server_state, names=names), warn=warn)
+        return await query_server(
+            settings, partial(query_server_state, names=names), warn, extra_s=SCHEDULE_S * len(names)
+        )
     except QuorateError as error:
         return ServerState(error=error)
 
@@ -117,18 +121,25 @@ async def read_schedule_findings(
     """Return findings by cluster; none if these clusters have no schedule, or if the server does not answer."""
     if not any(map(has_schedule, map(operations.settings.get_cluster, names))):
         return {}
-    from temporalio.service import RPCError  # both load Temporal's client
+    from temporalio.service import RPCError  # these load Temporal's client
 
-    from worker.service.schedule_status import find_schedule_findings, survey_schedules
+    from worker.service.schedule_status import find_schedule_findings, list_schedule_ids, read_schedule_status
+    from worker.service.wanted_schedules import list_wanted_schedules
 
+    wanted, selected = list_wanted_schedules(operations.settings), set(names)
     try:
-        schedules = await survey_schedules(operations.settings, operations.client)
+        all_ids = {*wanted, *await list_schedule_ids(operations.client, operations.names)}
+        ids = sorted(each for each in all_ids if parse_schedule_cluster(each) in selected)
+        statuses = await query_few_at_once(partial(read_schedule_status, operations.client), ids)
     except RPCError:
         return {}
     findings: dict[str, tuple[Finding, ...]] = {}
-    for schedule_id, (wanted, actual) in schedules.items():
+    for schedule_id, status in zip(ids, statuses, strict=True):
         cluster = parse_schedule_cluster(schedule_id)
-        findings[cluster] = (*findings.get(cluster, ()), *find_schedule_findings(schedule_id, wanted, actual))
+        findings[cluster] = (
+            *findings.get(cluster, ()),
+            *find_schedule_findings(schedule_id, wanted.get(schedule_id), status),
+        )
     return findings
 
 

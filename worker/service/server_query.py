@@ -44,11 +44,15 @@ async def open_operations(
 
 
 async def query_server(
-    settings: "Settings", query: "Callable[[OperationsClient], Awaitable[T]]", warn: Callable[[str], None] = ignore
+    settings: "Settings",
+    query: "Callable[[OperationsClient], Awaitable[T]]",
+    warn: Callable[[str], None] = ignore,
+    *,
+    extra_s: float = 0.0,
 ) -> T:
     """Query the server. Unreachable names a silent server, StillRunning a slow daemon.
 
-    NoDaemon is raised without loading Temporal's client.
+    NoDaemon is raised without loading Temporal's client. `extra_s` is more time for a query with many requests.
     """
     from worker.runtime import daemon_status
 
@@ -56,7 +60,7 @@ async def query_server(
         raise NoDaemon("no daemon", next=advise("up", "--detach"))
     is_connected = False
     try:
-        async with asyncio.timeout(ANSWER_S), open_operations(settings, warn) as client:
+        async with asyncio.timeout(ANSWER_S + extra_s), open_operations(settings, warn) as client:
             is_connected = True
             return await query(client)
     except TimeoutError:

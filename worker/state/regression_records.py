@@ -14,6 +14,7 @@ from quorate.comparison.descriptions import Regression
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import CLUSTER_FILE, get_type_adapter
 from quorate.engine.runbook import Lock, Outcome, get_lock
+from worker.state.record_names import list_record_names
 
 CLOSED_DIRECTORY = "regressions"  # in the state directory; a file for each operation, a line for each closed entry
 LIST_BEGINNINGS = ('"worse":[{', '"starting":[{')  # text in an outcome, which is canonical JSON
@@ -44,7 +45,7 @@ class RegressionRecords:
 
     def list_open(self, cluster: str) -> tuple[OpenRegression, ...]:
         """List the open regressions of a cluster, the oldest operation first."""
-        names = [path.name for path in self.operations.iterdir()] if self.operations.is_dir() else []
+        names = (name for name in list_record_names(self.operations) if not name.startswith("backup-"))  # most are
         node_operations = [name for name in names if get_lock(name.rpartition("-")[0]) is Lock.NODES]
         node_operations.sort(key=lambda name: name.rpartition("-")[2])
         return tuple(

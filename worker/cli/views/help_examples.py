@@ -6,7 +6,7 @@ The description of a command is the docstring of its function; lists of commands
 # The headings under which a group lists its commands. A group with few commands needs none.
 GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
     "": {
-        "Every day": ("status", "inspect", "backup", "snapshots", "doctor", "schedule", "drill", "report"),
+        "Every day": ("status", "console", "inspect", "backup", "snapshots", "doctor", "schedule", "drill", "report"),
         "In an incident": (
             "page",
             "changes",
@@ -63,7 +63,15 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
         ("Start the daemon, which takes the backups.", "quorate up --detach"),
         ("See the state of every cluster, and what to do next.", "quorate"),
     ),
-    "status": (("Show every cluster.", "quorate status"), ("Print the same for a script.", "quorate status -o json")),
+    "status": (
+        ("Show every cluster.", "quorate status"),
+        ("Show the production clusters that fail.", "quorate status --state fail --env production"),
+        ("Ask the nodes of one region now, for a script.", "quorate status --label region=eu --fresh -o json"),
+    ),
+    "console": (
+        ("Open the console in a browser.", "quorate console"),
+        ("Let kim make a passkey.", "quorate console --invite kim"),
+    ),
     "inspect": (
         ("Examine the cluster prod once.", "quorate inspect prod"),
         ("Examine it again every 10 seconds.", "quorate inspect prod --watch 10"),
