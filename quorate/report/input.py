@@ -117,7 +117,9 @@ class ReportInput:
 
     @property
     def actor(self) -> str:
-        return next((act.actor for act in self.acts if act.actor and act.step != DECISION_STEP), "")
+        # Steps run in the requester's name. If none has run, the first approval is the requester's confirmation.
+        acts = sorted(self.acts, key=lambda act: act.step == "approval")
+        return next((act.actor for act in acts if act.actor and act.step != DECISION_STEP), "")
 
     @cached_property
     def drill(self) -> DrillResult | None:

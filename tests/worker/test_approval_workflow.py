@@ -20,6 +20,7 @@ from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import Gate
 from quorate.engine.runbook import Outcome
 from quorate.ssh_signatures import Signer, parse_public_key
+from tests.support.passkeys import read_auditor_commands, run_shell
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, wait_for_approval_request
 from worker.cli.common.approval_signature import sign_with_key
 from workflows.restore import Restore
@@ -101,6 +102,8 @@ async def test_approval_with_listed_key_is_accepted_and_recorded(keyed: RestoreO
     ((argv, code, tail),) = trail(keyed)
     assert argv[:4] == ["approve", keyed.operation, "--digest", awaiting.digest]
     assert (argv[-1], code, tail) == (approval.signature, 0, answer)
+    check = run_shell(read_auditor_commands(), keyed.root / keyed.operation)
+    assert 'Good "quorate-approve" signature for bob with ED25519 key' in check.stdout
 
 
 async def test_denied_approvals_are_recorded_and_operation_keeps_waiting(keyed: RestoreOnFakes) -> None:

@@ -14,6 +14,7 @@ from quorate.report.html_style import PAGE_STYLE
 from worker.console.lists import select_page
 from worker.console.operation_cache import DETAIL_AGE_S, read_detail, read_fresh_detail
 from worker.console.operation_view import OperationPageView, build_page_view, format_operation_title
+from worker.console.pages.steering import build_steering_values
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.audit_trail import parse_audit_records, verify_trail
@@ -43,6 +44,7 @@ async def show_operation(request: ConsoleRequest) -> Response:
         view=view,
         detail=detail,
         cluster=request.fleet.clusters.get(detail.cluster),
+        **build_steering_values(request, detail),
     )
 
 
