@@ -16,7 +16,7 @@ from urllib.parse import quote, urlsplit
 
 from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
-from worker.console.app import REFRESH_HEADER
+from  import REFRESH_HEADER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
