@@ -49,7 +49,7 @@ def store_backup(store, at, revision, **fields):
 def store_day(store: Path, text: str = "") -> StoredDay:
     """Fill a store. `text` takes the place of every name and reason that comes from outside."""
     day, writes = StoredDay(int(time.time()) - 23 * HOUR_S, {}), WrittenLog()
-    log = build_change_log(DirectoryStore(str(store)))
+    log = build_change_log(DirectoryStore(str(store), store.with_name("state")))
     findings = {
         5: {"outcome": "degraded", "findings": (text or "member c did not answer",)},
         10: {"outcome": "suspect", "findings": (text or "the cluster has 71 % fewer keys than before",)},
