@@ -7,7 +7,11 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from zipfile import ZIP_DEFLATED, ZipFile
 
-from quorate.errors import BadInput, Busy, QuorateError, Refusal
+from activities.cluster.queries import try_asking
+from quorate.backup.catalogue import BackupIndex
+from quorate.errors import BadInput, Busy, NoAnswer, QuorateError, Refusal, Unreachable
+from quorate.inventory.stores import Store
+from quorate.ports import ObjectStore
 from quorate.ssh_signatures import format_fingerprint
 from quorate.text.control_characters import show_on_one_line
 from worker.inventory_file import Settings
@@ -34,6 +38,19 @@ Compare it with a fingerprint that you have received in another way.
 archive_lock = threading.Lock()
 
 
+class ArchiveWiring(Wiring):
+    """Lists a store once for successive reports of one cluster, also if that fails."""
+
+    last_listing: tuple[str, BackupIndex | NoAnswer] | None = None
+
+    def read_backup_index(self, store: ObjectStore, settings: Store, cluster: str) -> BackupIndex:
+        if self.last_listing is None or self.last_listing[0] != cluster:
+            self.last_listing = cluster, try_asking(super().read_backup_index, store, settings, cluster)
+        if isinstance(index := self.last_listing[1], NoAnswer):
+            raise Unreachable(index.reason)
+        return index
+
+
 def build_report_archive(
     settings: Settings, records: Mapping[str, FinishedOperation], operations: Sequence[str], actor: str
 ) -> bytes:
@@ -48,7 +65,7 @@ def build_report_archive(
         raise Busy("another archive of reports is being built; try again in a minute")
     try:
         # A command's wiring gives up on a store that hangs. The report then says that the store was not read.
-        return pack_reports(Wiring(settings, chain=CLI_CHAIN), records, operations, actor)
+        return pack_reports(ArchiveWiring(settings, chain=CLI_CHAIN), records, operations, actor)
     finally:
         archive_lock.release()
 
@@ -61,7 +78,7 @@ def pack_reports(
     for name, each in records.items():
         peers[each.cluster, get_operation_kind(name)].append(name)
     with ZipFile(buffer, "w", ZIP_DEFLATED) as archive:
-        for name in operations:
+        for name in sorted(operations, key=lambda name: records[name].cluster):
             if time.monotonic() > deadline or buffer.tell() > ARCHIVE_BYTES_MAX:
                 raise Refusal(
                     f"only {len(lines)} of {len(operations)} reports fit into {ARCHIVE_TIMEOUT_S:.0f} s and "

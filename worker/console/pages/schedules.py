@@ -1,0 +1,99 @@
+"""The schedules with their next and last runs, and the actions that pause, resume and start one."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Literal
+from urllib.parse import urlencode
+
+from starlette.responses import Response
+
+from quorate.advice import advise
+from quorate.errors import Unreachable
+from quorate.schedule.temporal_names import parse_schedule_cluster
+from worker.console.lists import read_choice, select_page
+from worker.console.request import ConsoleRequest
+from worker.console.routes import Action, Page
+from worker.service.json.schedules import schedule_list_json
+from worker.service.safe_runs import list_safe_schedules, trigger_safe_run
+from worker.service.schedule_status import advise_schedule_command
+from worker.service.schedules import (
+    ScheduleEntry,
+    ScheduleSwitch,
+    build_schedule_entries,
+    parse_schedule_id,
+    switch_schedule,
+)
+
+SWITCH_WAIT_S, SWITCH_POLL_S = 3.0, 0.05
+SCHEDULE_FILTERS: dict[str, Callable[[ScheduleEntry], object]] = {
+    "": lambda _: True,
+    "findings": lambda each: each.findings,
+    "paused": lambda each: each.status and each.status.is_paused,
+}
+
+
+def select_schedules(request: ConsoleRequest) -> list[ScheduleEntry]:
+    is_shown = SCHEDULE_FILTERS[read_choice(request, "show", SCHEDULE_FILTERS)]
+    cluster, text = request.query.get("cluster", ""), request.query.get("q", "").strip().lower()
+    if cluster:
+        request.settings.get_cluster(cluster)
+    return [
+        each
+        for each in build_schedule_entries(request.fleet.schedules)
+        if cluster in {"", each.cluster} and text in f"{each.cluster} {each.task}".lower() and is_shown(each)
+    ]
+
+
+async def show_schedules(request: ConsoleRequest) -> Response:
+    entries = await asyncio.to_thread(select_schedules, request)
+    page = select_page(request, sorted(entries, key=lambda each: (not each.findings, each.id)))
+    return request.render(
+        "schedules.html",
+        page=page,
+        finding_count=sum(bool(each.findings) for each in entries),
+        safe_ids=await asyncio.to_thread(list_safe_schedules, request.settings, page.rows),
+        advise_schedule=advise_schedule_command,
+    )
+
+
+async def read_schedules_json(request: ConsoleRequest) -> dict[str, Any]:
+    if not request.fleet.schedules_observed_at or request.fleet.temporal_silent_since is not None:
+        raise Unreachable("the schedules are unknown, because Temporal has not answered", next=advise("doctor"))
+    return await asyncio.to_thread(lambda: schedule_list_json(select_schedules(request)))
+
+
+async def send_switch(verb: Literal["pause", "resume"], request: ConsoleRequest) -> Response:
+    name = parse_schedule_id(request.settings, request.path["schedule"])
+    switch = ScheduleSwitch(verb, request.person.actor, request.form.get("reason", ""))
+    await switch_schedule(request.wiring, name, switch, fields={"cluster": name.cluster})
+    request.fleet_source.request_server_query(name.cluster)
+    await wait_for_switch(request, switch)
+    return request.redirect(f"/schedules?{urlencode({'cluster': name.cluster})}")
+
+
+async def wait_for_switch(request: ConsoleRequest, switch: ScheduleSwitch) -> None:
+    """Give the daemon a moment to see the switch. A browser without script would else keep the state before it."""
+    deadline = time.monotonic() + SWITCH_WAIT_S
+    while time.monotonic() < deadline:
+        _, status = request.fleet_source.get_fleet().schedules.get(request.path["schedule"], (None, None))
+        if status is None or status.is_paused == switch.is_pause:
+            return
+        await asyncio.sleep(SWITCH_POLL_S)
+
+
+async def start_run(request: ConsoleRequest) -> Response:
+    operation = await trigger_safe_run(request.wiring, request.path["schedule"], request.person.actor)
+    request.fleet_source.request_server_query(cluster := parse_schedule_cluster(request.path["schedule"]))
+    return request.redirect(
+        f"/operations/{operation}" if operation else f"/schedules?{urlencode({'cluster': cluster})}"
+    )
+
+
+ROUTES = (
+    Page("/schedules", show_schedules, json=read_schedules_json),
+    Action("/schedules/{schedule:path}/pause", partial(send_switch, "pause")),
+    Action("/schedules/{schedule:path}/resume", partial(send_switch, "resume")),
+    Action("/schedules/{schedule:path}/run-now", start_run),
+)
