@@ -16,7 +16,6 @@ from urllib.parse import quote, urlsplit
 
 from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
-from  import REFRESH_HEADER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
     from deploy.bench.command import Quorate
 
 FETCH_S, SILENCE_S, RETRY_S = 15, 45, 3  # as in console.js
+REFRESH_HEADER = "X-Quorate-Refresh"
 SUBJECT = re.compile(r'<body[^>]* data-of="([^"]+)"')
 
 
