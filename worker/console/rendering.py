@@ -2,6 +2,7 @@
 
 import time
 from datetime import UTC, datetime
+from functools import lru_cache
 from pathlib import Path
 
 import jinja2
@@ -26,6 +27,7 @@ TONE_BY_WORD = {word: tone for tone, words in WORDS_BY_TONE.items() for word in 
 STATE_MARK = Markup('<span class="mark {}"><span class="sign" aria-hidden="true">{}</span> {}</span>')
 
 
+@lru_cache(256)
 def render_state_mark(word: str, tone: str = "") -> Markup:
     tone = tone or TONE_BY_WORD.get(word.lower(), "note")
     return STATE_MARK.format(tone, SIGN_BY_TONE[tone], show_invisible(word))
