@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Literal
 
 from quorate.advice import Advice
-from quorate.engine.plan import RecoveryOption
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.inventory.remedy_policy import FaultKind
 
 

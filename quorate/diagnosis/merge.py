@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from quorate.advice import Advice
 from quorate.diagnosis.finding import Finding
-from quorate.engine.plan import RecoveryOption
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.inventory.fields import MEMBER_NAME
 
 MEMBER_PREFIX = re.compile(rf"^({MEMBER_NAME}): (.+)$", re.DOTALL)

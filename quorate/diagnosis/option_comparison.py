@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass
 
-from quorate.engine.plan import Plan, RecoveryOption
+from quorate.engine.plan import Plan
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 

@@ -27,7 +27,7 @@ from quorate.diagnosis.member_data import find_damage_message, find_rejoin_probl
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
-from quorate.engine.plan import NO_LOSS, RecoveryOption
+from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 from quorate.errors import BadInput, NoAnswer
 from quorate.restore.moments import MOMENT_OPTION, find_newer_moment
 from quorate.restore.outage import format_age_limit

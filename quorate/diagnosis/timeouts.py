@@ -6,7 +6,7 @@ from quorate.advice import Advice
 from quorate.cluster import late_answers
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
-from quorate.engine.plan import RecoveryOption
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.runbooks.longer_look import build_longer_look
 
 

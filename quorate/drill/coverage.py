@@ -3,11 +3,14 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING
 
 from quorate.engine.recovery_times import DrillVerdict
 from quorate.inventory.models import Inventory
-from quorate.monitoring.metrics import MetricSample, RunOutcome
 from quorate.text.age import format_age
+
+if TYPE_CHECKING:  # it would delay the overview of a large fleet
+    from quorate.monitoring.metrics import RunOutcome
 
 PASSING_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)
 
@@ -92,23 +95,7 @@ def find_due_reason(last: DrillRun | None, good: DrillRun | None, within_s: floa
     )
 
 
-def sample_drill_coverage(rows: Iterable[DrillCoverage]) -> Iterator[MetricSample]:
-    for each in rows:
-        labels = (each.cluster, each.scenario)
-        result = -1.0 if each.held is None else float(each.verdict in PASSING_VERDICTS)
-        yield MetricSample("quorate_drill_last_result", labels, result)
-        yield MetricSample(
-            "quorate_drill_last_timestamp_seconds", labels, each.held.timestamp() if each.held else 0.0
-        )
-        if each.within_s:
-            yield MetricSample(
-                "quorate_drill_due_timestamp_seconds", labels, each.due.timestamp() if each.due else 0.0
-            )
-        if each.rto_s is not None:
-            yield MetricSample("quorate_drill_rto_seconds", labels, each.rto_s)
-
-
-def select_drill_runs(runs: Iterable[RunOutcome]) -> Iterator[DrillRun]:
+def select_drill_runs(runs: "Iterable[RunOutcome]") -> Iterator[DrillRun]:
     """Select the drills with a verdict from the records."""
     for run in runs:
         if run.scenario:

@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from quorate.advice import Advice, decode_advice
 from quorate.cluster.data_source import MemberSource
 from quorate.comparison.announcements import Announcement
 from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef, Step
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.undeletion import Untouched
@@ -36,28 +36,6 @@ def split_gates(gates: Iterable[Gate], overrides: Collection[str]) -> tuple[tupl
     all_gates = tuple(gates)
     refusals = tuple(gate for gate in all_gates if gate.id not in overrides or not gate.overridable)
     return refusals, tuple(gate for gate in all_gates if gate not in refusals)
-
-
-NO_LOSS = "nothing"
-
-
-@dataclass(frozen=True, slots=True)
-class RecoveryOption:
-    """One way to recover a cluster, and what it would lose; `member` is the member it is about, if any."""
-
-    id: str
-    what: str
-    loses: str
-    command: str
-    member: str = ""
-
-    @property
-    def advice(self) -> Advice:
-        return decode_advice(self.command)
-
-    @property
-    def is_lossless(self) -> bool:
-        return self.loses == NO_LOSS
 
 
 @dataclass(frozen=True, slots=True)

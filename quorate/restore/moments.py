@@ -11,7 +11,7 @@ from quorate.continuous.changes import Moment
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource, SnapshotRef, Step
-from quorate.engine.plan import RecoveryOption
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.inventory.models import Cluster
 
 MOMENT_OPTION, BEFORE_SHRINK_OPTION = "moment", "before-shrink"

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from quorate.cluster.late_answers import ADVISED_TIMEOUT_S, advise_longer_look, list_timed_out
 from quorate.cluster.state import ClusterState
 from quorate.engine.operation import OperationRequest
-from quorate.engine.plan import NO_LOSS, RecoveryOption
+from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 
 LONGER_LOOK_OPTION = "wait-longer"
 

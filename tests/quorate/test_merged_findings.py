@@ -8,7 +8,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.merge import merge_findings, merge_options
 from quorate.diagnosis.rules import collect_findings
-from quorate.engine.plan import RecoveryOption
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.errors import NoAnswer
 from quorate.node.certificates import Certificate
 from quorate.node.probe import NodeState, UnitState

@@ -9,7 +9,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.option_comparison import compare_recovery_options
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.approved_plan import MomentSource
-from quorate.engine.plan import NO_LOSS, RecoveryOption
+from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.demo_plans import plan_from_member
 from tests.support.manifests import manifest

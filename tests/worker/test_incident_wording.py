@@ -11,7 +11,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult
-from quorate.engine.plan import RecoveryOption
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.runbook import Outcome
 from quorate.etcd.hash_comparison import describe_hashes
 from quorate.etcd.members import HashKV

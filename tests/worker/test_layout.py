@@ -34,8 +34,9 @@ def test_command_line_loads_only_its_command_unless_it_needs_all() -> None:
         return sorted(typer.main.get_group(build_app(words)).commands)
 
     assert list_commands("replace-member", "demo") == ["replace-member"]
+    assert list_commands() == list_commands("--config", "backup", "--state", "fail") == ["status"]
     assert list_commands("--config", "backup", "snapshots", "ls") == ["snapshots"]
-    for words in (("help", "backup"), ("--help",), ("bakup",), ("--config", "backup"), ("-o", "json", "backup")):
+    for words in (("help", "backup"), ("--help",), ("bakup",), ("-o", "json", "backup")):
         assert list_commands(*words) == sorted(COMMANDS)
 
 

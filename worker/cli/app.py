@@ -28,7 +28,7 @@ TIMEOUT_S_MAX = 120.0  # a node that needs longer fails the steps of every opera
 OUTPUT_PARAMETERS = ("output", "form")  # names of the parameters that select a command's output format
 
 
-def build_app(words: Sequence[str] = ()) -> typer.Typer:
+def build_app(words: Sequence[str] = ("help",)) -> typer.Typer:
     """Build the tree with the commands that a command line needs; without one, with all commands."""
     app = typer.Typer(
         name="quorate",
@@ -53,7 +53,18 @@ def select_commands(words: Sequence[str]) -> Sequence[str]:
     match words:
         case ["--config" | "-c", _, name, *_] | [name, *_] if name in COMMANDS and name != "help":
             return (name,)
-    return COMMANDS
+    return ("status",) if is_overview(words) else COMMANDS
+
+
+def is_overview(words: Sequence[str]) -> bool:
+    """Tell whether the words are only options of `quorate` without a command."""
+    remaining = iter(words)
+    for word in remaining:
+        if word in ("--config", "-c", "--output", "-o", "--state", "--env", "--label", "-l", "--name"):
+            next(remaining, None)
+        elif word != "--all":
+            return False
+    return True
 
 
 def add_command(app: typer.Typer, name: str) -> None:

@@ -78,12 +78,11 @@ def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> 
 
     settings = cli.open_settings()
     if len(settings.inventory.clusters) > FEW_CLUSTERS:
-        from worker.service.fleet_file import read_published_fleet
-        from worker.service.overview import build_fleet_overview
+        from worker.service.fleet_file import read_published_overview
 
         if not fresh:
-            if fleet := read_published_fleet(settings):
-                return build_fleet_overview(fleet, selection)
+            if overview := read_published_overview(settings, selection):
+                return overview
             print_warning("no active daemon on this machine has recent figures, so the nodes are asked")
         gc.enable()  # many surveys leave much garbage
     import asyncio

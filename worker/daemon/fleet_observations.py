@@ -41,6 +41,7 @@ from worker.service.cluster_health import (
 from worker.service.cluster_summary import ClusterSummary, QuorumSummary, format_quorum
 
 POLL_STALE_S = 45.0
+AWAITS_SURVEY = "the nodes have not been inspected since the last change"
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,6 +247,6 @@ class ClusterObservations:
         elif self.survey_error:
             yield f"the nodes could not be inspected: {self.survey_error}"
         elif self.needs_survey:
-            yield "the nodes have not been inspected since the last change"
+            yield AWAITS_SURVEY
         elif now - (self.survey.started_at if self.survey else self.watched_since) > limits.survey_s:
             yield "the inspection of the nodes is overdue"

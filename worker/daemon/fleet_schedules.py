@@ -8,7 +8,7 @@ from worker.service.fleet import SchedulesById
 from worker.service.schedule_status import find_schedule_findings
 
 DIFFERS = "schedule-differs"
-SETTLE_S = 90.0
+UNCHANGED_S = 90.0
 
 
 @dataclass(slots=True)
@@ -27,7 +27,7 @@ class ScheduleFindings:
         differing = frozenset(key for key, each in findings if each.id == DIFFERS)
         if differing != self.differing:
             self.differing, self.differing_since = differing, now
-        self.reported = differing if now - self.differing_since >= SETTLE_S else differing & self.reported
+        self.reported = differing if now - self.differing_since >= UNCHANGED_S else differing & self.reported
         by_cluster: dict[str, tuple[Finding, ...]] = {}
         for key, finding in findings:
             if finding.id != DIFFERS or key in self.reported:

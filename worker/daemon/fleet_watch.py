@@ -15,7 +15,13 @@ from quorate.engine.runbook import Lock, get_lock
 from quorate.errors import Failed, QuorateError
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.monitoring.obstacles import BackupObstacle
-from worker.daemon.fleet_observations import AgeLimits, ClusterObservations, reduce_catalogue, reduce_survey
+from worker.daemon.fleet_observations import (
+    AWAITS_SURVEY,
+    AgeLimits,
+    ClusterObservations,
+    reduce_catalogue,
+    reduce_survey,
+)
 from worker.daemon.fleet_publisher import FleetPublisher, list_changed_keys
 from worker.daemon.fleet_schedules import ScheduleFindings
 from worker.daemon.fleet_surveys import (
@@ -117,7 +123,11 @@ class FleetWatch:
         settings, now = self.wiring.settings, time.time()
         last_file = None if self.clusters else read_fleet_file(settings.state)
         summaries = last_file.clusters if last_file else self.publisher.fleet.clusters.values()
-        suspects = {each.name for each in summaries if each.findings and each.surveyed_at}
+        suspects = {
+            each.name
+            for each in summaries
+            if (each.findings and each.surveyed_at) or AWAITS_SURVEY in each.unknown_reasons
+        }
         with self.lock:
             kept = {
                 name: each

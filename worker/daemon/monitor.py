@@ -19,7 +19,8 @@ import structlog
 from temporalio.service import RPCError
 
 from activities.adapters.etcd_polling import PollingClients
-from quorate.drill.coverage import list_drill_coverage, sample_drill_coverage
+from quorate.drill.coverage import list_drill_coverage
+from quorate.drill.coverage_metrics import sample_drill_coverage
 from quorate.errors import Failed, Unreachable
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.monitoring.metrics import (

@@ -2,47 +2,57 @@
 
 import os
 import time
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel, TypeAdapter, ValidationError
 
-from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress
 from worker.inventory_file import Settings
 from worker.runtime.daemon_status import is_daemon_running, is_standby, read_daemon_record
 from worker.runtime.operation_status import OperationStatus
 from worker.runtime.temporal_server import replace_file
 from worker.service.cluster_summary import ClusterSummary
-from worker.service.fleet import Fleet
-from worker.service.overview import find_machine_findings
+from worker.service.fleet import Fleet, FleetFilter
+from worker.service.overview import Overview, build_fleet_overview, build_server_state, find_machine_findings
 
 FLEET_FILE = "fleet.json"  # relative to the state directory
 STALE_S = 30.0
 NOT_WATCHED = "the daemon does not watch this cluster yet"
 
 
-class FleetFile(BaseModel, defer_build=True):
+class FleetFile(BaseModel):
     format: Literal[1]
     pid: int
     published_at: float
     clusters: tuple[ClusterSummary, ...]
-    open_operations: tuple[OperationStatus, ...]
-    operations_observed_at: float
+    runs: dict[str, str] | None  # this and `statuses` are those of ServerState
+    statuses: dict[str, Any]
     temporal_silent_since: float | None
 
 
-# The module of OperationStatus names these types without importing them.
-FleetFile.model_rebuild(_types_namespace={each.__name__: each for each in (AwaitedApproval, Hold, OperationProgress)})
+@cache
+def get_status_adapter() -> TypeAdapter[OperationStatus]:
+    """Load the types that a status names. That takes long, and mostly only backups run, which need no status."""
+    from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress
+
+    adapter = TypeAdapter(OperationStatus)
+    adapter.rebuild(_types_namespace={each.__name__: each for each in (AwaitedApproval, Hold, OperationProgress)})
+    return adapter
 
 
 def write_fleet_file(state: Path, fleet: Fleet) -> None:
+    server = build_server_state(fleet)
     contents = FleetFile(
         format=1,
         pid=os.getpid(),
         published_at=fleet.published_at,
         clusters=tuple(fleet.clusters.values()),
-        open_operations=fleet.open_operations,
-        operations_observed_at=fleet.operations_observed_at,
+        runs=server.runs,
+        statuses={
+            name: get_status_adapter().dump_python(each, mode="json") for name, each in server.statuses.items()
+        },
         temporal_silent_since=fleet.temporal_silent_since,
     )
     replace_file(state / FLEET_FILE, contents.model_dump_json(ensure_ascii=True))
@@ -56,22 +66,25 @@ def read_fleet_file(state: Path) -> FleetFile | None:
         return None
 
 
-def read_published_fleet(settings: Settings) -> Fleet | None:
+def read_published_overview(settings: Settings, fleet_filter: FleetFilter) -> Overview | None:
     """Return what the running daemon knows about the clusters of this inventory; None if nothing recent is known."""
     if not is_daemon_running(settings) or is_standby(settings) or not (contents := read_fleet_file(settings.state)):
         return None
     if contents.pid != read_daemon_record(settings).get("pid") or abs(time.time() - contents.published_at) > STALE_S:
         return None
     known = {each.name: each for each in contents.clusters}
-    return Fleet(
+    fleet = Fleet(
         {
             name: known.get(name)
             or ClusterSummary(name, each.environment, each.labels, unknown_reasons=(NOT_WATCHED,))
             for name, each in settings.inventory.clusters.items()
         },
         machine_findings=find_machine_findings(settings),
-        open_operations=contents.open_operations,
-        operations_observed_at=contents.operations_observed_at,
         temporal_silent_since=contents.temporal_silent_since,
-        published_at=contents.published_at,
     )
+    overview = build_fleet_overview(fleet, fleet_filter)
+    try:
+        statuses = {name: get_status_adapter().validate_python(each) for name, each in contents.statuses.items()}
+    except ValidationError:
+        return None
+    return replace(overview, server=replace(overview.server, runs=contents.runs, statuses=statuses))

@@ -4,11 +4,11 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 from quorate.advice import advise
 from quorate.diagnosis.finding import Finding
 from quorate.errors import QuorateError, Unreachable
-from quorate.monitoring.obstacles import BackupObstacle
 from quorate.text.quantities import format_size
 from worker.inventory_file import Settings
 from worker.runtime.inventory_status import find_inventory_findings
@@ -17,6 +17,9 @@ from worker.service.cluster_summary import ClusterSummary
 from worker.service.fleet import NO_FILTER, Fleet, FleetFilter
 from worker.service.open_operation import get_awaited_answer
 from worker.state import state_disk
+
+if TYPE_CHECKING:
+    from quorate.monitoring.obstacles import BackupObstacle
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +101,7 @@ def choose_shown_statuses(statuses: Iterable[OperationStatus]) -> dict[str, Oper
 
 
 def add_daemon_findings(
-    cluster: ClusterSummary, schedule_findings: Iterable[Finding], obstacles: Iterable[BackupObstacle]
+    cluster: ClusterSummary, schedule_findings: Iterable[Finding], obstacles: "Iterable[BackupObstacle]"
 ) -> ClusterSummary:
     """Add what keeps the daemon from taking backups. A store that cannot be read has a finding already."""
     blocked = (

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 from quorate.advice import PROGRAM, Advice, AdviceFormat, advise
 from quorate.cluster.late_answers import advise_longer_look
-from quorate.engine.plan import Gate, Plan, RecoveryOption
+from quorate.engine.plan import Gate, Plan
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_input import NodeStepInput
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION

@@ -10,7 +10,8 @@ from temporalio.client import Client, Interceptor, OutboundInterceptor
 
 from quorate.engine.operation import GivenApproval
 from quorate.engine.operation_records import encode_plan
-from quorate.engine.plan import Gate, HoldChoice, RecoveryOption
+from quorate.engine.plan import Gate, HoldChoice
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.errors import DidNotConverge
 from tests.support.browser import PHONE, check_appearance
 from tests.support.cluster_states import QUORUM_LOST

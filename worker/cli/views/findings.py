@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from quorate.advice import AdviceFormat
 from quorate.diagnosis.finding import Finding
-from quorate.engine.plan import RecoveryOption
+from quorate.engine.recovery_option import RecoveryOption
 from worker.cli.views.format import ViewStyle, wrap_text
 from worker.cli.views.terminal import mark_further_lines
 from worker.service.text.remedies import describe_remedy

@@ -1,0 +1,166 @@
+"""The summary of a cluster from polls and surveys of different ages, and the order of the surveys."""
+
+import time
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from quorate.advice import advise
+from quorate.backup.catalogue import BackupIndex
+from quorate.backup.marks import MarkState
+from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.member_polls import fingerprint_members
+from quorate.errors import NoAnswer
+from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST
+from tests.support.demo_cluster import etcd_status
+from tests.support.manifests import prod_manifest
+from tests.support.sample_fleet import LATE_BACKUP_S, build_health, get_demo_settings
+from tests.support.watched_fleet import build_backup_index
+from worker.daemon.fleet_observations import AgeLimits, ClusterObservations, reduce_catalogue, reduce_survey
+from worker.daemon.fleet_surveys import BURST_S, MEMBER_PACE_S, SurveyQueue, compute_survey_interval_s
+
+LIMITS = AgeLimits(catalogue_s=180, survey_s=900)
+LATE = NoAnswer("no answer within 3 s", late=True)
+HANGING = dict.fromkeys("abc", LATE)
+
+
+def observe(
+    statuses=HEALTHY.etcd, *, name="demo", health=None, poll_age_s=1, list_age_s=1, survey_age_s=60, **fields
+):
+    now = time.time()
+    cluster = ClusterObservations(
+        name,
+        get_demo_settings(),
+        now - survey_age_s,
+        statuses,
+        fingerprint_members(statuses),
+        polled_at=now - poll_age_s,
+        catalogue=reduce_catalogue(build_backup_index(), {}, now - list_age_s),
+        survey=health and reduce_survey(health, now - survey_age_s),
+    )
+    return replace(cluster, **fields)
+
+
+def summarize(*arguments, **fields):
+    return observe(*arguments, **fields).build_summary(time.time(), LIMITS)
+
+
+def list_ids(summary):
+    return [each.id for each in summary.findings]
+
+
+def test_healthy_polls_are_ok_before_the_first_survey():
+    summary = summarize()
+    assert (summary.state, summary.quorum.text, summary.surveyed_at) == ("OK", "holds, 3 of 3 answer", 0)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"statuses": {}, "polled_at": 0},
+        {"poll_age_s": 46},
+        {"catalogue": None},
+        {"list_age_s": 181},
+        {"survey_age_s": 901},
+        {"survey_error": "too many open files"},
+        {"outdated_at": float("inf")},
+        {"is_restoring": True},
+        {"statuses": {name: replace(each, cluster_id="c2") for name, each in HEALTHY.etcd.items()}},
+        {"statuses": {name: replace(each, leader="") for name, each in HEALTHY.etcd.items()}},
+    ],
+)
+@pytest.mark.parametrize("is_surveyed", [False, True])
+def test_missing_or_stale_observation_is_unknown_and_invents_no_finding(fields, is_surveyed):
+    summary = summarize(health=build_health() if is_surveyed else None, **fields)
+    assert (summary.state, summary.findings) == ("unknown", ())
+
+
+@pytest.mark.parametrize(
+    ("statuses", "quorum", "finding", "state"),
+    [
+        (HANGING | {"a": etcd_status(leader="")}, "LOST, 1 of 3 answer", "quorum-lost", "FAIL"),
+        (HANGING | {"a": etcd_status()}, "unknown, 1 of 3 answer", "majority-unreachable", "FAIL"),
+        (HANGING, "unknown, 0 of 3 answer", "majority-unreachable", "FAIL"),
+        (HEALTHY.etcd | {"c": NO_ANSWER}, "holds, 2 of 3 answer", "member-lost", "FAIL"),
+        (HEALTHY.etcd | {"c": LATE}, "holds, 2 of 3 answer", "timed-out", "unknown"),
+        (HEALTHY.etcd | {"a": etcd_status(alarms=(("1", "NOSPACE"),))}, "holds, 3 of 3 answer", "nospace", "FAIL"),
+    ],
+)
+def test_one_poll_overrules_a_healthy_survey(statuses, quorum, finding, state):
+    summary = summarize(statuses, health=build_health())
+    assert (summary.quorum.text, list_ids(summary), summary.state) == (quorum, [finding], state)
+    assert str(summary.urgent_finding.advice) == "quorate inspect demo"
+
+
+def test_survey_of_the_outage_adds_the_ways_to_recover_until_the_members_return():
+    outage = build_health(survey=QUORUM_LOST)
+    assert summarize(QUORUM_LOST.etcd, health=outage).findings == outage.findings
+    returned = summarize(health=outage)
+    assert (returned.state, returned.quorum.state, returned.findings) == ("unknown", "holds", ())
+
+
+def test_new_backup_ends_its_finding_and_leaves_those_about_nodes():
+    health = build_health(backup_age_s=LATE_BACKUP_S)
+    health = replace(health, findings=(*health.findings, Finding("clock-skew", "WARN", "", "", advise("doctor"))))
+    assert (list_ids(health), list_ids(summarize(health=health))) == (["backup-late", "clock-skew"], ["clock-skew"])
+
+
+def test_backup_becomes_late_between_two_surveys():
+    catalogue = reduce_catalogue(build_backup_index(LATE_BACKUP_S), {}, time.time())
+    assert list_ids(summarize(health=build_health(), catalogue=catalogue)) == ["backup-late"]
+
+
+def test_unreadable_store_hides_the_last_known_backup():
+    summary = summarize(store_error="access denied")
+    assert (list_ids(summary), summary.format_newest_backup(time.time())) == (["store-unreachable"], "unknown")
+
+
+def test_catalogue_keeps_the_newest_backup_that_counts_and_the_quarantined_one_after_it():
+    manifests = tuple(prod_manifest(minutes) for minutes in range(30))
+    index = BackupIndex(manifests, {}, {manifests[-1].directory: MarkState(quarantined=manifests[-1].created_at)})
+    catalogue = reduce_catalogue(index, {}, time.time())
+    assert (catalogue.manifests, catalogue.counting) == (manifests[-2:], (manifests[-2],))
+
+
+def fill_queue(*clusters):
+    queue = SurveyQueue(compute_survey_interval_s(3 * len(clusters)))
+    for each in clusters:
+        queue.follow_cluster(each, 0.0)
+    return queue, {each.name: each for each in clusters}
+
+
+def test_fifty_hanging_clusters_take_one_thread_and_an_outage_goes_before_routine():
+    hanging = (observe(HANGING, name=f"hanging-{number:02}") for number in range(50))
+    queue, clusters = fill_queue(*hanging, observe(name="healthy"), observe(QUORUM_LOST.etcd, name="lost"))
+    started = [queue.start_next_survey(clusters, 5.0) for _ in range(4)]
+    assert started == [("hanging-00", False), ("lost", False), ("healthy", False), None]
+
+
+def test_surveys_of_a_large_fleet_keep_their_pace_and_reach_every_cluster():
+    healthy = observe()
+    queue, clusters = fill_queue(*(replace(healthy, name=f"c{number}") for number in range(400)))
+    counts = Counter()
+    for second in range(int(queue.interval_s)):
+        while choice := queue.start_next_survey(clusters, second):
+            counts[choice[0]] += 1
+            queue.end_survey(choice[0], has_findings=False)
+        assert 3 * (counts.total() - 1) * MEMBER_PACE_S <= second + BURST_S
+    assert counts == dict.fromkeys(clusters, 1)
+
+
+def test_requests_cause_one_survey_in_ten_seconds():
+    queue, clusters = fill_queue(observe())
+    seconds = []
+    for second in range(25):
+        queue.request_survey("demo", second)
+        if queue.start_next_survey(clusters, second):
+            seconds.append(second)
+            queue.end_survey("demo", has_findings=False)
+    assert seconds == [0, 10, 20]
+
+
+def test_cluster_is_not_surveyed_while_it_is_restored():
+    queue, clusters = fill_queue(observe(QUORUM_LOST.etcd, is_restoring=True))
+    queue.request_survey("demo", 0.0)
+    assert queue.start_next_survey(clusters, 1000.0) is None

@@ -1,0 +1,238 @@
+"""The daemon's fleet, and the overview that `quorate` makes of it."""
+
+import json
+import subprocess
+import sys
+import threading
+import time
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from quorate.errors import NoAnswer
+from quorate.monitoring.metrics import RunOutcome
+from tests.support.cluster_states import HEALTHY, QUORUM_LOST
+from tests.support.in_process_cli import InProcessCli
+from tests.support.sample_fleet import (
+    LATE_BACKUP_S,
+    build_fleet,
+    build_health,
+    build_large_fleet,
+    build_mixed_fleet,
+    build_open_operation,
+)
+from tests.support.waiting import wait_until
+from tests.support.watched_fleet import build_backup_index, build_healthy_watch, open_port, write_fleet_inventory
+from worker.cli.views.format import ViewStyle
+from worker.cli.views.status import render_overview
+from worker.daemon.fleet_publisher import FleetPublisher
+from worker.daemon.fleet_schedules import UNCHANGED_S, ScheduleFindings
+from worker.runtime.daemon_status import lock_state_directory, write_status
+from worker.service.fleet import NO_FILTER
+from worker.service.fleet_file import FLEET_FILE, read_published_overview, write_fleet_file
+from worker.service.json.overview import overview_json
+from worker.service.operation_history import FinishedOperation
+from worker.service.overview import build_fleet_overview
+from worker.service.schedule_status import ScheduleStatus
+
+NAMES = [f"c{number:02}" for number in range(12)]
+
+
+@pytest.fixture
+def closed_port():
+    with open_port(hangs=False) as port:
+        yield port
+
+
+@pytest.fixture
+def cli(tmp_path, capsys):
+    return InProcessCli(tmp_path, capsys)
+
+
+@pytest.fixture
+def settings(cli, closed_port):
+    return write_fleet_inventory(cli.root, dict.fromkeys(NAMES, closed_port))
+
+
+@pytest.fixture
+def watch(settings):
+    """The watch of a running daemon. c03 has lost its quorum, and the backup of c04 is late."""
+    with lock_state_directory(settings), closing(build_healthy_watch(settings)) as watch:
+        watch.record_members("c03", QUORUM_LOST.etcd, None)
+        watch.record_catalogue("c04", build_backup_index(LATE_BACKUP_S), {})
+        watch.record_operations([build_open_operation("c05", "backup")])
+        watch.publish_fleet()
+        watch.exchange_files()
+        yield watch
+
+
+def publish_state(watch, name):
+    watch.publish_fleet()
+    return watch.get_fleet().clusters[name].state
+
+
+@pytest.mark.usefixtures("watch")
+@pytest.mark.parametrize(
+    ("words", "names", "exit_code"),
+    [
+        ("", NAMES, 3),
+        ("--state fail,WARN", ["c03", "c04"], 3),
+        ("status --env production -l region=eu", ["c00", "c06"], 0),
+        ("--name C1 --label region", ["c10", "c11"], 0),
+        ("--label region=eu --label team", [], 0),
+    ],
+)
+def test_filters_select_from_what_the_daemon_knows(cli, words, names, exit_code):
+    code, data = cli.json(*words.split())
+    assert (code, data["fresh"], [each["cluster"] for each in data["clusters"]]) == (exit_code, False, names)
+
+
+@pytest.mark.parametrize(
+    "words", ["--state broken", "--env prod", "-l region!=eu", "-l =eu", "--env staging backup demo"]
+)
+def test_invalid_filter_is_refused(cli, words):
+    code, out, error = cli(*words.split())
+    assert (code, out) == (2, "")
+    assert any(word in error for word in words.split()[:2])
+
+
+@pytest.mark.usefixtures("watch")
+def test_overview_from_the_daemon_loads_no_adapter_and_no_runbook(settings):
+    command = [sys.executable, "-X", "importtime", "-m", "worker", "--config", str(settings.path)]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert result.stdout.startswith("12 clusters: 1 FAIL, 1 WARN, 10 OK\nas the daemon knows them: members asked")
+    modules = {line.split()[-1] for line in result.stderr.splitlines()}
+    assert not modules & {"grpc", "paramiko", "temporalio", "quorate.engine.plan", "worker.cli.common.follow"}
+
+
+def test_without_a_daemon_every_node_is_asked_despite_its_file(cli, settings):
+    build_healthy_watch(settings).exchange_files()
+    code, data = cli.json("--state", "fail")
+    assert (code, data["fresh"], [each["quorum"]["answering"] for each in data["clusters"]]) == (3, True, [0] * 12)
+
+
+@pytest.mark.usefixtures("watch")
+@pytest.mark.parametrize(
+    "change", [{"published_at": 1.0}, {"pid": 1}, {"format": 2}, {"clusters": [7]}, {"statuses": {"c00": 7}}]
+)
+def test_stale_foreign_or_damaged_file_is_not_used(settings, change):
+    path = settings.state / FLEET_FILE
+    path.write_text(json.dumps(json.loads(path.read_text()) | change))
+    assert read_published_overview(settings, NO_FILTER) is None
+
+
+@pytest.mark.usefixtures("watch")
+def test_file_of_a_daemon_that_now_stands_by_is_not_used(settings):
+    write_status(settings, standby=True)
+    assert read_published_overview(settings, NO_FILTER) is None
+
+
+@pytest.mark.usefixtures("watch")
+def test_cluster_that_the_daemon_does_not_watch_is_unknown(cli, closed_port):
+    write_fleet_inventory(cli.root, dict.fromkeys([*NAMES, "new"], closed_port))
+    code, out, _ = cli("--state", "unknown")
+    assert code == 3
+    assert "unknown: new: the daemon does not watch this cluster yet" in out
+
+
+def test_file_gives_the_same_json_as_the_fleet_with_holds_and_approvals(tmp_path, closed_port):
+    fleet = build_mixed_fleet()
+    settings = write_fleet_inventory(tmp_path, dict.fromkeys(fleet.clusters, closed_port))
+    with lock_state_directory(settings):
+        write_fleet_file(settings.state, fleet)
+        overview = read_published_overview(settings, NO_FILTER)
+    expected = replace(build_fleet_overview(fleet), recalled_at=overview.recalled_at)
+    clusters = overview_json(overview, str)["clusters"]
+    assert clusters == overview_json(expected, str)["clusters"]
+    assert [each["now"]["waits_for"] for each in clusters if each["now"]] == ["approval", "choice"]
+
+
+def test_large_fleet_fits_one_screen_with_the_worst_first():
+    overview = build_fleet_overview(build_large_fleet(200))
+    lines = render_overview(overview, ViewStyle(columns=80)).splitlines()
+    assert (lines[0], lines[-1]) == ("200 clusters: 2 FAIL, 8 WARN, 190 OK", "  next: quorate inspect cluster-0007")
+    assert [line.split()[1] for line in lines if line.startswith("cluster-")] == ["FAIL"] * 2 + ["WARN"] * 8 + [
+        "OK"
+    ] * 10
+    assert "WARN backup-late: cluster-0003, cluster-0028, cluster-0053 and 5 more" in lines
+    assert len(lines) < 40
+    assert render_overview(overview, ViewStyle(), show_all=True).count("\ncluster-") == 200
+
+
+def test_versions_change_only_for_news(watch):
+    before = dict(watch.publisher.versions)
+    watch.record_members("c00", HEALTHY.etcd, None)
+    watch.publish_fleet()
+    assert watch.publisher.versions == before
+    watch.record_members("c01", QUORUM_LOST.etcd, None)
+    watch.record_operations(())
+    watch.publish_fleet()
+    assert {name for name, version in watch.publisher.versions.items() if version != before[name]} == {
+        "",
+        "c01",
+        "c05",
+    }
+
+
+def test_fleet_that_is_no_longer_published_becomes_unknown():
+    fleet = FleetPublisher(build_fleet(build_health(), published_at=time.time() - 60)).get_fleet()
+    assert (fleet.clusters["demo"].state, fleet.are_operations_known) == ("unknown", False)
+
+
+def test_silent_temporal_makes_running_operations_unknown(watch):
+    watch.draft = replace(watch.draft, operations_observed_at=1.0)
+    watch.publish_fleet()
+    text = render_overview(build_fleet_overview(watch.get_fleet()), ViewStyle())
+    assert "has not answered the daemon since 1970-01-01 00:00:01 UTC" in text
+    assert "nothing" not in text
+
+
+@pytest.mark.parametrize(("kind", "state"), [("freeze", "unknown"), ("backup", "OK")])
+def test_operation_that_changed_nodes_between_two_queries_calls_for_a_survey(watch, kind, state):
+    run = RunOutcome("c00", kind, "done", time.time(), ended=time.time())
+    watch.record_history({f"{kind}-1": FinishedOperation((run,))}, ())
+    assert publish_state(watch, "c00") == state
+
+
+def test_restarts_do_not_turn_a_cluster_with_findings_ok(settings):
+    write_fleet_file(settings.state, build_fleet(build_health("c00", QUORUM_LOST), build_health("c01")))
+    for _ in range(2):
+        watch = build_healthy_watch(settings)
+        assert (publish_state(watch, "c00"), publish_state(watch, "c01")) == ("unknown", "OK")
+        watch.exchange_files()
+
+
+def test_schedule_differs_only_after_the_daemon_has_stopped_making_progress():
+    status = ScheduleStatus("", "hourly", "old", False, "", None, 0, 0, False)
+    rules = ScheduleFindings()
+
+    def list_differing(names, now):
+        return list(rules.collect_by_cluster({f"quorate/{name}/backup": (None, status) for name in names}, now))
+
+    assert list_differing("abc", 0) == list_differing("bc", UNCHANGED_S) == list_differing("c", 2 * UNCHANGED_S) == []
+    assert list_differing("c", 3 * UNCHANGED_S) == list_differing("cd", 3 * UNCHANGED_S + 1) == ["c"]
+
+
+def test_few_clusters_without_a_console_get_no_threads(tmp_path, closed_port):
+    with closing(build_healthy_watch(write_fleet_inventory(tmp_path, {"one": closed_port}))) as watch:
+        before = set(threading.enumerate())
+        watch.follow_inventory()
+        assert set(threading.enumerate()) <= before
+
+
+def test_cluster_is_surveyed_while_fifty_others_hang_and_nothing_is_recorded(tmp_path, closed_port):
+    hanging = [f"hanging-{number}" for number in range(50)]
+    with open_port(hangs=True) as port:
+        settings = write_fleet_inventory(tmp_path, dict.fromkeys(hanging, port) | {"stopped": closed_port})
+        with closing(build_healthy_watch(settings)) as watch:
+            for name in hanging:
+                watch.record_members(name, {"a": NoAnswer("no answer in time", late=True)}, None)
+            watch.record_members("stopped", {"a": NoAnswer("connection refused")}, None)
+            watch.follow_inventory()
+            wait_until(lambda: "stopped" in watch.get_fleet().surveys, poll_s=0.1)
+            fleet = watch.get_fleet()
+    assert len(fleet.surveys) < len(hanging) / 2
+    assert list(fleet.find_health("stopped").survey.unreachable) == ["a"]
+    assert fleet.state_counts["FAIL"] == 51
+    assert not list(settings.state.rglob("*.jsonl"))
