@@ -74,6 +74,7 @@ class UnaryConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)
+        self.descriptor: int = transport.get_extra_info("socket").fileno()
 
     def connection_lost(self, _error: Exception | None) -> None:
         self.close()

@@ -1,24 +1,32 @@
 """A poll reports what the gRPC library would, and a kept connection never makes a member look silent."""
 
 import asyncio
+import os
+import resource
 import signal
+import socket
 import subprocess
 from contextlib import closing
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
-from activities.adapters.etcd_polling import PolledMember, PollingClients
+from activities.adapters.etcd_polling import PollingClients
+from activities.adapters.status_probe import TlsContexts
 from activities.adapters.unary_connection import encode_string
 from activities.cluster.queries import try_asking
 from deploy.lab.pki import create_authority
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from tests.support.etcd_processes import ETCD_CLIENTS, MINORS, FileSecrets, make_programs, run_etcd
+from worker.daemon.probe_process import ProbeProcess
 
 
-def open_member(target, **options):
-    return closing(PolledMember(PollingClients(FileSecrets(), ETCD_CLIENTS, **options), target))
+def open_member(target, open_probe=None, **options):
+    return closing(
+        PollingClients(TlsContexts(FileSecrets()), ETCD_CLIENTS, **options).open_member(target, open_probe)
+    )
 
 
 @pytest.fixture(scope="module")
@@ -30,14 +38,13 @@ def etcd(tmp_path_factory):
 @pytest.mark.parametrize("minor", MINORS)
 @pytest.mark.parametrize("tls", [True, False])
 async def test_one_connection_serves_more_polls_than_its_window_holds(tmp_path, minor, tls):
-    with run_etcd(minor, tmp_path, tls=tls) as cluster, open_member(cluster.first.target) as member:
+    with run_etcd(minor, tmp_path, tls=tls) as cluster, open_member(cluster.first.target, timeout_s=60) as member:
         await member.poll_status()
-        connection = member.connection
+        connection = member.probe.connection
         assert connection
-        member.clients = replace(member.clients, timeout_s=60)
         for _ in range(500):
             status = await member.poll_status()
-        assert member.connection is connection
+        assert member.probe.connection is connection
         expected = member.clients.read_status(member.target)
         assert (status.leader, status.revision, status.members) == (expected.leader, 1, expected.members)
 
@@ -58,7 +65,7 @@ class TestFailures:
             answer = await member.poll_status()
             etcd.start()
             assert "Connection refused" in repr(answer)
-            assert (answer.late, member.connection) == (False, None)
+            assert (answer.late, member.probe.connection) == (False, None)
 
     async def test_hanging_member_is_late(self, etcd):
         with open_member(etcd.first.target, timeout_s=0.3) as member:
@@ -71,8 +78,39 @@ class TestFailures:
     async def test_connection_that_delivers_nothing_is_replaced_within_the_poll(self, etcd):
         with open_member(etcd.first.target) as member:
             await member.poll_status()
-            member.connection.transport.pause_reading()
+            member.probe.connection.transport.pause_reading()
             assert isinstance(await member.poll_status(), EtcdStatus)
+
+    async def test_child_process_reports_answers_and_silence_and_is_replaced_after_its_death(self, etcd):
+        process = ProbeProcess()
+        with open_member(etcd.first.target, process.open_probe) as member:
+            assert len(await member.probe.read_answers()) == 2
+            libraries = await asyncio.to_thread(Path(f"/proc/{process.pid}/maps").read_text)
+            assert not [each for each in ("pydantic", "cygrpc") if each in libraries]
+            os.kill(process.pid, signal.SIGKILL)
+            assert isinstance(await member.poll_status(), EtcdStatus)
+            assert len(await member.probe.read_answers()) == 2
+            etcd.kill()
+            answer = await member.poll_status()
+            etcd.start()
+            assert "Connection refused" in repr(answer)
+        process.task.cancel()
+        await asyncio.wait([process.task])
+
+    async def test_more_members_than_open_files_all_answer(self, etcd):
+        clients, limits = (
+            PollingClients(TlsContexts(FileSecrets()), ETCD_CLIENTS),
+            resource.getrlimit(resource.RLIMIT_NOFILE),
+        )
+        with socket.socket() as next_file:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (next_file.fileno() + 40, limits[1]))
+        members = [clients.open_member(etcd.first.target) for _ in range(50)]
+        try:
+            assert {type(await each.poll_status()) for each in members} == {EtcdStatus}
+        finally:
+            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+            for each in members:
+                each.close()
 
     @pytest.mark.parametrize("wrong", ["authority", "client", "name"])
     async def test_wrong_certificate_is_refused_with_the_reason_of_other_commands(self, etcd, tmp_path, wrong):
@@ -102,7 +140,7 @@ async def test_member_that_requires_a_login_gets_one_for_many_polls(tmp_path):
             await asyncio.to_thread(subprocess.run, [*etcdctl, *words.split()], check=True, capture_output=True)
         with open_member(replace(cluster.first.target, user="root", password=f"file:{tmp_path}/password")) as member:
             first, second = await member.poll_status(), await member.poll_status()
-            assert member.token
+            assert member.probe.token
             assert first.raft_index == second.raft_index
 
 

@@ -14,11 +14,12 @@ from activities.adapters.etcd_polling import PolledMember, PollingClients
 from quorate.etcd.members import build_etcd_target
 from quorate.etcd.revision_clock import SAMPLE_EVERY_S
 from worker.daemon.cluster_monitor import ClusterMonitor
+from worker.daemon.pacing import is_large_fleet
+from worker.daemon.probe_process import ProbeProcess
 from worker.daemon.task_threads import ThreadPerTask
 
 ELECTION_S = 2.5  # after a member has fallen silent, the others need this time to drop or replace their leader
-GROUP_SIZE, GROUP_EVERY_S = 10, 0.1  # clusters begin in groups, which spreads their handshakes and later polls
-HANDSHAKE_TURNS = 8  # of the event loop; if it is overloaded, the next group waits for them
+GROUP_SIZE, GROUP_EVERY_S = 20, 0.6  # clusters begin in groups, which spreads their handshakes and later polls
 log = structlog.get_logger("quorate.eyes")  # released logs have this name
 
 
@@ -29,6 +30,7 @@ class MemberPolls:
     clients: PollingClients
     every_s: float = SAMPLE_EVERY_S
     monitors: Collection[ClusterMonitor] = ()
+    process: ProbeProcess = field(default_factory=ProbeProcess)
     loop: asyncio.AbstractEventLoop | None = None
     has_changed: asyncio.Event = field(default_factory=asyncio.Event)
     is_closed: bool = False
@@ -60,16 +62,17 @@ class MemberPolls:
             if group := [each for each in self.monitors if each not in tasks][:GROUP_SIZE]:
                 due_at = time.monotonic()
                 tasks |= {each: asyncio.create_task(self._poll_cluster(each, due_at)) for each in group}
-                for _ in range(HANDSHAKE_TURNS):
-                    await asyncio.sleep(GROUP_EVERY_S / HANDSHAKE_TURNS)
+                await asyncio.sleep(GROUP_EVERY_S)
             else:
                 await self.has_changed.wait()
                 self.has_changed.clear()
 
     async def _poll_cluster(self, monitor: ClusterMonitor, due_at: float) -> None:
         cluster = monitor.cluster
+        open_probe = self.process.open_probe if is_large_fleet(monitor.wiring.settings) else None
         members = {
-            each.name: PolledMember(self.clients, build_etcd_target(cluster, each)) for each in cluster.members
+            each.name: self.clients.open_member(build_etcd_target(cluster, each), open_probe)
+            for each in cluster.members
         }
         try:
             while True:

@@ -19,6 +19,7 @@ import structlog
 from temporalio.service import RPCError
 
 from activities.adapters.etcd_polling import PollingClients
+from activities.adapters.status_probe import TlsContexts
 from quorate.drill.coverage import list_drill_coverage
 from quorate.drill.coverage_metrics import sample_drill_coverage
 from quorate.errors import Failed, Unreachable
@@ -137,7 +138,7 @@ class DaemonMonitor:
         self.late_starts = LateStartWatch(self.wiring, self._list_runs)
         self.left_out_check = PeriodicCheck("left-out nodes", self.check_left_out_nodes, LEFT_OUT_S)
         self.fleet = FleetWatch(self.wiring, self.query_server)
-        self.polls = MemberPolls(PollingClients(self.wiring.secrets, self.wiring.etcds))
+        self.polls = MemberPolls(PollingClients(TlsContexts(self.wiring.secrets), self.wiring.etcds))
         self.schedules = ScheduleWatch(self.operations)
         self.board.publish("build", [MetricSample("quorate_build_info", (get_version(),), 1.0)])
 

@@ -10,7 +10,8 @@ from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 from temporalio.api.workflowservice.v1 import DescribeNamespaceRequest, GetSearchAttributesRequest
 from temporalio.client import Client, HttpConnectProxyConfig, TLSConfig
 from temporalio.common import SearchAttributeKey, SearchAttributePair, TypedSearchAttributes
-from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.contrib.pydantic import PydanticPayloadConverter
+from temporalio.converter import CompositePayloadConverter, DataConverter
 from temporalio.runtime import Runtime
 from temporalio.service import RPCError, RPCStatusCode
 
@@ -43,6 +44,15 @@ NO_ANSWER_CODES = (RPCStatusCode.CANCELLED, RPCStatusCode.DEADLINE_EXCEEDED)
 FINAL_CODES = (RPCStatusCode.NOT_FOUND, RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNAUTHENTICATED)
 
 
+class SharedPayloadConverter(CompositePayloadConverter):
+    """Pydantic's converter with one cache of schemas. The SDK would build the schemas again for every workflow."""
+
+    shared_converters = tuple(PydanticPayloadConverter().converters.values())
+
+    def __init__(self) -> None:
+        super().__init__(*self.shared_converters)
+
+
 async def connect_temporal(settings: Settings, address: str, runtime: Runtime | None = None) -> Client:
     """Try once to connect. Denied for a permanent error, Unreachable for one that may pass."""
     connecting = Client.connect(
@@ -51,7 +61,7 @@ async def connect_temporal(settings: Settings, address: str, runtime: Runtime | 
         tls=build_tls_config(settings),
         api_key=read_api_key(settings),
         http_connect_proxy_config=get_socket_proxy(settings),
-        data_converter=pydantic_data_converter,
+        data_converter=DataConverter(payload_converter_class=SharedPayloadConverter),
         connect_timeout=RPC_TIMEOUT,
         runtime=runtime,
     )
