@@ -1,5 +1,6 @@
 """The inventory: clusters, how to reach them, and where their backups are stored."""
 
+from functools import lru_cache
 from operator import not_
 from typing import Annotated, Literal, Self
 
@@ -57,6 +58,7 @@ from quorate.ssh_signatures import parse_public_key
 FAULT_TOLERANT_MEMBERS_MIN = 3  # a smaller cluster has no quorum without one of its members
 
 
+@lru_cache(maxsize=64)  # most clusters trust the same keys
 def parse_trusted_key(text: str) -> str:
     if text.startswith("SHA256:"):
         raise ValueError(

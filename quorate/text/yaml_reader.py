@@ -115,11 +115,10 @@ class YamlDocument:
         """Return a single value as it is written; None if the document has none there."""
         value = self.data
         for part in path:
-            if isinstance(value, dict) and part not in value:
+            entries = dict(enumerate(value)) if isinstance(value, list) else value
+            if not isinstance(entries, dict) or part not in entries:
                 return None
-            value = (
-                value[part] if isinstance(value, dict) or (isinstance(value, list) and isinstance(part, int)) else {}
-            )
+            value = entries[part]
         if isinstance(value, dict | list):
             return None
         if isinstance(value, str | WrittenNumber):
@@ -173,6 +172,8 @@ class ValueReader:
         return value
 
     def _read_scalar(self, event: Any) -> Any:
+        if "/" in event.value and not event.tag:  # most values are paths and URLs
+            return event.value
         is_plain = event.implicit[0]
         if is_plain and event.value in self._plain_values:
             return self._plain_values[event.value]
@@ -198,7 +199,8 @@ class ValueReader:
         fields: dict[str, Any] = {}
         merged: dict[str, Any] | None = None
         while type(key := next(self.events)) is not yaml.MappingEndEvent:
-            name = key.value if type(key) is yaml.ScalarEvent and not key.anchor else self._read_other_key(key, path)
+            is_usual = type(key) is yaml.ScalarEvent and not (key.anchor or key.tag)
+            name = key.value if is_usual else self._read_other_key(key, path)
             if "\xa0" in name:
                 raise YamlError(get_line(key), NO_BREAK_SPACE)
             if name in fields:
@@ -212,7 +214,9 @@ class ValueReader:
         return merged | fields
 
     def _read_other_key(self, key: Any, path: FieldPath) -> str:
-        """Read a key that has an anchor or is an alias."""
+        """Read a key that has an anchor or a tag, or is an alias. `yq` writes `!!merge <<`."""
+        if type(key) is yaml.ScalarEvent and (key.tag, key.value) == (MERGE_TAG, "<<"):
+            return "<<"
         if isinstance(value := self.read_value(key, path), dict | list):
             problem = "a list or a mapping stands in place of a key: is a {{ template }} not filled in?"
             raise YamlError(get_line(key), problem)
@@ -265,19 +269,20 @@ def read_events(text: str | bytes) -> Iterator[Any]:
     opened: list[tuple[str, int, int]] = []  # anchor, and the counts before, of each list or mapping around here
     deepest = [0]  # the deepest level so far inside each of them
     for event in iter(SAFE_LOADER(text).get_event, None):
-        if isinstance(event, yaml.ScalarEvent):
+        kind = type(event)
+        if kind is yaml.ScalarEvent:
             values, characters = values + 1, characters + len(event.value)
             if event.anchor:
                 anchors[event.anchor] = (1, len(event.value), 0)
-        elif isinstance(event, yaml.CollectionStartEvent):
+        elif kind is yaml.MappingStartEvent or kind is yaml.SequenceStartEvent:
             opened.append((event.anchor or "", values, characters))
             deepest.append(len(opened))
             values += 1
-        elif isinstance(event, yaml.CollectionEndEvent):
+        elif kind is yaml.MappingEndEvent or kind is yaml.SequenceEndEvent:
             (anchor, values_before, characters_before), level = opened.pop(), deepest.pop()
             anchors[anchor] = (values - values_before, characters - characters_before, level - len(opened))
             deepest[-1] = max(deepest[-1], level)
-        elif isinstance(event, yaml.AliasEvent):
+        elif kind is yaml.AliasEvent:
             if event.anchor not in anchors:
                 raise YamlError(get_line(event), UNKNOWN_ALIAS)
             more_values, more_characters, levels = anchors[event.anchor]

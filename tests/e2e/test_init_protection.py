@@ -173,6 +173,23 @@ def test_added_cluster_is_backed_up_and_other_bytes_stay(machine: NewMachine) ->
 
 
 @pytest.mark.long
+def test_cluster_that_is_added_in_a_file_of_its_own_is_backed_up(machine: NewMachine) -> None:
+    assert "`quorate console`" in machine.type(f"quorate init {machine.node} --store ./backups --cluster prod").said
+    # The first cluster moves to an address on loopback where nothing listens.
+    text = machine.cli.config.read_text().replace(machine.lab.nodes[0].address, "127.0.0.9")
+    shared = "defaults: {approval: {people: 2}}\ninclude: [clusters/*.yaml]\n"
+    (machine.home / "clusters").mkdir()
+    machine.cli.config.write_text(text.replace('schedule: "on"', "schedule: off") + shared)
+    machine.type("quorate up --detach")
+    added = machine.type(f"quorate init {machine.node} --add --cluster stage --store ./other")
+    own_file = machine.home / "clusters/stage.yaml"
+    assert str(own_file) in added.said
+    assert machine.wait_for_backup("stage")["outcome"] == "verified"
+    assert machine.cli.json("config", "show")["clusters"]["stage"]["approval"]["people"] == 2
+    assert f"Add these lines to {own_file}." in machine.cli.run("doctor", "stage").stdout
+
+
+@pytest.mark.long
 def test_backup_of_second_lost_machine_is_named_and_restored_once_trusted(
     machine: NewMachine, other: NewMachine, store: str, tmp_path: Path
 ) -> None:

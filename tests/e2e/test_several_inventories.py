@@ -11,7 +11,8 @@ from urllib.error import HTTPError
 import pytest
 import yaml
 
-from deploy.lab.lab import S3, Etcd, Lab
+from deploy.lab.lab import Lab
+from deploy.lab.spec import S3, Etcd
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.etcd_processes import run_etcd
 from tests.support.waiting import wait_until

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+import yaml
 
 from activities.user_files import FILE_BYTES_MAX
 from quorate.errors import BadInput
@@ -48,3 +49,22 @@ def test_file_beyond_the_size_limit_is_refused(tmp_path: Path, read) -> None:
         file.truncate(FILE_BYTES_MAX + 1)
     with pytest.raises(BadInput, match="huge.yaml.*larger than the limit of 64 MiB"):
         read(path)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a: &a {x: 1, y: 1}\nb: &b {x: 2, z: 2}\nc: {y: 3, <<: [*a, *b]}",
+        "a: &a {x: 1}\nb: {!!merge <<: *a}\nc: {'<<': *a}",
+        "&key a: [on, 'on', !!str on, ~, '', 1.5, !!int '7']\nb: {*key : *key}",
+    ],
+)
+def test_values_are_those_that_pyyaml_builds(text: str) -> None:
+    assert read_yaml(text).data == yaml.safe_load(text)
+
+
+@pytest.mark.parametrize("line", ["b: &a 2", "<<: *a", "!!merge b: 2", "b: !!int {}", "b: !secret x"])
+def test_misused_anchor_or_tag_is_refused_at_its_line(line: str) -> None:
+    with pytest.raises(YamlError) as caught:
+        read_yaml(f"a: &a 1\n{line}")
+    assert caught.value.line == 2

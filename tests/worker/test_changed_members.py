@@ -50,6 +50,16 @@ def test_watch_deletes_removed_members_keeps_the_former_file_and_advises_no_rest
         assert Path(f"{cli.config}.before-scale-1").read_text() == before
 
 
+def test_members_leave_the_included_file_that_has_their_cluster(cli: CliContext, tmp_path: Path) -> None:
+    inventory = yaml.safe_load(cli.config.read_text())
+    shared = inventory.pop("clusters")["demo"]
+    (tmp_path / "demo.yaml").write_text(yaml.safe_dump({"clusters": {"demo": {"members": shared.pop("members")}}}))
+    cli.config.write_text(before := yaml.safe_dump(inventory | {"defaults": shared, "include": ["*.yaml"]}))
+    assert watch(cli) == ("a", "")
+    assert cli.config.read_text() == before
+    assert (tmp_path / "demo.yaml.before-scale-1").exists()
+
+
 def test_undone_operation_leaves_the_inventory(cli: CliContext) -> None:
     assert watch(cli, "undone") == ("abc", "")
 

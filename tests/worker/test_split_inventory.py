@@ -8,12 +8,11 @@ import pytest
 
 from quorate.errors import BadInput
 from quorate.inventory.file_schema import build_schema
-from quorate.inventory.member_removal import remove_members
 from quorate.inventory.parser import parse_inventory
 from tests.support.repository import ROOT
 from tests.support.split_inventory import format_place, write_cluster_file, write_main_file
 from worker.daemon.inventory_reload import FILES_PER_POLL, QUIET_POLLS, InventoryInForce, InventoryWatch
-from worker.inventory_file import load_settings, parse_edited_inventory
+from worker.inventory_file import load_settings
 from worker.service.kit_archive import read_whole_inventory
 
 
@@ -142,16 +141,6 @@ def test_patterns_skip_hidden_files_the_main_file_and_second_matches(main):
     write_main_file(main.parent, ["**/*.yaml", "*/east.yaml", f"{main.parent}/clusters/west.yaml"])
     (link := main.parent / "state/link").symlink_to(main)
     assert list(load_settings(link).inventory.clusters) == ["east", "west", "deep"]
-
-
-def test_member_is_removed_from_the_file_of_its_cluster(main):
-    west = load_settings(main).get_cluster_file("west")
-    west.write_text(
-        remove_members(
-            west.read_text(), "west", ["b"], lambda text: parse_edited_inventory(main, {west: text.encode()})
-        )
-    )
-    assert [len(each.members) for each in load_settings(main).inventory.clusters.values()] == [3, 2]
 
 
 def test_inventory_of_a_kit_needs_no_other_file(main):

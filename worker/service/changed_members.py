@@ -41,25 +41,24 @@ async def complete_member_change(
 
 def find_recorded_plan(settings: "Settings", result: "OperationResult") -> "Plan | None":
     """Return the plan of the operation; None if no record has it, or if it may no longer be true."""
-    if is_outdated(result, settings):
-        return None
     # `watch` imports this module, and only the end of a member change needs the adapters.
     from worker.runtime.wiring import CLI_CHAIN, Wiring
     from worker.service.record_lookup import find_record
     from worker.state.operation_record import read_plan
 
     try:
-        return read_plan(find_record(Wiring(settings, chain=CLI_CHAIN), result.operation))
+        plan = read_plan(find_record(Wiring(settings, chain=CLI_CHAIN), result.operation))
     except QuorateError:
         return None  # `quorate inspect` reports members that only the inventory has
+    return None if plan is None or is_outdated(result, settings, plan.chosen.cluster) else plan
 
 
-def is_outdated(result: "OperationResult", settings: "Settings") -> bool:
+def is_outdated(result: "OperationResult", settings: "Settings", cluster: str) -> bool:
     """Tell whether a person or a later operation may have brought back a removed member."""
     ended_at = max(((step.started or 0) + (step.duration_s or 0) for step in result.steps), default=0)
     ulid = result.operation.rpartition("-")[2]
     additions = (path.name for runbook in ADDING_RUNBOOKS for path in settings.operations.glob(f"{runbook}-*"))
-    edited_at = settings.get_cluster_file(result.cluster).stat().st_mtime
+    edited_at = settings.get_cluster_file(cluster).stat().st_mtime
     return edited_at > ended_at or any(name.rpartition("-")[2] > ulid for name in additions)
 
 
