@@ -18,20 +18,24 @@ class ProcessUsage:
 
 
 def read_usage(*pids: int) -> ProcessUsage:
-    """Add up these processes. Their children are left out."""
+    """Add up these processes. The processor time includes their children that have ended."""
     stats = [read_stat_fields(pid) for pid in pids]
     status = [line.split() for pid in pids for line in Path(f"/proc/{pid}/status").read_text().splitlines()]
     return ProcessUsage(
-        processor_s=sum(int(each[11]) + int(each[12]) for each in stats) / os.sysconf("SC_CLK_TCK"),
-        threads=sum(map(count_threads, pids)),
+        processor_s=sum(int(ticks) for each in stats for ticks in each[11:15]) / os.sysconf("SC_CLK_TCK"),
+        threads=count_threads(*pids),
         resident_mib=sum(int(words[1]) for words in status if words[0] == "VmRSS:") / 1024,
         peak_mib=sum(int(words[1]) for words in status if words[0] == "VmHWM:") / 1024,
         open_files=sum(1 for pid in pids for _ in Path(f"/proc/{pid}/fd").iterdir()),
     )
 
 
-def count_threads(pid: int) -> int:
-    return int(read_stat_fields(pid)[17])
+def count_threads(*pids: int) -> int:
+    threads = 0
+    for pid in pids:
+        with suppress(OSError):  # it has ended meanwhile
+            threads += int(read_stat_fields(pid)[17])
+    return threads
 
 
 def list_descendants(pid: int) -> list[int]:

@@ -24,7 +24,7 @@ from deploy.bench.rows import Row
 from deploy.bench.simulation.fleet import run_daemon, simulate_fleet
 from deploy.bench.simulation.inventory import BACKUP_EVERY_S
 from deploy.lab.errors import LabError
-from deploy.lab.process import last_line, poll_until
+from deploy.lab.process import is_running, last_line, poll_until
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest
 from worker.runtime.daemon_status import is_process_ending
 
@@ -78,18 +78,20 @@ class DaemonSampler:
 
     def take_sample(self, at: float) -> Sample:
         """Count the threads until that time, then read everything else."""
-        peak_threads = count_threads(self.pid)
+        daemon_pids, _ = self._list_processes()
+        peak_threads = count_threads(*daemon_pids)
         while time.time() < at:
             time.sleep(THREADS_EVERY_S)
-            peak_threads = max(peak_threads, count_threads(self.pid))
+            peak_threads = max(peak_threads, count_threads(*daemon_pids))
         if is_process_ending(self.pid):
             raise LabError(f"the daemon has ended: {last_line(self.fleet.home / 'state/daemon.log')}")
         backups = self.match_stored_backups(at)
+        daemon_pids, temporal_pids = self._list_processes()
         return Sample(
             at=time.time(),
             load_average=os.getloadavg()[0],
-            daemon=read_usage(self.pid),
-            temporal=read_usage(*list_descendants(self.pid)),
+            daemon=read_usage(*daemon_pids),
+            temporal=read_usage(*temporal_pids),
             simulation=read_usage(*self.fleet.list_pids()),
             peak_threads=peak_threads,
             backups_due=len(backups),
@@ -97,6 +99,12 @@ class DaemonSampler:
             state_mib=measure_folder_mib(self.fleet.home / "state"),
             scrape=scrape_metrics(self.metrics_address),
         )
+
+    def _list_processes(self) -> tuple[set[int], set[int]]:
+        """Return those of the daemon and those of Temporal. Every child but the server counts for the daemon."""
+        pids = {self.pid, *list_descendants(self.pid)}
+        temporal = {pid for pid in pids if is_running(pid, "temporal")}
+        return pids - temporal, temporal
 
     def match_stored_backups(self, ended: float) -> list[ExpectedBackup]:
         """Read the files of the S3 server. Only a verified, encrypted backup with its bundle counts."""
