@@ -103,7 +103,7 @@ class DaemonSampler:
     def _list_processes(self) -> tuple[set[int], set[int]]:
         """Return those of the daemon and those of Temporal. Every child but the server counts for the daemon."""
         pids = {self.pid, *list_descendants(self.pid)}
-        temporal = {pid for pid in pids if is_running(pid, "temporal")}
+        temporal = {each for pid in pids if is_running(pid, "temporal") for each in (pid, *list_descendants(pid))}
         return pids - temporal, temporal
 
     def match_stored_backups(self, ended: float) -> list[ExpectedBackup]:
