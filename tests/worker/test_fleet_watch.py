@@ -1,15 +1,18 @@
 """The daemon's fleet, and the overview that `quorate` makes of it."""
 
+import asyncio
 import json
 import subprocess
 import sys
 import threading
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import replace
 
 import pytest
 
+from quorate.advice import advise
+from quorate.diagnosis.finding import Finding
 from quorate.errors import NoAnswer
 from quorate.monitoring.metrics import RunOutcome
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
@@ -29,8 +32,10 @@ from worker.cli.views.status import render_overview
 from worker.daemon.fleet_publisher import FleetPublisher
 from worker.daemon.fleet_schedules import UNCHANGED_S, ScheduleFindings
 from worker.runtime.daemon_status import lock_state_directory, write_status
+from worker.service.cluster_summary import ClusterSummary
 from worker.service.fleet import NO_FILTER
 from worker.service.fleet_file import FLEET_FILE, read_published_overview, write_fleet_file
+from worker.service.json.health import read_cluster_json
 from worker.service.json.overview import overview_json
 from worker.service.operation_history import FinishedOperation
 from worker.service.overview import build_fleet_overview
@@ -51,8 +56,9 @@ def cli(tmp_path, capsys):
 
 
 @pytest.fixture
-def settings(cli, closed_port):
-    return write_fleet_inventory(cli.root, dict.fromkeys(NAMES, closed_port))
+def settings(cli):
+    with ExitStack() as stack:
+        yield write_fleet_inventory(cli.root, {name: stack.enter_context(open_port(hangs=False)) for name in NAMES})
 
 
 @pytest.fixture
@@ -104,6 +110,11 @@ def test_overview_from_the_daemon_loads_no_adapter_and_no_runbook(settings):
     assert result.stdout.startswith("12 clusters: 1 FAIL, 1 WARN, 10 OK\nas the daemon knows them: members asked")
     modules = {line.split()[-1] for line in result.stderr.splitlines()}
     assert not modules & {"grpc", "paramiko", "temporalio", "quorate.engine.plan", "worker.cli.common.follow"}
+
+
+def test_fresh_asks_the_selected_nodes_and_does_not_look_for_the_daemons_figures(cli, settings):
+    code, out, error = cli("--fresh", "--env", "staging", "-l", "region=eu")
+    assert (code, out.splitlines()[0], error) == (3, "2 of 12 clusters: 2 FAIL", "")
 
 
 def test_without_a_daemon_every_node_is_asked_despite_its_file(cli, settings):
@@ -160,6 +171,13 @@ def test_large_fleet_fits_one_screen_with_the_worst_first():
     assert render_overview(overview, ViewStyle(), show_all=True).count("\ncluster-") == 200
 
 
+def test_json_of_a_cluster_waits_for_a_survey_and_has_the_fields_of_inspect(cli, watch):
+    watch.follow_inventory()
+    shown = asyncio.run(read_cluster_json(watch, "c11", str))
+    _, inspected = cli.json("inspect", "c11")
+    assert (shown.keys(), shown["quorum"]) == (inspected.keys(), inspected["quorum"])
+
+
 def test_versions_change_only_for_news(watch):
     before = dict(watch.publisher.versions)
     watch.record_members("c00", HEALTHY.etcd, None)
@@ -195,11 +213,20 @@ def test_operation_that_changed_nodes_between_two_queries_calls_for_a_survey(wat
     assert publish_state(watch, "c00") == state
 
 
-def test_restarts_do_not_turn_a_cluster_with_findings_ok(settings):
-    write_fleet_file(settings.state, build_fleet(build_health("c00", QUORUM_LOST), build_health("c01")))
+def test_restarts_do_not_turn_a_cluster_with_findings_about_its_nodes_ok(settings):
+    def summarize(name, level, survey_finding_ids):
+        findings = (Finding("quota", level, "", "", advise("doctor")),)
+        return ClusterSummary(name, findings=findings, survey_finding_ids=survey_finding_ids)
+
+    summaries = (
+        summarize("c00", "FAIL", ("quota",)),
+        summarize("c01", "WARN", ("quota",)),
+        summarize("c02", "FAIL", ()),
+    )
+    write_fleet_file(settings.state, build_fleet(*summaries))
     for _ in range(2):
         watch = build_healthy_watch(settings)
-        assert (publish_state(watch, "c00"), publish_state(watch, "c01")) == ("unknown", "OK")
+        assert [publish_state(watch, name) for name in NAMES[:3]] == ["unknown", "WARN", "OK"]
         watch.exchange_files()
 
 

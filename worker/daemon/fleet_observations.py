@@ -126,9 +126,29 @@ class ClusterObservations:
     store_error: str = ""
     survey: SurveyResult | None = None
     survey_error: str = ""  # why the last attempt gave no result
+    inherited_findings: tuple[Finding, ...] = ()
+    inherited_from: float = 0.0  # the time of their survey
     outdated_at: float = 0.0  # a survey that began before this time no longer counts
     node_operation: str = ""  # the id of the open operation that changes the nodes
     is_restoring: bool = False  # that operation is a restore, and does not wait for a person
+
+    def inherit_survey(self, summary: ClusterSummary | None) -> "ClusterObservations":
+        """Take over what was known before a start or a reload, so that neither turns a cluster OK.
+
+        Warnings stay until the next survey. After a failure, the state is unknown until then.
+        """
+        if summary is None:
+            return self
+        findings = tuple(each for each in summary.findings if each.id in summary.survey_finding_ids)
+        if AWAITS_SURVEY in summary.unknown_reasons or any(each.level == "FAIL" for each in findings):
+            return replace(self, outdated_at=self.watched_since)
+        return replace(self, inherited_findings=findings, inherited_from=summary.surveyed_at)
+
+    @property
+    def survey_findings(self) -> tuple[Finding, ...]:
+        if self.needs_survey:
+            return ()
+        return self.survey.findings if self.survey else self.inherited_findings
 
     @property
     def valid_survey(self) -> SurveyResult | None:
@@ -172,7 +192,8 @@ class ClusterObservations:
             summary,
             store=replace(summary.store, observed_at=self.catalogue.compared if self.catalogue else 0.0),
             unknown_reasons=tuple(self._list_unknown_reasons(now, limits)),
-            surveyed_at=self.survey.started_at if self.survey else 0.0,
+            surveyed_at=self.survey.started_at if self.survey else self.inherited_from,
+            survey_finding_ids=tuple(each.id for each in self.survey_findings),
         )
 
     def _is_poll_recent(self, now: float) -> bool:
@@ -219,7 +240,7 @@ class ClusterObservations:
 
     def _collect_findings(self, health: ClusterHealth) -> tuple[Finding, ...]:
         context, survey = health.context, self.valid_survey
-        findings = list(survey.findings) if survey else []
+        findings = list(self.survey_findings)
         if self.needs_survey and context.seen.etcd:
             advice = advise("watch", self.node_operation) if self.node_operation else advise("inspect", self.name)
             findings += (

@@ -47,7 +47,7 @@ class SurveyQueue:
         name, changed = cluster.name, self.due_at[SurveyReason.CHANGED]
         if name in self.running or not cluster.polled_at:  # the first poll tells whether it may hang
             return False
-        self.due_at[SurveyReason.ROUTINE].setdefault(name, now)
+        self.due_at[SurveyReason.ROUTINE].setdefault(name, -math.inf if cluster.inherited_findings else now)
         if not cluster.needs_survey:
             changed.pop(name, None)
         elif name not in changed:
@@ -56,8 +56,8 @@ class SurveyQueue:
         return False
 
     def request_survey(self, name: str, now: float) -> None:
-        if now - self.started_at.get(name, -math.inf) >= LEAST_PAUSE_S:
-            self.due_at[SurveyReason.REQUESTED].setdefault(name, now)
+        earliest = self.started_at.get(name, -math.inf) + LEAST_PAUSE_S
+        self.due_at[SurveyReason.REQUESTED].setdefault(name, max(now, earliest))
 
     def start_next_survey(self, clusters: Mapping[str, ClusterObservations], now: float) -> tuple[str, bool] | None:
         """Return the cluster to survey now, and whether a person has requested it."""
@@ -116,6 +116,9 @@ class PackedSurveys(Mapping[str, ClusterHealth]):
     def __getitem__(self, name: str) -> ClusterHealth:
         health: ClusterHealth = pickle.loads(zlib.decompress(self.packed[name]))  # noqa: S301 - it never left memory
         return health
+
+    def __contains__(self, name: object) -> bool:
+        return name in self.packed
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.packed)

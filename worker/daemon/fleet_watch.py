@@ -16,7 +16,6 @@ from quorate.errors import Failed, QuorateError
 from quorate.etcd.revision_clock import LossEstimate
 from quorate.monitoring.obstacles import BackupObstacle
 from worker.daemon.fleet_observations import (
-    AWAITS_SURVEY,
     AgeLimits,
     ClusterObservations,
     reduce_catalogue,
@@ -116,18 +115,10 @@ class FleetWatch:
             yield PeriodicCheck(f"surveys-{number}", self.run_next_survey, QUEUE_S)
 
     def watch_clusters(self) -> None:
-        """Begin anew with each cluster whose settings have changed.
-
-        One that was not OK, before a reload or under the last daemon, is surveyed before it can become OK.
-        """
+        """Begin anew with each cluster whose settings have changed."""
         settings, now = self.wiring.settings, time.time()
         last_file = None if self.clusters else read_fleet_file(settings.state)
-        summaries = last_file.clusters if last_file else self.publisher.fleet.clusters.values()
-        suspects = {
-            each.name
-            for each in summaries
-            if (each.findings and each.surveyed_at) or AWAITS_SURVEY in each.unknown_reasons
-        }
+        summaries = {each.name: each for each in last_file.clusters} if last_file else self.publisher.fleet.clusters
         with self.lock:
             kept = {
                 name: each
@@ -135,8 +126,7 @@ class FleetWatch:
                 if each.settings == settings.inventory.clusters.get(name)
             }
             self.clusters = {
-                name: kept.get(name)
-                or ClusterObservations(name, each, now, outdated_at=now if name in suspects else 0.0)
+                name: kept.get(name) or ClusterObservations(name, each, now).inherit_survey(summaries.get(name))
                 for name, each in settings.inventory.clusters.items()
             }
             self.packed_surveys = {name: each for name, each in self.packed_surveys.items() if name in kept}

@@ -75,6 +75,7 @@ class ClusterSummary:
     findings: tuple[Finding, ...] = ()
     unknown_reasons: tuple[str, ...] = ()  # what has not been observed yet, or too long ago
     surveyed_at: float = field(default=0.0, compare=False)  # when the nodes were last inspected
+    survey_finding_ids: tuple[str, ...] = ()  # of the findings that the daemon knows only from that inspection
 
     @property
     def state(self) -> str:

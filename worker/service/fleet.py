@@ -150,7 +150,7 @@ class FleetSource(Protocol):
         """Return a number that changes when there is something new to show for the cluster, or for the fleet."""
 
     def request_survey(self, cluster: str) -> None:
-        """Have the cluster surveyed soon, unless it was surveyed in the last 10 s."""
+        """Have the cluster surveyed soon, but not before its last survey is 10 s old."""
 
     def request_server_query(self, cluster: str = "") -> None:
         """Have Temporal asked at once for the open operations, and for the schedules of the cluster."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import suppress
 from typing import Any
 
 from quorate.advice import AdviceFormat, advise
@@ -13,18 +14,27 @@ from worker.service.fleet import FleetSource
 from worker.service.json.overview import backup_json, figures_json, finding_json
 from worker.service.json.values import to_json_value
 
-FIRST_SURVEY_WAIT_S = 8.0
+RECENT_S = 10.0
+SURVEY_WAIT_S = 8.0
 POLL_S = 0.1
 
 
 async def read_cluster_json(source: FleetSource, name: str, format_advice: AdviceFormat) -> dict[str, Any]:
-    """Describe a cluster from what the daemon knows, and request a new survey. Wait only for the first one."""
+    """Describe a cluster from a recent survey of the daemon. If that takes too long, use the last one."""
+    asked_at = time.time()
+
+    def is_survey_recent() -> bool:
+        fleet = source.get_fleet()
+        return name in fleet.surveys and asked_at - fleet.clusters[name].surveyed_at <= RECENT_S
+
     source.request_survey(name)
-    deadline = time.monotonic() + FIRST_SURVEY_WAIT_S
-    while (health := (fleet := source.get_fleet()).find_health(name)) is None:
-        if time.monotonic() > deadline:
-            raise Unreachable(f"the daemon has not inspected the nodes of {name} yet", next=advise("inspect", name))
-        await asyncio.sleep(POLL_S)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(SURVEY_WAIT_S):
+            while not is_survey_recent():  # noqa: ASYNC110 - another thread publishes it
+                await asyncio.sleep(POLL_S)
+    fleet = source.get_fleet()
+    if (health := fleet.find_health(name)) is None:
+        raise Unreachable(f"the daemon has not inspected the nodes of {name} yet", next=advise("inspect", name))
     return cluster_health_json(health, format_advice, fleet.clusters[name])
 
 
