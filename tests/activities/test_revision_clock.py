@@ -22,6 +22,7 @@ from quorate.etcd.revision_clock import (
     RevisionSample,
     build_revision_samples,
     estimate_loss,
+    select_deciding_samples,
     select_expired_samples,
 )
 from tests.fakes.etcd import CLUSTER, member_status
@@ -94,6 +95,15 @@ class TestLoss:
         truth = now - lost[0] if lost else 0.0
         assert found.least_s <= truth <= found.most_s
         assert not lost or found.most_s - found.least_s <= 3 * every + 2
+
+
+@given(st.lists(st.builds(tick, st.integers(1, 99), st.integers(3, 7), led=st.booleans())))
+def test_three_samples_tell_the_same_loss_as_all(ticks: list[RevisionSample]) -> None:
+    cluster_id, kept = tick(0, 0).cluster_id, set()
+    for each in ticks:
+        kept = select_deciding_samples({*kept, each}, cluster_id, 5)
+    assert len(kept) <= 3
+    assert estimate_loss(kept, cluster_id, 5, 0, 100) == estimate_loss(ticks, cluster_id, 5, 0, 100)
 
 
 class TestThinning:

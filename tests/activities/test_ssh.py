@@ -52,6 +52,19 @@ def test_host_keys_are_read_without_login(hosts: SshHosts, tmp_path: Path) -> No
         assert there.logins == []
 
 
+def test_idle_connections_are_closed_but_not_the_newest_or_those_in_use(hosts: SshHosts, tmp_path: Path) -> None:
+    with sshd(ECDSA, profile=":") as there:
+        target = node(tmp_path, there, ECDSA)
+        idle, busy, newest = (hosts.transport(target, purpose) for purpose in ("commands", "bulk", "survey"))
+        with busy.open_session():
+            hosts.close_idle(keep=0, idle_s=3600)
+            assert idle.is_active()
+            hosts.close_idle(keep=1, idle_s=0)
+            assert [each.is_active() for each in (idle, busy, newest)] == [False, True, True]
+        assert hosts.transport(target, "commands").is_active()
+        hosts.close()
+
+
 class TestNoisyLoginShell:
     """As do a .bashrc, a banner, and `sudo` on a machine that cannot resolve its own name."""
 

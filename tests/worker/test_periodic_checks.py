@@ -1,6 +1,7 @@
 """Periodic checks never get in the way of one another, nor of the daemon's end."""
 
 import threading
+import time
 from collections.abc import Callable
 from functools import partial
 
@@ -103,3 +104,21 @@ def test_replaced_check_stops_and_new_one_starts_at_once() -> None:
     wait_until(lambda: ran[-20:] == ["new"] * 20, SOON_S)
     pool.close()
     assert ran[-10:] == ["new"] * 10
+
+
+def test_check_that_is_requested_during_its_run_is_repeated_out_of_turn() -> None:
+    started, may_end = threading.Semaphore(0), threading.Event()
+    check = PeriodicCheck("one", lambda: (started.release(), may_end.wait()), 3600.0, due_at=time.monotonic() + 3600)
+    pool = CheckPool((check,))
+    pool.start()
+    pool.request_runs([check])
+    assert started.acquire(timeout=SOON_S)
+    pool.request_runs([check])
+    may_end.set()
+    assert started.acquire(timeout=SOON_S)
+    pool.close()
+
+
+def test_interval_grows_only_in_large_fleet() -> None:
+    check = PeriodicCheck("one", print, 60.0, stretches=True)
+    assert [check.choose_interval_s(count) for count in (1, 100, 1000)] == [60, 60, 600]
