@@ -24,6 +24,7 @@ BEAT_S = 1.0  # how soon a place is free after its backup has ended
 SCHEDULED_BACKUPS = 2  # that make progress at once
 STALLED_S = 6.0  # without progress; then the next backup begins beside this one
 STALL_CHECKS = 3  # within that time
+BUSY_CORES = 0.6  # a daemon that uses more may itself be the cause, and another backup would only slow it further
 
 
 @dataclass(frozen=True)
@@ -133,7 +134,10 @@ async def wait_for_stall(client: Client, workflow: str, stalled_s: float) -> Non
     reports: set[tuple[str, bytes]] = set()
     checks_left = STALL_CHECKS
     while checks_left:
-        await asyncio.sleep(stalled_s / STALL_CHECKS)
+        used_s, pause_s = time.process_time(), stalled_s / STALL_CHECKS
+        await asyncio.sleep(pause_s)
+        if time.process_time() - used_s > BUSY_CORES * pause_s:
+            continue
         with suppress(RPCError):
             description = await client.get_workflow_handle(workflow).describe(rpc_timeout=ANSWER_TIMEOUT)
             latest = {

@@ -2,6 +2,9 @@
 
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from worker.inventory_file import Settings
+from worker.runtime.concurrent_queries import AT_ONCE
+
+LARGE_FLEET_QUERIES = 3
 
 
 def is_large_fleet(settings: Settings) -> bool:
@@ -11,3 +14,8 @@ def is_large_fleet(settings: Settings) -> bool:
 def stretch_interval(every_s: float, cluster_count: int) -> float:
     """Return the interval at which a check of every cluster costs no more than in the largest small fleet."""
     return every_s * max(1.0, cluster_count / LARGE_FLEET_ABOVE)
+
+
+def limit_queries(settings: Settings) -> int:
+    """Return how many schedules are asked for at once. Thousands of requests must leave room for the operations."""
+    return LARGE_FLEET_QUERIES if is_large_fleet(settings) else AT_ONCE

@@ -7,9 +7,9 @@ import threading
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush
-from queue import SimpleQueue
 
 import structlog
 
@@ -96,7 +96,7 @@ def repeat_check(check: PeriodicCheck, stop_event: threading.Event, count_cluste
 
 @dataclass(slots=True)
 class CheckPool:
-    """Runs many checks, each at its interval, on at most THREADS threads.
+    """Runs many checks, each at its interval, on at most THREADS threads. A thread ends when no check is due.
 
     A check that is due waits for a thread, and for its turn at its target. A check that hangs blocks its thread, but
     not the end of the process.
@@ -108,7 +108,7 @@ class CheckPool:
         default_factory=lambda: defaultdict(deque)
     )  # due, by busy target
     running_by_target: Counter[str] = field(default_factory=Counter)  # by target
-    run_queue: SimpleQueue[PeriodicCheck | None] = field(default_factory=SimpleQueue)
+    run_queue: deque[PeriodicCheck] = field(default_factory=deque)
     condition: threading.Condition = field(default_factory=threading.Condition)
     thread_count: int = 0
     cluster_count: int = 0
@@ -119,7 +119,6 @@ class CheckPool:
 
     def start(self) -> None:
         threading.Thread(target=self._dispatch_checks, name="checks", daemon=True).start()
-        self._add_threads()
 
     def replace_checks(self, checks: Collection[PeriodicCheck]) -> None:
         """Run these checks from now on. New ones are due at once, the others keep their times."""
@@ -129,7 +128,6 @@ class CheckPool:
                     heappush(self.scheduled, check)
             self.checks = frozenset(checks)
             self.condition.notify()
-        self._add_threads()
 
     def request_runs(self, checks: Collection[PeriodicCheck]) -> None:
         """Make these checks due now. One that is running is repeated when it has ended."""
@@ -139,17 +137,10 @@ class CheckPool:
             heapify(self.scheduled)
             self.condition.notify()
 
-    def _add_threads(self) -> None:
-        while self.thread_count < min(THREADS, len(self.checks)):
-            threading.Thread(target=self._run_checks, name=f"checks-{self.thread_count}", daemon=True).start()
-            self.thread_count += 1
-
     def close(self) -> None:
         with self.condition:
             self.is_closed = True
             self.condition.notify()
-        for _ in range(THREADS):
-            self.run_queue.put(None)
 
     def _dispatch_checks(self) -> None:
         """Give the checks that are due to the threads, the longest overdue first."""
@@ -164,15 +155,30 @@ class CheckPool:
                     continue
                 if self.running_by_target[check.target] < PER_TARGET:
                     self._queue_check(check)
+                    self._add_thread()
                 else:
                     self.waiting_by_target[check.target].append(check)
 
     def _queue_check(self, check: PeriodicCheck) -> None:
         self.running_by_target[check.target] += 1
-        self.run_queue.put(check)
+        self.run_queue.append(check)
+
+    def _add_thread(self) -> None:
+        if self.thread_count < THREADS:
+            with suppress(RuntimeError):  # the system has no thread now; the next one that starts runs the check
+                threading.Thread(target=self._run_checks, name=f"checks-{self.thread_count}", daemon=True).start()
+                self.thread_count += 1
+
+    def _take_check(self) -> PeriodicCheck | None:
+        """Return the next check; None if the calling thread has to end."""
+        with self.condition:
+            if self.run_queue and not self.is_closed:
+                return self.run_queue.popleft()
+            self.thread_count -= 1
+            return None
 
     def _run_checks(self) -> None:
-        while (check := self.run_queue.get()) and not self.is_closed:
+        while check := self._take_check():
             started_at, check.is_requested = time.monotonic(), False
             failure = run_and_describe_failure(check.run) if check in self.checks else check.failure
             if self.is_closed:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from temporalio.api.workflowservice.v1 import ListSchedulesRequest
 
 from quorate.schedule.temporal_names import parse_schedule_cluster
-from worker.daemon.pacing import is_large_fleet
+from worker.daemon.pacing import is_large_fleet, limit_queries
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
@@ -16,7 +16,7 @@ from worker.runtime.temporal_connection import RPC_TIMEOUT
 from worker.service.schedule_status import ScheduleStatus, read_schedule_status
 from worker.service.wanted_schedules import WantedSchedule, list_wanted_schedules
 
-CHANGED_AT_ONCE = 200  # in one round, which has a deadline
+CHANGED_AT_ONCE = 100  # in one round, which has a deadline
 UNCHANGED_AT_ONCE = 10
 Schedules = Mapping[str, tuple[WantedSchedule | None, ScheduleStatus | None]]  # by id
 
@@ -52,16 +52,17 @@ class ScheduleWatch:
 
     def _may_have_changed(self, schedule_id: str, pauses: Mapping[str, bool], now: float) -> bool:
         status = self.statuses.get(schedule_id)
+        if status is None:
+            return schedule_id in pauses
         return (
-            status is None
-            or status.is_running
+            status.is_running
             or (status.next_run_at or now) < now
             or status.is_paused != pauses.get(schedule_id)
             or status.digest != self.wanted.get(schedule_id, status).digest
         )
 
     async def _read_schedules(self, ids: Iterable[str]) -> Schedules:
-        await query_few_at_once(self._read_schedule, ids)
+        await query_few_at_once(self._read_schedule, ids, limit_queries(self.operations.settings))
         return {each: (self.wanted.get(each), self.statuses[each]) for each in sorted(self.statuses)}
 
     async def _read_schedule(self, schedule_id: str) -> None:

@@ -8,7 +8,7 @@ import structlog
 from temporalio.client import Client, ScheduleAlreadyRunningError, ScheduleState, ScheduleUpdate, ScheduleUpdateInput
 from temporalio.service import RPCError, RPCStatusCode
 
-from worker.daemon.pacing import is_large_fleet
+from worker.daemon.pacing import is_large_fleet, limit_queries
 from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
@@ -79,7 +79,7 @@ async def reconcile_schedules(
         if not results.get(schedule.id, "").startswith("refused"):
             done[schedule.id] = digest
 
-    await query_few_at_once(reconcile_if_changed, wanted.values())
+    await query_few_at_once(reconcile_if_changed, wanted.values(), limit_queries(settings))
     for schedule_id in listed_ids - wanted.keys():
         done.pop(schedule_id, None)
         results[schedule_id] = await pause_orphaned(client, schedule_id)

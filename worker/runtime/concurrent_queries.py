@@ -9,9 +9,11 @@ A = TypeVar("A")
 AT_ONCE = 16
 
 
-async def query_few_at_once(query: Callable[[Q], Awaitable[A]], arguments: Iterable[Q]) -> tuple[A, ...]:
+async def query_few_at_once(
+    query: Callable[[Q], Awaitable[A]], arguments: Iterable[Q], at_once: int = AT_ONCE
+) -> tuple[A, ...]:
     """Query with each argument, and return the answers in the same order."""
-    semaphore = asyncio.Semaphore(AT_ONCE)
+    semaphore = asyncio.Semaphore(at_once)
 
     async def wait_and_query(argument: Q) -> A:
         async with semaphore:
