@@ -20,6 +20,7 @@ from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.ports import EtcdClients
 
 EXPLANATIONS_AT_ONCE = 4
+EXPLANATION_WAIT_S = 10.0
 EXPLAIN_EVERY_S = 60.0  # for a member that keeps failing in the same way
 
 
@@ -74,6 +75,11 @@ class PolledMember:
     async def poll_status(self) -> EtcdStatus | NoAnswer:
         if self.target.through:
             return await self._ask_in_thread()
+        while (answer := await self._ask_probe()) is None:
+            continue
+        return answer
+
+    async def _ask_probe(self) -> EtcdStatus | NoAnswer | None:
         try:
             status, members = await self.probe.read_answers()
             answers = rpc.StatusResponse.FromString(status), rpc.MemberListResponse.FromString(members)
@@ -88,13 +94,20 @@ class PolledMember:
     def close(self) -> None:
         self.probe.close()
 
-    async def _explain_failure(self, failure: str) -> EtcdStatus | NoAnswer:
-        """Ask again with the client that operations use. Its answer counts."""
+    async def _explain_failure(self, failure: str) -> EtcdStatus | NoAnswer | None:
+        """Ask again with the client that operations use. None if so many wait that the probe has to try again."""
         is_recent = time.monotonic() - self.explained_at < EXPLAIN_EVERY_S
         if self.explanation and self.explanation[0] == failure and is_recent:
             return self.explanation[1]
-        async with self.clients.explanation_slots:
+        try:
+            async with asyncio.timeout(EXPLANATION_WAIT_S):
+                await self.clients.explanation_slots.acquire()
+        except TimeoutError:
+            return None
+        try:
             answer = await self._ask_in_thread()
+        finally:
+            self.clients.explanation_slots.release()
         self.explanation = (failure, answer) if isinstance(answer, NoAnswer) else None
         self.explained_at = time.monotonic()
         return answer

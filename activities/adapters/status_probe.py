@@ -26,6 +26,7 @@ LOGIN_PATH = "/etcdserverpb.Auth/Authenticate"
 WAIT_STEPS = 12
 RECONNECT_STEP = 4  # a firewall may have dropped the kept connection without a word
 NEXT_ADDRESS_S = 0.25  # of a name with several addresses
+JUST_LOADED_S = 0.1
 KEPT_SHARE = 0.75  # of the limit of open files; beyond it, each poll connects anew
 
 
@@ -43,18 +44,24 @@ class ProbeAddress(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TlsContexts:
-    """The TLS contexts of all probes."""
+    """The TLS contexts of all probes, and the queue for their handshakes."""
 
     secrets: "SecretResolver"
     contexts: WeakValueDictionary[bytes, ssl.SSLContext] = field(default_factory=WeakValueDictionary)
     just_loaded: dict[tuple[str, str, str], ssl.SSLContext] = field(default_factory=dict)
+    handshake_turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    async def wait_for_turn(self) -> None:
+        """Let one connection begin in a turn of the event loop. Thousands at once would all time out together."""
+        async with self.handshake_turn:
+            await asyncio.sleep(0)
 
     def load_context(self, target: ProbeAddress) -> ssl.SSLContext:
-        """Read the present certificates, once for the members that connect in the same turn of the event loop."""
+        """Read the present certificates, once for the members that connect at the same moment."""
         references = target.ca, target.cert, target.key
         if references not in self.just_loaded:
             self.just_loaded[references] = self._read_context(target)
-            asyncio.get_running_loop().call_soon(self.just_loaded.clear)
+            asyncio.get_running_loop().call_later(JUST_LOADED_S, self.just_loaded.clear)
         return self.just_loaded[references]
 
     def _read_context(self, target: ProbeAddress) -> ssl.SSLContext:
@@ -98,6 +105,8 @@ class StatusProbe:
     async def _ask_in_time(self) -> list[bytes]:
         """Ask on the kept connection. If that fails or is slow, also ask on a new one, within the same timeout."""
         kept, self.connection = self.connection, None
+        if kept is None:
+            await self.contexts.wait_for_turn()
         attempts = {asyncio.create_task(self._ask(kept))}
         try:
             for step in range(1, WAIT_STEPS + 1):
@@ -108,7 +117,9 @@ class StatusProbe:
                     return answered[0].result()
                 if kept and (ended or step == RECONNECT_STEP):
                     kept = None
-                    attempts.add(asyncio.create_task(self._ask(None)))
+                    await self.contexts.wait_for_turn()
+                    if not any(each.done() and not each.exception() for each in attempts):
+                        attempts.add(asyncio.create_task(self._ask(None)))
                 if not attempts:
                     return ended.pop().result()  # raises its error
         finally:
