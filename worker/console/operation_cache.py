@@ -30,7 +30,7 @@ async def read_fresh_detail(request: ConsoleRequest, operation: str) -> Operatio
         try:
             async with asyncio.timeout(TEMPORAL_S):
                 status = await find_open_status(request.operations, request.fleet, operation, record)
-        except (RPCError, TimeoutError):
+        except (RPCError, RuntimeError, TimeoutError):  # the client raises RuntimeError if it cannot connect
             is_silent = True
     detail = await asyncio.to_thread(
         read_operation_detail, request.wiring, operation, status, is_server_silent=is_silent

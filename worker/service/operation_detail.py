@@ -1,5 +1,7 @@
 """Everything that is known about one operation: its record, its plan, and its status while it is open."""
 
+import asyncio
+import time
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
@@ -13,11 +15,13 @@ from worker.service.operations_list import read_time_span
 from worker.service.record_lookup import find_stored_record, read_local_record, read_stored_record
 from worker.service.report_input import get_record_cluster
 from worker.service.results import get_operation_kind
-from worker.state.operation_record import OperationRecord, read_plan
+from worker.state.operation_record import OperationRecord, parse_start_time, read_plan
 
 if TYPE_CHECKING:
-    from worker.runtime.operations_client import OperationsClient, OperationStatus
+    from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
     from worker.runtime.wiring import Wiring
+
+INDEX_DELAY_S, INDEX_POLL_S = 4.0, 0.25
 
 
 class Face(StrEnum):
@@ -72,11 +76,20 @@ async def find_open_status(
     elif known_status := fleet.find_open_operation(operation):
         run = known_status.run
     else:
-        run = next((each for each in await client.list_indexed_open_runs() if each.operation == operation), None)
+        run = await find_indexed_run(client, operation)
     if run is None or run.operation != operation or not run.is_open:
         return None
     status = await client.read_status(run)
     return None if status.is_closed else status
+
+
+async def find_indexed_run(client: "OperationsClient", operation: str) -> "OperationRun | None":
+    """Search the server's index. It may lack an operation that has just started, so a new id is searched again."""
+    while True:
+        run = next((each for each in await client.list_indexed_open_runs() if each.operation == operation), None)
+        if run or not 0 <= time.time() - parse_start_time(operation) < INDEX_DELAY_S:
+            return run
+        await asyncio.sleep(INDEX_POLL_S)
 
 
 def read_operation_detail(

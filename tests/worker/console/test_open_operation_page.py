@@ -91,11 +91,11 @@ async def test_phone_without_script_shows_the_loss_before_the_answer_and_hostile
     await wait_for_approval_request(await restore.start())
     page = await browser.open_page(restore.console, f"/operations/{restore.operation}", viewport=PHONE, script=False)
 
-    text = await page.inner_text("#reading")
+    text = await page.text_content("#reading")
     assert text.count(HOSTILE_TEXT.replace("\u202e", "\\u202e")) == 7
     assert "This is unknown. The plan is none of the ways" in text
     loss, answer = [await page.locator(each).bounding_box() for each in ("#losses", ".answer")]
-    assert loss["y"] < min(answer["y"], 1.5 * PHONE["height"])
+    assert loss["y"] < min(answer["y"], PHONE["height"])
 
 
 async def test_approver_is_told_if_the_quorum_has_come_back(restore):

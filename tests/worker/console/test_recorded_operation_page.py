@@ -2,11 +2,14 @@
 
 import html
 import json
+import re
 import shutil
+import socket
 import time
 
 import pytest
 from playwright.async_api import expect
+from temporalio.client import Client
 
 from quorate.engine.operation_records import encode_plan
 from quorate.report.seal import open_sealed_report
@@ -32,7 +35,7 @@ def console(tmp_path):
 
 
 def test_every_ending_of_every_runbook_shows_its_plan_and_result(console):
-    kinds = set()
+    kinds, links = set(), set()
     for plan, outcome in list_recorded_operations():
         directory = console.settings.operations / outcome["operation"]
         directory.mkdir()
@@ -44,6 +47,8 @@ def test_every_ending_of_every_runbook_shows_its_plan_and_result(console):
         text = html.unescape(console.get(f"/operations/{directory.name}").text)
         assert [each for each in expected if each not in text] == [], directory.name
         kinds.add(directory.name.rpartition("-")[0])
+        links.update(re.findall(r'href="(/runbooks/[^"]+)', text))
+    assert {console.get(f"{each}.json").status for each in links} == {200}
     assert kinds >= {"restore", "undelete", "upgrade", "scale", "lay", "freeze", "drill", "backup", "prove", "prune"}
 
 
@@ -62,6 +67,17 @@ def test_operation_without_an_outcome_is_unknown_and_keeps_its_plan(console):
     assert "Temporal does not answer, and no outcome is on record" in text
     assert "Expected loss" in text
     assert f'action="{PATH}' not in text
+
+
+async def test_page_says_unknown_before_the_daemon_has_noticed_that_temporal_is_down(console):
+    (console.settings.operations / RESTORE / "outcome.json").unlink()
+    console.backend.fleet_source.set_fleet(build_fleet(build_health()))
+    with socket.socket() as closed_port:
+        closed_port.bind(("127.0.0.1", 0))
+        console.backend.operations.client = await Client.connect(
+            f"127.0.0.1:{closed_port.getsockname()[1]}", lazy=True
+        )
+        assert "Temporal does not answer, and no outcome is on record" in console.get(PATH).text
 
 
 @pytest.mark.parametrize("query", ["", "?format=html", "?format=md", "?format=json", ".json"])

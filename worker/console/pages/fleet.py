@@ -22,15 +22,18 @@ async def show_fleet(request: ConsoleRequest) -> Response:
     children = {each.child.run.operation for each in fleet.waiting_operations if each.child}
     waiting = [each for each in fleet.waiting_operations if each.run.operation not in children]
     waiting_clusters = {each.run.cluster for each in waiting}
+    clusters = fleet_filter.select_clusters(fleet.worst_first) if fleet_filter else fleet.worst_first
     return request.render(
         "fleet.html",
         fleet=fleet,
         filter=fleet_filter,
         waiting=sorted(waiting, key=lambda each: not (each.child or each).awaiting),  # an approval expires
-        failing=[each for each in fleet.worst_first if each.state == "FAIL" and each.name not in waiting_clusters],
+        failing=[
+            each for each in fleet.worst_first[: fleet.state_counts["FAIL"]] if each.name not in waiting_clusters
+        ],
         limit=URGENT_SHOWN,
         link_limit=WAITING_LINKED,
-        page=select_page(request, fleet_filter.select_clusters(fleet.worst_first), CLUSTERS_SHOWN),
+        page=select_page(request, clusters, CLUSTERS_SHOWN),
         format_title=format_operation_title,
     )
 

@@ -37,13 +37,13 @@ REPORT_TYPES = {"html": "text/html", "md": "text/markdown", "json": "application
 
 async def show_operation(request: ConsoleRequest) -> Response:
     view = await read_page_view(request, request.path["operation"])
-    detail = view.detail
+    detail, cluster = view.detail, request.fleet.clusters.get(view.detail.cluster)
     return request.render(
         "operation.html",
-        of="fleet" if view.ending else detail.operation,
+        of=(cluster.name if cluster else "") if view.ending else detail.operation,
         view=view,
         detail=detail,
-        cluster=request.fleet.clusters.get(detail.cluster),
+        cluster=cluster,
         **build_steering_values(request, detail),
     )
 
