@@ -139,7 +139,7 @@ class GrpcEtcd:
         """
         status = self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse, self.look_s)
         listed = self._call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse, self.look_s)
-        return build_status(status, listed, self.target)
+        return build_status(status, build_members(listed, self.target))
 
     def linearizable_revision(self) -> int:
         request = rpc.RangeRequest(key=RANGE_END_ALL, range_end=RANGE_END_ALL, count_only=True, limit=1)
@@ -416,7 +416,7 @@ def wait_for_put(future: Any, tick: Heartbeat) -> Exception | None:
             return error
 
 
-def build_status(status: rpc.StatusResponse, listed: rpc.MemberListResponse, target: EtcdTarget) -> EtcdStatus:
+def build_status(status: rpc.StatusResponse, members: tuple[ListedMember, ...]) -> EtcdStatus:
     return EtcdStatus(
         cluster_id=format_hex(status.header.cluster_id),
         member_id=format_hex(status.header.member_id),
@@ -434,8 +434,12 @@ def build_status(status: rpc.StatusResponse, listed: rpc.MemberListResponse, tar
         downgrade_target=status.downgradeInfo.targetVersion if status.downgradeInfo.enabled else "",
         errors=tuple(status.errors),
         alarms=parse_alarms(status.errors),
-        members=rename_members(map(build_member, listed.members), target.member_names),
+        members=members,
     )
+
+
+def build_members(listed: rpc.MemberListResponse, target: EtcdTarget) -> tuple[ListedMember, ...]:
+    return rename_members(map(build_member, listed.members), target.member_names)
 
 
 def build_member(row: rpc.Member) -> ListedMember:

@@ -11,12 +11,12 @@ from typing import Protocol
 from google.protobuf.message import DecodeError
 
 from activities.adapters import etcd_rpc_pb2 as rpc
-from activities.adapters.etcd_client import LOOK_S, build_status
+from activities.adapters.etcd_client import LOOK_S, build_members, build_status
 from activities.adapters.status_probe import ProbeAddress, StatusProbe, TlsContexts
 from activities.adapters.unary_connection import UnexplainedError
 from activities.cluster.queries import try_asking
 from quorate.errors import LoginRefused, NoAnswer, Unreachable
-from quorate.etcd.members import EtcdStatus, EtcdTarget
+from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.ports import EtcdClients
 
 EXPLANATIONS_AT_ONCE = 4
@@ -69,6 +69,8 @@ class PolledMember:
     clients: PollingClients
     target: EtcdTarget
     probe: MemberProbe
+    encoded_members: bytes = b""  # the list seldom changes, so it is decoded only then
+    members: tuple[ListedMember, ...] = ()
     explanation: tuple[str, NoAnswer] | None = None  # the last unexplained failure, and its reason
     explained_at: float = -math.inf  # by `time.monotonic()`
 
@@ -82,14 +84,15 @@ class PolledMember:
     async def _ask_probe(self) -> EtcdStatus | NoAnswer | None:
         try:
             status, members = await self.probe.read_answers()
-            answers = rpc.StatusResponse.FromString(status), rpc.MemberListResponse.FromString(members)
+            if members != self.encoded_members:
+                self.members = build_members(rpc.MemberListResponse.FromString(members), self.target)
+            self.encoded_members, self.explanation = members, None
+            return build_status(rpc.StatusResponse.FromString(status), self.members)
         except (UnexplainedError, DecodeError) as error:
             return await self._explain_failure(str(error))
         except OSError as error:
             message = f"Status of {self.target.name} ({self.target.url}): {describe_socket_error(error)}"
             return NoAnswer(message, Unreachable.kind, late=isinstance(error, TimeoutError))
-        self.explanation = None
-        return build_status(*answers, self.target)
 
     def close(self) -> None:
         self.probe.close()

@@ -54,6 +54,7 @@ class SshConnections:
     timeout_s: float = 0.0  # the least wait for each answer of a machine that has accepted the connection
     shell: str = "/bin/sh"  # runs proxy commands
     is_own_proxy_command: Callable[[str], bool] = lambda _command: False  # no other is ever run
+    shares_connections: bool = False  # one for all purposes: fewer logins, but bulk data delays commands
     pool: dict[ConnectionKey, paramiko.Transport] = field(default_factory=dict)
     lock: threading.Lock = field(default_factory=threading.Lock)
     locks: dict[ConnectionKey, threading.Lock] = field(default_factory=dict)
@@ -63,6 +64,7 @@ class SshConnections:
 
     def transport(self, node: Node, purpose: str) -> paramiko.Transport:
         """Return a connection for the purpose. A jump host has one for all nodes behind it."""
+        purpose = "commands" if self.shares_connections and purpose != "jump" else purpose
         key, asked = (node.host, node.ssh, purpose), time.monotonic()
         with self.lock:
             lock = self.locks.setdefault(key, threading.Lock())

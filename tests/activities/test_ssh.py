@@ -65,6 +65,14 @@ def test_idle_connections_are_closed_but_not_the_newest_or_those_in_use(hosts: S
         hosts.close()
 
 
+def test_shared_connection_needs_one_login_for_all_purposes(hosts: SshHosts, tmp_path: Path) -> None:
+    hosts.shares_connections = True
+    with sshd(ECDSA, profile=":") as there:
+        target = node(tmp_path, there, ECDSA)
+        assert len({hosts.transport(target, purpose) for purpose in ("commands", "bulk", "survey")}) == 1
+        hosts.close()
+
+
 class TestNoisyLoginShell:
     """As do a .bashrc, a banner, and `sudo` on a machine that cannot resolve its own name."""
 

@@ -50,7 +50,7 @@ from worker.daemon.machine_checks import raise_descriptor_limit
 from worker.daemon.member_polls import MemberPolls
 from worker.daemon.metrics_server import MetricBoard, SavedCatalogueSamples
 from worker.daemon.obstacle_watch import ObstacleWatch
-from worker.daemon.pacing import is_large_fleet, stretch_interval
+from worker.daemon.pacing import collect_garbage, is_large_fleet, stretch_interval
 from worker.daemon.periodic_checks import CheckPool, PeriodicCheck, run_and_describe_failure, start_thread
 from worker.daemon.record_removal import REMOVE_EVERY_S, RecordRemoval
 from worker.daemon.record_summary import RecordSummary, update_summary
@@ -82,6 +82,7 @@ CREDENTIALS_S = 3600.0
 NOTIFICATIONS_S = 5.0
 LATE_STARTS_S = 60.0
 PING_S = 60.0
+GARBAGE_S = 60.0
 
 IDLE_SSH_KEPT = 9  # the connections of a backup of three nodes
 ANSWER_S = 30.0  # for one query of Temporal
@@ -165,12 +166,13 @@ class DaemonMonitor:
         yield self.left_out_check
         yield PeriodicCheck("revision clock", self.save_ticks, SAVE_TICKS_S, stretches=True)
         yield PeriodicCheck("saved samples", self.saved_samples.write_file, SAVE_SAMPLES_S, stretches=True)
-        close_idle = partial(self.wiring.hosts.close_idle, keep=IDLE_SSH_KEPT, idle_s=IDLE_SSH_S)
-        yield PeriodicCheck("idle connections", close_idle, IDLE_SSH_S / 2)
+        yield PeriodicCheck("idle connections", self.close_idle_connections, IDLE_SSH_S / 2)
         yield PeriodicCheck("records", self.check_records, RECORDS_S)
         yield PeriodicCheck("operations", self.check_running_operations, RUNNING_OPERATIONS_S)
         yield PeriodicCheck("schedules", self.check_schedules, SCHEDULES_S)
         yield PeriodicCheck("obstacles", self.check_obstacles, OBSTACLES_S)
+        if is_large_fleet(self.wiring.settings):
+            yield PeriodicCheck("garbage", collect_garbage, GARBAGE_S)
         if self.receivers:
             yield PeriodicCheck("late starts", self.late_starts.check_recent_operations, LATE_STARTS_S)
         for receiver in self.receivers:
@@ -182,6 +184,7 @@ class DaemonMonitor:
 
     def follow_inventory(self) -> None:
         """Run the checks that the inventory in `wiring.settings` calls for. Unchanged clusters keep their state."""
+        self.wiring.hosts.shares_connections = is_large_fleet(self.wiring.settings)  # steps on nodes have their own
         self.fleet.follow_inventory()
         self.build_watches()
         raise_descriptor_limit(sum(len(each.cluster.members) for each in self.clusters))
@@ -253,6 +256,12 @@ class DaemonMonitor:
         if is_large_fleet(settings):
             spread_first_runs(watched, removal, len(inventory.clusters))
         return watched
+
+    def close_idle_connections(self) -> None:
+        """Close the SSH connections of past backups. In a large fleet, the next backup is of another cluster."""
+        self.wiring.hosts.close_idle(
+            keep=0 if is_large_fleet(self.wiring.settings) else IDLE_SSH_KEPT, idle_s=IDLE_SSH_S
+        )
 
     def save_ticks(self) -> None:
         """Write the new samples of all revision clocks at once. Those that cannot be written are dropped."""

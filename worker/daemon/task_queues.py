@@ -1,5 +1,6 @@
 """The Temporal workers of the daemon: the queue that each polls, and how much each runs at once."""
 
+import asyncio
 import threading
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
@@ -12,7 +13,7 @@ from temporalio.client import Client
 from temporalio.worker import Interceptor, Worker
 
 from activities.adapters.audit_files import FileJournals
-from activities.backup.preflight import BEAT_S, PreflightActivities
+from activities.backup.preflight import BEAT_S, SCHEDULED_BACKUPS, PreflightActivities
 from activities.engine.chain_heads import ChainHeads
 from activities.engine.error_mapping import ErrorInterceptor
 from activities.engine.registration import Activities
@@ -43,6 +44,7 @@ STREAM_SLOTS = 4
 LARGE_FLEET_STREAM_SLOTS = 8  # for scheduled runs: at any time, some clusters of a large fleet hang
 WORKFLOW_SLOTS = 16
 BACKUP_WORKFLOW_SLOTS = 2
+LARGE_FLEET_BACKUPS = 3  # that make progress at once
 OPEN_SCHEDULED_BACKUPS = 8  # with those that have stalled, and those that are next
 NODE_IDLE_S = 3600.0  # longer than a step takes, because a new login would prolong an outage
 GRACE = timedelta(seconds=20)
@@ -81,7 +83,7 @@ def build_workers(
             stack,
             heads,
             AdmissionInterceptor(),
-            scheduled_slots=LARGE_FLEET_STREAM_SLOTS if is_large_fleet(wiring.settings) else STREAM_SLOTS,
+            is_large=is_large_fleet(wiring.settings),
         )
     ]
 
@@ -94,7 +96,7 @@ def build_queue_workers(
     stream_activities: Activities,
     stack: AsyncExitStack,
     *interceptors: Interceptor,
-    scheduled_slots: int = STREAM_SLOTS,
+    is_large: bool = False,
 ) -> WorkerGroup:
     """Build one worker for each queue. Those that run workflows get `interceptors`."""
     step_counter = StepCounter()
@@ -128,13 +130,14 @@ def build_queue_workers(
         (*BACKUP_WORKFLOWS, ScheduledBackup),
         BACKUP_WORKFLOW_SLOTS,
         stream_activities,
-        scheduled_slots,
+        LARGE_FLEET_STREAM_SLOTS if is_large else STREAM_SLOTS,
     )
+    places = asyncio.Semaphore(LARGE_FLEET_BACKUPS if is_large else SCHEDULED_BACKUPS)
     places_worker = Worker(
         client,
         task_queue=names.places_queue,
         identity=identity,
-        activities=[PreflightActivities(order_search_attributes, step_counter.is_busy).place],
+        activities=[PreflightActivities(order_search_attributes, step_counter.is_busy, places=places).place],
         max_concurrent_activities=OPEN_SCHEDULED_BACKUPS,
         max_heartbeat_throttle_interval=timedelta(seconds=BEAT_S),
         graceful_shutdown_timeout=GRACE,
