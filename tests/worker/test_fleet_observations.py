@@ -18,7 +18,7 @@ from tests.support.manifests import prod_manifest
 from tests.support.sample_fleet import LATE_BACKUP_S, build_health, get_demo_settings
 from tests.support.watched_fleet import build_backup_index
 from worker.daemon.fleet_observations import AgeLimits, ClusterObservations, reduce_catalogue, reduce_survey
-from worker.daemon.fleet_surveys import BURST_S, MEMBER_PACE_S, SurveyQueue, compute_survey_interval_s
+from worker.daemon.fleet_surveys import BURST_S, MEMBER_PACE_S, SurveyQueue, SurveyReason, compute_survey_interval_s
 
 LIMITS = AgeLimits(catalogue_s=180, survey_s=900)
 LATE = NoAnswer("no answer within 3 s", late=True)
@@ -106,6 +106,12 @@ def test_new_backup_ends_its_finding_and_leaves_those_about_nodes():
     assert (list_ids(health), list_ids(summarize(health=health))) == (["backup-late", "clock-skew"], ["clock-skew"])
 
 
+def test_renewed_summary_has_the_time_of_the_last_poll_until_that_is_stale():
+    summary, cluster = summarize(poll_age_s=11), observe()
+    assert cluster.renew_summary(summary, time.time()).quorum.observed_at == cluster.polled_at
+    assert cluster.renew_summary(summary, time.time() + 45) is None
+
+
 def test_backup_becomes_late_between_two_surveys():
     catalogue = reduce_catalogue(build_backup_index(LATE_BACKUP_S), {}, time.time())
     assert list_ids(summarize(health=build_health(), catalogue=catalogue)) == ["backup-late"]
@@ -133,8 +139,10 @@ def fill_queue(*clusters):
 def test_fifty_hanging_clusters_take_one_thread_and_an_outage_goes_before_routine():
     hanging = (observe(HANGING, name=f"hanging-{number:02}") for number in range(50))
     queue, clusters = fill_queue(*hanging, observe(name="healthy"), observe(QUORUM_LOST.etcd, name="lost"))
-    started = [queue.start_next_survey(clusters, 5.0) for _ in range(4)]
-    assert started == [("hanging-00", False), ("lost", False), ("healthy", False), None]
+    started = [queue.start_next_survey(clusters, 20.0) for _ in range(3)]
+    assert started == [("lost", False), ("hanging-00", False), None]
+    queue.end_survey("lost", has_findings=True)
+    assert queue.start_next_survey(clusters, 21.0) == ("healthy", False)
 
 
 def test_surveys_of_a_large_fleet_keep_their_pace_and_reach_every_cluster():
@@ -145,7 +153,7 @@ def test_surveys_of_a_large_fleet_keep_their_pace_and_reach_every_cluster():
         while choice := queue.start_next_survey(clusters, second):
             counts[choice[0]] += 1
             queue.end_survey(choice[0], has_findings=False)
-        assert 3 * (counts.total() - 1) * MEMBER_PACE_S <= second + BURST_S
+        assert 3 * (counts.total() - 1) * MEMBER_PACE_S[SurveyReason.ROUTINE] < second + BURST_S + 1
     assert counts == dict.fromkeys(clusters, 1)
 
 

@@ -38,7 +38,7 @@ from worker.service.cluster_health import (
     summarize_health,
     summarize_quorum,
 )
-from worker.service.cluster_summary import ClusterSummary, QuorumSummary, format_quorum
+from worker.service.cluster_summary import UNKNOWN, ClusterSummary, QuorumSummary, format_quorum
 
 POLL_STALE_S = 45.0
 AWAITS_SURVEY = "the nodes have not been inspected since the last change"
@@ -195,6 +195,15 @@ class ClusterObservations:
             surveyed_at=self.survey.started_at if self.survey else self.inherited_from,
             survey_finding_ids=tuple(each.id for each in self.survey_findings),
         )
+
+    def renew_summary(self, summary: ClusterSummary, now: float) -> ClusterSummary | None:
+        """Add a poll that has shown no change, which is much cheaper than a new summary. None if that is needed."""
+        if not self._is_poll_recent(now):
+            return summary if summary.quorum.text == UNKNOWN else None
+        if self.polled_at <= summary.quorum.observed_at or not summary.quorum.holds:
+            return summary
+        quorum = replace(summary.quorum, observed_at=self.polled_at)
+        return replace(summary, quorum=quorum, loss=self.loss if summary.loss else None)
 
     def _is_poll_recent(self, now: float) -> bool:
         return now - self.polled_at <= POLL_STALE_S

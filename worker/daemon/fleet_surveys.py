@@ -16,8 +16,8 @@ SURVEYS_AT_ONCE = 2  # at most one of them is of a cluster that may hang
 EVERY_S = 300.0
 LEAST_PAUSE_S = 10.0  # between two surveys of one cluster
 SETTLE_S = 2.0  # after a change: an election ends, and the daemon learns whether a restore has caused it
-MEMBER_PACE_S = 0.5  # for each reason, one member is surveyed in this time on average
-BURST_S = 30.0  # surveys may run so far ahead of that pace
+LATE_SETTLE_S = 15.0  # after a time-out, which the next poll has to confirm: this machine may be the slow one
+BURST_S = 30.0  # surveys may run so far ahead of their pace
 
 
 class SurveyReason(IntEnum):
@@ -25,11 +25,21 @@ class SurveyReason(IntEnum):
 
     CHANGED = 1
     REQUESTED = 2
-    ROUTINE = 3
+    FINDINGS = 3  # somebody may have mended what the last survey has found
+    ROUTINE = 4
+
+
+# One member is surveyed in this time on average. That takes about 40 ms of the processor.
+MEMBER_PACE_S = {
+    SurveyReason.CHANGED: 1.0,
+    SurveyReason.REQUESTED: 1.0,
+    SurveyReason.FINDINGS: 2.4,
+    SurveyReason.ROUTINE: 2.4,
+}
 
 
 def compute_survey_interval_s(member_count: int) -> float:
-    return max(EVERY_S, member_count * MEMBER_PACE_S)
+    return max(EVERY_S, member_count * MEMBER_PACE_S[SurveyReason.ROUTINE])
 
 
 @dataclass(slots=True)
@@ -47,11 +57,15 @@ class SurveyQueue:
         name, changed = cluster.name, self.due_at[SurveyReason.CHANGED]
         if name in self.running or not cluster.polled_at:  # the first poll tells whether it may hang
             return False
-        self.due_at[SurveyReason.ROUTINE].setdefault(name, -math.inf if cluster.inherited_findings else now)
+        if name not in self.due_at[SurveyReason.ROUTINE]:  # after a restart, the oldest survey is renewed first
+            self.due_at[SurveyReason.ROUTINE][name] = now - (cluster.watched_since - cluster.inherited_from)
+            if cluster.inherited_findings:
+                self.due_at[SurveyReason.FINDINGS][name] = now
         if not cluster.needs_survey:
             changed.pop(name, None)
         elif name not in changed:
-            changed[name] = max(now + SETTLE_S, self.started_at.get(name, -math.inf) + LEAST_PAUSE_S)
+            settled_at = now + (LATE_SETTLE_S if cluster.may_hang else SETTLE_S)
+            changed[name] = max(settled_at, self.started_at.get(name, -math.inf) + LEAST_PAUSE_S)
             return True
         return False
 
@@ -61,14 +75,15 @@ class SurveyQueue:
 
     def start_next_survey(self, clusters: Mapping[str, ClusterObservations], now: float) -> tuple[str, bool] | None:
         """Return the cluster to survey now, and whether a person has requested it."""
-        for reason in SurveyReason:
+        is_busy = not all(self.running.values())
+        for reason in (SurveyReason.CHANGED, SurveyReason.REQUESTED) if is_busy else SurveyReason:
             if self.paced_until[reason] > now + BURST_S or not (
                 cluster := self._choose_cluster(reason, clusters, now)
             ):
                 continue
             name, is_requested = cluster.name, cluster.name in self.due_at[SurveyReason.REQUESTED]
             self.paced_until[reason] = (
-                max(now, self.paced_until[reason]) + len(cluster.settings.members) * MEMBER_PACE_S
+                max(now, self.paced_until[reason]) + len(cluster.settings.members) * MEMBER_PACE_S[reason]
             )
             self.running[name], self.started_at[name] = cluster.may_hang, now
             self.forget_clusters([name])
@@ -81,11 +96,14 @@ class SurveyQueue:
                 due_at.pop(name, None)
 
     def end_survey(self, name: str, *, has_findings: bool) -> None:
-        """Queue the next routine survey. Somebody may be mending a finding, so its interval is not stretched."""
         del self.running[name]
-        self.due_at[SurveyReason.ROUTINE][name] = self.started_at[name] + (
-            EVERY_S if has_findings else self.interval_s
-        )
+        self.due_at[SurveyReason.ROUTINE][name] = self.started_at[name] + self.interval_s
+        if has_findings:
+            self.due_at[SurveyReason.FINDINGS][name] = self.started_at[name] + EVERY_S
+
+    def postpone_routine(self, now: float) -> None:
+        """Leave the processor to the other work of a start."""
+        self.paced_until[SurveyReason.ROUTINE] = now + BURST_S + EVERY_S
 
     def _choose_cluster(
         self, reason: SurveyReason, clusters: Mapping[str, ClusterObservations], now: float

@@ -31,7 +31,7 @@ from worker.daemon.fleet_surveys import (
     pack_survey,
     run_survey,
 )
-from worker.daemon.pacing import stretch_interval
+from worker.daemon.pacing import is_large_fleet, stretch_interval
 from worker.daemon.periodic_checks import PeriodicCheck, run_and_describe_failure, start_thread
 from worker.runtime.health_file import read_daemon_obstacles
 from worker.runtime.operation_status import OperationStatus
@@ -46,7 +46,7 @@ from worker.service.overview import add_daemon_findings, find_machine_findings
 PUBLISH_S = 0.5
 QUEUE_S = 0.25  # between two looks at a queue
 FILES_S = 5.0
-SUMMARY_S = 15.0  # a summary is built again at this age, even if nothing was observed
+SUMMARY_S = 60.0  # a summary is built again at this age, even if nothing has changed
 TEMPORAL_SILENT_S = 25.0  # two queries for the open operations have failed
 CATALOGUE_STALE_S = 180.0  # in a small fleet
 STALE_INTERVALS = 3  # a survey counts for so many of its intervals
@@ -98,6 +98,8 @@ class FleetWatch:
             self.close()
         elif self.stop_event is None:
             self.stop_event = threading.Event()
+            if is_large_fleet(self.wiring.settings):
+                self.queue.postpone_routine(time.monotonic())
             self.publish_fleet()
             for check in self._list_checks():
                 start_thread(check, self.stop_event)
@@ -138,9 +140,19 @@ class FleetWatch:
             self.summary_due_at.clear()
 
     def record_members(self, name: str, statuses: MemberStatuses, loss: LossEstimate | None) -> None:
-        self._update_cluster(
-            name, statuses=statuses, fingerprint=fingerprint_members(statuses), loss=loss, polled_at=time.time()
+        """Record a poll. Most only confirm that the quorum holds, and then the summary needs no new diagnosis."""
+        fingerprint, now, summary = (
+            fingerprint_members(statuses),
+            time.time(),
+            self.publisher.fleet.clusters.get(name),
         )
+        is_calm = summary and summary.quorum.holds and not summary.change_log and bool(summary.loss) == bool(loss)
+        with self.lock:
+            cluster = self.clusters.get(name)
+            if is_calm and cluster and fingerprint == cluster.fingerprint == (cluster.survey or cluster).fingerprint:
+                self.clusters[name] = replace(cluster, statuses=statuses, loss=loss, polled_at=now)
+            else:
+                self._update_cluster(name, statuses=statuses, fingerprint=fingerprint, loss=loss, polled_at=now)
 
     def record_catalogue(self, name: str, index: BackupIndex, doubts: Mapping[str, str]) -> None:
         self._update_cluster(name, catalogue=reduce_catalogue(index, doubts, time.time()), store_error="")
@@ -169,8 +181,7 @@ class FleetWatch:
     def record_schedules(self, schedules: SchedulesById) -> None:
         with self.lock:
             findings = self.schedule_rules.collect_by_cluster(schedules, time.monotonic())
-            for name in list_changed_keys(self.schedule_findings, findings):
-                self.summary_due_at.pop(name, None)
+            self._outdate_summaries(list_changed_keys(self.schedule_findings, findings))
             self.schedule_findings = findings
             self.draft = replace(self.draft, schedules=dict(schedules), schedules_observed_at=time.time())
 
@@ -184,6 +195,7 @@ class FleetWatch:
             run for key in changed if key in operations for run in operations[key].runs if run.ended > self.started_at
         ]
         with self.lock:
+            self._outdate_summaries([*(by_cluster.keys() ^ self.drills.keys()), *(run.cluster for run in runs)])
             self.drills = by_cluster
             self.draft = replace(
                 self.draft, finished_operations=operations, drills=drills, records_observed_at=time.time()
@@ -194,13 +206,17 @@ class FleetWatch:
                         run.cluster, outdated_at=max(cluster.outdated_at, min(run.ended, time.time()))
                     )
 
+    def _outdate_summaries(self, names: Iterable[str]) -> None:
+        for name in names:
+            self.summary_due_at.pop(name, None)
+
     def _update_cluster(self, name: str, **observations: Any) -> None:
         with self.lock:
             if name not in self.clusters:  # a check may end after a reload has removed its cluster
                 return
             self.clusters[name] = cluster = replace(self.clusters[name], **observations)
             self.summary_due_at.pop(name, None)
-            if self.queue.follow_cluster(cluster, time.monotonic()):
+            if self.queue.follow_cluster(cluster, time.monotonic()) and not cluster.may_hang:
                 self.server_queries.add("")  # a restore may have stopped the members
 
     def run_server_queries(self) -> None:
@@ -241,7 +257,8 @@ class FleetWatch:
             stretch_interval(CATALOGUE_STALE_S, len(clusters)), STALE_INTERVALS * self.queue.interval_s
         )
         summaries = {
-            name: self._summarize_cluster(each, now, limits) if name in due else previous[name]
+            name: (None if name in due else each.renew_summary(previous[name], now))
+            or self._summarize_cluster(each, now, limits)
             for name, each in clusters.items()
         }
         if now - (answered_at := fleet.operations_observed_at or self.started_at) > TEMPORAL_SILENT_S:
@@ -257,9 +274,11 @@ class FleetWatch:
         """Read what `quorate` reads about the daemon and its machine, and write the file of the fleet."""
         settings = self.wiring.settings
         try:
-            self.obstacles, findings = read_daemon_obstacles(settings), find_machine_findings(settings)
+            obstacles, findings = read_daemon_obstacles(settings), find_machine_findings(settings)
             with self.lock:
-                self.draft = replace(self.draft, machine_findings=findings)
+                for each in {*obstacles} ^ {*self.obstacles}:
+                    self._outdate_summaries([each.cluster] if each.cluster else self.clusters)
+                self.obstacles, self.draft = obstacles, replace(self.draft, machine_findings=findings)
             write_fleet_file(settings.state, self.publisher.fleet)
         except OSError as error:
             raise Failed(f"the state directory: {error}") from error
