@@ -7,7 +7,7 @@ from quorate.inventory.drill_policy import expand_drills_allowed
 from quorate.inventory.remedy_policy import expand_mode
 
 # By section and field: the defaults of that section that do not apply if the cluster sets the field.
-REPLACED_FIELDS = {
+REPLACED_FIELDS: dict[str, dict[str, tuple[str, ...]]] = {
     "etcd": {"unit": ("manifest",), "manifest": ("unit",)},
     "ssh": {"identity": ("certificate",)},
     "backup": {"preset": ("schedule", "retention", "verify_within")},

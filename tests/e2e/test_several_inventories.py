@@ -10,6 +10,7 @@ from urllib.error import HTTPError
 
 import pytest
 import yaml
+from temporalio.testing import WorkflowEnvironment
 
 from deploy.lab.lab import Lab
 from deploy.lab.spec import S3, Etcd
@@ -55,7 +56,7 @@ class Site:
             "temporal": {"address": self.temporal_address},
             "console": {"listen": "127.0.0.1:0"},
             "stores": {"here": {"directory": str(self.store)}},
-            "defaults": {"ssh": ssh, "backup": {"store": "here", "schedule": {"every": "20s"}}},
+            "defaults": {"ssh": ssh, "backup": {"store": "here", "schedule": {"every": "30s"}}},
             "include": ["../*.yaml"],
         }
         config = home / "quorate.yaml"
@@ -95,9 +96,15 @@ def log_in(cli):
 
 
 @pytest.fixture
-def sites(tmp_path, temporal):
+async def address(temporal_binary):
+    """Start a Temporal server for this test alone, because its schedules stay."""
+    async with await WorkflowEnvironment.start_local(dev_server_existing_path=str(temporal_binary)) as server:
+        yield server.client.service_client.config.target_host
+
+
+@pytest.fixture
+def sites(tmp_path, address):
     with ExitStack() as stack:
-        address = temporal.client.service_client.config.target_host
         # One id begins with the other, so that a search by the bare id would find both.
         sites = [Site(name, tmp_path / name, address, stack) for name in ("east", "eastern")]
         for site, host in zip(sites, ("127.0.0.1", "127.0.0.2"), strict=True):
@@ -113,7 +120,7 @@ def check_shows_only_its_own(site, cli, other):
     assert set(re.findall(r"only-\w+", read_page("/"))) == {f"only-{site.name}"}
     assert set(re.findall(r"only-\w+", cli.run("schedule", "ls").stdout)) == {f"only-{site.name}"}
     own, foreign = ({each["operation"] for each in one.read_manifests()} for one in (site, other))
-    listed = set(re.findall(r"backup-\w{26}", cli.run("operations", "-o", "json").stdout))
+    listed = set(re.findall(r"backup-\w{26}", str(cli.json("operations", "ls"))))
     assert listed & own and not listed & foreign
     for path in (f"/clusters/only-{other.name}", f"/operations/{min(foreign)}"):
         with pytest.raises(HTTPError, match=r"40[04]"):
