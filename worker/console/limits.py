@@ -12,9 +12,9 @@ from starlette.exceptions import HTTPException
 ADDRESS_BYTES = 2048  # path and query
 HEADERS_BYTES = 32 * 1024  # a login proxy adds large cookies
 FORM_BYTES, FORM_FIELDS = 16 * 1024, 32
-RECEIVE_S = 10.0  # for the headers, and again for the form
+RECEIVE_S = 10.0  # for each of the TLS handshake, the headers and the form
 ANSWER_S = 60.0
-CONNECTIONS, EVENT_STREAMS = 1000, 400
+CONNECTIONS, EVENT_STREAMS = 600, 400
 COUNTED_SENDERS = 4096
 
 

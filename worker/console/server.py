@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
@@ -31,14 +32,35 @@ class Listener:
     tls: ssl.SSLContext | None = None
 
 
+class LimitedSocket(socket.socket):
+    """A listening socket that limits its connections. uvicorn would count one only after its TLS handshake."""
+
+    connections: tuple[socket.socket, ...] = ()
+
+    def accept(self) -> tuple[socket.socket, Any]:
+        connection, address = super().accept()
+        self.connections = (*(each for each in self.connections if each.fileno() >= 0), connection)
+        if len(self.connections) > limits.CONNECTIONS:
+            connection.close()
+            raise ConnectionAbortedError
+        return connection, address
+
+
+class LimitedLoop(asyncio.SelectorEventLoop):
+    """An event loop with time limits for the beginning and the end of TLS, for which uvicorn has no setting."""
+
+    async def create_server(self, *args: Any, **options: Any) -> asyncio.Server:
+        if options.get("ssl"):
+            options |= {"ssl_handshake_timeout": limits.RECEIVE_S, "ssl_shutdown_timeout": STOP_S}
+        return await super().create_server(*args, **options)
+
+
 class LimitedConnection(H11Protocol):
-    """An HTTP connection with the limits that uvicorn lacks: it would wait for the headers of any number for ever."""
+    """An HTTP connection with a time limit for the headers, for which uvicorn would wait for ever."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self._deadline = self.loop.call_later(limits.RECEIVE_S, self._close_if_idle)
-        if len(self.connections) > limits.CONNECTIONS:
-            transport.abort()
 
     def on_response_complete(self) -> None:
         self._deadline.cancel()
@@ -99,9 +121,7 @@ def serve_console(backend: ConsoleBackend, console: Console) -> Iterator[str]:
         host, port, *_ = listeners[-1].socket.getsockname()
         app = ConsoleApp(backend)
         servers = [build_server(app, each.tls) for each in listeners]
-        thread = threading.Thread(
-            target=lambda: asyncio.run(run_servers(servers, listeners)), name="console", daemon=True
-        )
+        thread = threading.Thread(target=run_servers, args=(servers, listeners), name="console", daemon=True)
         thread.start()
         try:
             yield f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
@@ -116,22 +136,25 @@ def open_listeners(console: Console, secrets: SecretResolver, stack: ExitStack) 
     """Open the inventory's address. The last listener is plain HTTP on loopback, for `quorate console`."""
     tls = RenewedCertificate(console.tls, secrets).context if console.tls else None
     try:
-        opened = open_unix_socket(Path(console.socket_path)) if console.socket_path else open_port(console)
+        opened = (
+            open_unix_socket(Path(console.socket_path))
+            if console.socket_path
+            else open_port(console.host, console.port)
+        )
         listeners = [Listener(stack.enter_context(opened), tls)]
         if tls or not is_loopback(console.host):
-            listeners.append(Listener(stack.enter_context(socket.create_server(("127.0.0.1", 0)))))
+            listeners.append(Listener(stack.enter_context(open_port("127.0.0.1", 0))))
     except OSError as error:
         reason = str(error.strerror or error).partition(" (while")[0]
         raise Unreachable(f"console.listen is {console.listen}, which cannot be opened: {reason}") from error
-    for each in listeners:
-        if each.socket.family != socket.AF_UNIX:  # otherwise the body of an answer waits 40 ms behind its headers
-            each.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listeners
 
 
-def open_port(console: Console) -> socket.socket:
-    family = socket.AF_INET6 if ":" in console.host else socket.AF_INET
-    return socket.create_server((console.host, console.port), family=family, dualstack_ipv6=console.host == "::")
+def open_port(host: str, port: int) -> socket.socket:
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    listener = socket.create_server((host, port), family=family, dualstack_ipv6=host == "::")
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # otherwise a body waits behind its headers
+    return LimitedSocket(fileno=listener.detach())
 
 
 @contextmanager
@@ -140,7 +163,7 @@ def open_unix_socket(path: Path) -> Iterator[socket.socket]:
     with socket.socket(socket.AF_UNIX) as trial:
         if path.is_socket() and trial.connect_ex(str(path)):
             path.unlink()
-    with socket.socket(socket.AF_UNIX) as listener:
+    with LimitedSocket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
         try:
             path.chmod(SOCKET_MODE)
@@ -168,5 +191,9 @@ def build_server(app: ConsoleApp, tls: ssl.SSLContext | None) -> uvicorn.Server:
     return uvicorn.Server(config)
 
 
-async def run_servers(servers: Sequence[uvicorn.Server], listeners: Sequence[Listener]) -> None:
-    await asyncio.gather(*(server.serve([each.socket]) for server, each in zip(servers, listeners, strict=True)))
+def run_servers(servers: Sequence[uvicorn.Server], listeners: Sequence[Listener]) -> None:
+    async def serve_all() -> None:
+        await asyncio.gather(*(server.serve([each.socket]) for server, each in zip(servers, listeners, strict=True)))
+
+    with asyncio.Runner(loop_factory=LimitedLoop) as runner:
+        runner.run(serve_all())

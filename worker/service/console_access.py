@@ -1,6 +1,7 @@
 """Who may use the console, and the links that log a person in."""
 
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -59,9 +60,8 @@ class ConsolePeople:
         self.passkeys = tuple(
             Signer(name, key) for name, key in dict.fromkeys(keys) if key and key.startswith(PASSKEY_TYPE)
         )
-        self._names = {name for name, _ in keys}
-        self._fingerprints = {(each.name, format_fingerprint(each.key)) for each in self.passkeys}
-        self._operators = {each.name for each in people if each.may == "operate"}
+        self._viewers = list_identities(keys)
+        self._operators = list_identities((each.name, each.key) for each in people if each.may == "operate")
 
     def find_person(self, name: str, login: str, fingerprint: str = "") -> Person | None:
         """Return the person with the rights that the inventory gives now; None if they or their key have left it.
@@ -70,8 +70,13 @@ class ConsolePeople:
         """
         if login in {LINK, INVITATION}:
             return Person(name, login, can_operate=login == LINK)
-        is_listed = name in self._names if login == PROXY else (name, fingerprint) in self._fingerprints
-        return Person(name, login, can_operate=name in self._operators) if is_listed else None
+        identity = name, None if login == PROXY else fingerprint
+        return Person(name, login, can_operate=identity in self._operators) if identity in self._viewers else None
+
+
+def list_identities(keys: Iterable[tuple[str, str | None]]) -> set[tuple[str, str | None]]:
+    """List each name alone, as a proxy sends it, and with the fingerprint of its key."""
+    return {(name, proof) for name, key in keys for proof in (None, format_fingerprint(key) if key else None)}
 
 
 def make_login_link(settings: Settings, name: str) -> ConsoleLink:

@@ -14,6 +14,8 @@ from starlette.requests import Request
 from deploy.lab.pki import create_authority
 from quorate.errors import Denied, Unreachable
 from quorate.inventory.console_settings import Console
+from quorate.inventory.people import Approval
+from quorate.ssh_signatures import format_fingerprint
 from tests.support.console import make_public_passkey, run_fleet_console, send_request
 from tests.support.sample_fleet import build_fleet, build_health
 from worker.console.guards import check_request, is_own_address
@@ -98,6 +100,29 @@ def test_session_follows_the_inventory(console):
     for people in ((lee.model_copy(update={"key": make_public_passkey()}),), ()):
         console.edit_console(people=people)
         assert console.get("/", cookie=cookie).status == 401
+
+
+def test_key_of_an_approver_does_not_get_the_rights_of_an_operator_of_the_same_name(console):
+    key = make_public_passkey()
+    approval = Approval(people=2, approvers=[{"name": "kim", "ssh_key": key}])
+    cluster = console.settings.get_cluster("demo").model_copy(update={"approval": approval})
+    console.edit_inventory(console=Console(people=PEOPLE), clusters={"demo": cluster})
+    assert not console.backend.people.find_person("kim", "passkey", format_fingerprint(key)).can_operate
+    assert console.backend.people.find_person("kim", "proxy").can_operate
+
+
+@pytest.mark.parametrize(("connections", "receive_s"), [(1, 600), (600, 0.1)])
+def test_connection_without_a_tls_handshake_is_counted_and_ended(tmp_path, monkeypatch, connections, receive_s):
+    monkeypatch.setattr("worker.console.limits.CONNECTIONS", connections)
+    monkeypatch.setattr("worker.console.limits.RECEIVE_S", receive_s)
+    create_authority("ca").sign("web").write(tmp_path, "web")
+    port, tls = find_free_port(), {"cert": f"file:{tmp_path}/web.crt", "key": f"file:{tmp_path}/web.key"}
+    with (
+        serve(tmp_path, listen=f"127.0.0.1:{port}", url=URL, tls=tls),
+        socket.create_connection(("127.0.0.1", port)),
+        socket.create_connection(("127.0.0.1", port), timeout=30) as second,
+    ):
+        assert second.recv(1) == b""
 
 
 def test_logout_ends_copies_of_the_cookie_and_a_restart_keeps_the_others(console):
