@@ -54,6 +54,11 @@ class PlannedOperation(PlanExecution):
         """Replace the request by the one that the daemon has admitted."""
         self.request = request
 
+    @workflow.query(name="plan")
+    def get_plan(self) -> Plan | None:
+        """Return the plan for a daemon that has taken over, and so lacks its record."""
+        return self.plan
+
     @property
     def all_steps(self) -> tuple[StepRecord, ...]:
         """The steps so far, with those that had ended before an adoption."""

@@ -1,5 +1,6 @@
 """Compare a planned restore with the other ways to recover, for the person who approves it."""
 
+import re
 from dataclasses import dataclass
 
 from quorate.engine.plan import Plan
@@ -9,6 +10,7 @@ from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 
 # These options prepare a recovery or examine the cluster. They lose nothing, but they replace no restore.
 PREPARING_OPTIONS = frozenset({"lay", "reach", "look", LONGER_LOOK_OPTION})
+RESTORE_OPTIONS = frozenset({"from-member", "freeze", "backup", MOMENT_OPTION, BEFORE_SHRINK_OPTION})
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,15 +18,40 @@ class OptionComparison:
     better: tuple[RecoveryOption, ...]  # they are ranked before the plan, or lose nothing
     others: tuple[RecoveryOption, ...]
     is_best: bool  # False also if the diagnosis has not ranked the plan
+    newer: tuple[RecoveryOption, ...] = ()  # if the plan is not ranked: the restores of data that is surely newer
 
 
 def compare_recovery_options(plan: Plan) -> OptionComparison:
-    """Find the plan among the ranked options. One that is not ranked, such as an old backup, is never the best."""
+    """Find the plan among the ranked options. One that is not ranked, such as an old backup, is never the best.
+
+    While the quorum holds, an option only repairs a member. It brings no data back, so it replaces no restore.
+    """
     rank = next((rank for rank, way in enumerate(plan.ways) if is_planned_option(plan, way)), None)
-    candidates = [way for way in plan.ways if way.is_lossless] if rank is None else plan.ways[:rank]
-    better = tuple(way for way in candidates if way.id not in PREPARING_OPTIONS)
-    others = tuple(way for place, way in enumerate(plan.ways) if place != rank and way not in better)
-    return OptionComparison(better, others, is_best=rank is not None and not better)
+    lossless = [way for way in plan.ways if way.is_lossless]
+    better = tuple(way for way in (lossless if rank is None else plan.ways[:rank]) if is_alternative(plan, way))
+    newer = list_newer_restores(plan) if rank is None else ()
+    others = tuple(way for place, way in enumerate(plan.ways) if place != rank and way not in (*better, *newer))
+    return OptionComparison(better, others, is_best=rank is not None and not better, newer=newer)
+
+
+def is_alternative(plan: Plan, way: RecoveryOption) -> bool:
+    return way.id in RESTORE_OPTIONS if plan.had_quorum else way.id not in PREPARING_OPTIONS
+
+
+def list_newer_restores(plan: Plan) -> tuple[RecoveryOption, ...]:
+    """List the restores of a higher revision than the plan's backup or moment, and those ranked before them."""
+    if plan.chosen.source:
+        return ()
+    revision = plan.chosen.moment.moment.revision if plan.chosen.moment else plan.chosen.snapshot.revision
+    restores = [way for way in plan.ways if way.id in RESTORE_OPTIONS]
+    count = max((number for number, way in enumerate(restores, 1) if read_revision(way) > revision), default=0)
+    return tuple(restores[:count])
+
+
+def read_revision(way: RecoveryOption) -> int:
+    """Return the revision that an option restores; 0 if it names none. The id of a backup ends with its revision."""
+    match = re.search(r"(?:revision |/\d{8}T\d{6}Z-)(\d+)", way.what)
+    return int(match[1]) if match else 0
 
 
 def is_planned_option(plan: Plan, way: RecoveryOption) -> bool:

@@ -20,7 +20,7 @@ SURVEY = replace(QUORUM_LOST, latest_moment=replace(MOMENT, backup=manifest().id
 WAYS = find_recovery_options(
     DiagnosisContext("demo", restore_request(Path("/srv")).settings, SURVEY, manifest().created_at)
 )
-PLAN = plan_from_member()
+PLAN = replace(plan_from_member(), had_quorum=False)
 LATEST = MomentSource(MOMENT, "demo/manifest.json", "b" * 64)
 START, LAY = (RecoveryOption(each, each, NO_LOSS, "quorate") for each in ("start", "lay"))
 
@@ -53,3 +53,17 @@ def test_plan_that_is_not_ranked_is_never_called_the_best(origin):
 
 def test_laying_files_is_no_better_way():
     assert compare_plan((LAY, *WAYS), moment=LATEST) == (True, [])
+
+
+def test_repair_of_a_member_replaces_no_restore_while_the_quorum_holds():
+    comparison = compare_recovery_options(replace(PLAN, had_quorum=True, ways=(START,)))
+    assert (comparison.better, comparison.others) == ((), (START,))
+
+
+@pytest.mark.parametrize(
+    ("revision", "newer"), [(7, ["moment", "from-member", "backup"]), (45, ["moment"]), (99, [])]
+)
+def test_newer_data_is_named_beside_an_older_backup_or_moment(revision, newer):
+    backup = replace(PLAN.chosen, source=None, snapshot=replace(PLAN.snapshot, id="demo/older", revision=revision))
+    for chosen in (backup, replace(backup, moment=replace(LATEST, moment=replace(MOMENT, revision=revision)))):
+        assert [way.id for way in compare_recovery_options(replace(PLAN, chosen=chosen, ways=WAYS)).newer] == newer

@@ -1,18 +1,30 @@
 """Read an operation once for all the pages that show it."""
 
 import asyncio
-from collections.abc import Awaitable
+import time
+from collections.abc import Awaitable, Callable, Hashable
+from typing import TypeVar
 
 from temporalio.service import RPCError
 
 from quorate.advice import advise
-from quorate.errors import Missing, Unreachable
+from quorate.errors import Missing, NoAnswer, Unreachable
 from quorate.operation_ids import is_operation_id
 from worker.console.request import ConsoleRequest
-from worker.service.operation_detail import OperationDetail, find_open_status, may_be_open, read_operation_detail
-from worker.service.record_lookup import read_local_record
+from worker.service.fleet import FEW_CLUSTERS
+from worker.service.operation_detail import (
+    OperationDetail,
+    build_operation_detail,
+    find_open_status,
+    may_be_open,
+    query_missing_plan,
+)
+from worker.service.record_lookup import find_stored_record, read_local_record
+from worker.state.operation_record import OperationRecord
 
+T = TypeVar("T")
 DETAIL_AGE_S = 1.0
+STORE_S = 5.0
 TEMPORAL_S = 6.0  # a drill and its child each wait 2 s for their progress
 
 
@@ -32,8 +44,13 @@ async def read_fresh_detail(request: ConsoleRequest, operation: str) -> Operatio
                 status = await find_open_status(request.operations, request.fleet, operation, record)
         except (RPCError, RuntimeError, TimeoutError):  # the client raises RuntimeError if it cannot connect
             is_silent = True
+        if status is None:  # it may have ended meanwhile
+            record = await asyncio.to_thread(read_local_record, request.settings.operations, operation)
+    if not (record or status):
+        record = await search_stores(request, operation)
+    plan = await query_missing_plan(request.operations, status, record)
     detail = await asyncio.to_thread(
-        read_operation_detail, request.wiring, operation, status, is_server_silent=is_silent
+        build_operation_detail, operation, record, status, plan, is_server_silent=is_silent
     )
     if detail:
         return detail
@@ -42,3 +59,21 @@ async def read_fresh_detail(request: ConsoleRequest, operation: str) -> Operatio
     if is_silent:
         raise Unreachable(f"{message}, and Temporal does not answer.", next=advice)
     raise Missing(f"{message}, and it does not run.", next=advice)
+
+
+async def search_stores(request: ConsoleRequest, operation: str) -> OperationRecord | None:
+    """Find the record of another daemon. An id does not name its cluster, so a large fleet is not searched."""
+    if len(request.settings.inventory.clusters) > FEW_CLUSTERS:
+        return None
+    record = await read_stores(
+        request, "records", operation, lambda: find_stored_record(request.wiring, operation)[0]
+    )
+    return None if isinstance(record, NoAnswer) else record
+
+
+def read_stores(
+    request: ConsoleRequest, group: str, key: Hashable, read: Callable[[], T], timeout_s: float = STORE_S
+) -> Awaitable[T | NoAnswer]:
+    """Read in the threads for stores, so that a store that hangs delays no approval and no other page."""
+    deadline = time.monotonic() + timeout_s
+    return request.backend.store_reads.read_value(group, key, read, max_age_s=DETAIL_AGE_S, deadline=deadline)

@@ -5,21 +5,19 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import Any, cast
+
+from temporalio.client import WorkflowQueryFailedError
+from temporalio.service import RPCError
 
 from quorate.engine.plan import Plan
 from quorate.engine.runbook import Outcome, get_lock
-from quorate.errors import QuorateError
-from worker.service.fleet import FEW_CLUSTERS, Fleet
+from worker.runtime.operations_client import STATUS_TIMEOUT, OperationRun, OperationsClient, OperationStatus
+from worker.service.fleet import Fleet
 from worker.service.operations_list import read_time_span
-from worker.service.record_lookup import find_stored_record, read_local_record, read_stored_record
 from worker.service.report_input import get_record_cluster
 from worker.service.results import get_operation_kind
 from worker.state.operation_record import OperationRecord, parse_start_time, read_plan
-
-if TYPE_CHECKING:
-    from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
-    from worker.runtime.wiring import Wiring
 
 INDEX_DELAY_S, INDEX_POLL_S = 4.0, 0.25
 
@@ -45,7 +43,7 @@ class OperationDetail:
     record: OperationRecord | None
     plan: Plan | None  # None also if the recorded plan is not the one that awaits approval
     outcome: dict[str, Any] | None  # None while it is open: an adopted operation has an earlier outcome
-    status: "OperationStatus | None"  # None unless it is open
+    status: OperationStatus | None  # None unless it is open
     is_server_silent: bool
 
     @property
@@ -68,8 +66,8 @@ def may_be_open(fleet: Fleet, operation: str, record: OperationRecord | None) ->
 
 
 async def find_open_status(
-    client: "OperationsClient", fleet: Fleet, operation: str, record: OperationRecord | None
-) -> "OperationStatus | None":
+    client: OperationsClient, fleet: Fleet, operation: str, record: OperationRecord | None
+) -> OperationStatus | None:
     """Read the status of an open operation. The number of requests does not depend on the number of clusters."""
     if cluster := record and get_record_cluster(record):
         run = await client.read_latest_run(client.names.workflow(cluster, get_lock(get_operation_kind(operation))))
@@ -83,7 +81,7 @@ async def find_open_status(
     return None if status.is_closed else status
 
 
-async def find_indexed_run(client: "OperationsClient", operation: str) -> "OperationRun | None":
+async def find_indexed_run(client: OperationsClient, operation: str) -> OperationRun | None:
     """Search the server's index. It may lack an operation that has just started, so a new id is searched again."""
     while True:
         run = next((each for each in await client.list_indexed_open_runs() if each.operation == operation), None)
@@ -92,14 +90,29 @@ async def find_indexed_run(client: "OperationsClient", operation: str) -> "Opera
         await asyncio.sleep(INDEX_POLL_S)
 
 
-def read_operation_detail(
-    wiring: "Wiring", operation: str, status: "OperationStatus | None", *, is_server_silent: bool
-) -> OperationDetail | None:
-    """Add the record to the status; None if there is neither.
+async def query_missing_plan(
+    client: OperationsClient, status: OperationStatus | None, record: OperationRecord | None
+) -> Plan | None:
+    """Ask the workflow for a plan that another daemon has recorded.
 
-    The status is read first, so that an operation that ends meanwhile has its outcome.
+    The copy in the store is not used: the digest does not cover its losses, so a writer there could hide one.
     """
-    record = find_nearest_record(wiring, operation, status)
+    if status and status.progress and status.progress.digest and not (record and record.plan):
+        with suppress(RPCError, WorkflowQueryFailedError):
+            handle = client.get_run_handle(status.run)
+            return cast("Plan", await handle.query("plan", result_type=Plan, rpc_timeout=STATUS_TIMEOUT))
+    return None
+
+
+def build_operation_detail(
+    operation: str,
+    record: OperationRecord | None,
+    status: OperationStatus | None,
+    plan: Plan | None,
+    *,
+    is_server_silent: bool,
+) -> OperationDetail | None:
+    """Return None if there is neither a record nor a status. Without `plan`, that of the record is used."""
     requested_at, recorded_at, actor = read_time_span(record) if record else (0.0, 0.0, None)
     if status:
         cluster, actor, requested_at = status.run.cluster, status.run.actor or actor, status.run.started_at
@@ -107,7 +120,7 @@ def read_operation_detail(
         cluster = get_record_cluster(record)
     else:
         return None
-    plan = read_plan(record) if record else None
+    plan = plan or (read_plan(record) if record else None)
     if plan and status and status.awaiting and plan.chosen.digest() != status.awaiting.digest:
         plan = None
     return OperationDetail(
@@ -122,17 +135,3 @@ def read_operation_detail(
         status=status,
         is_server_silent=is_server_silent,
     )
-
-
-def find_nearest_record(wiring: "Wiring", operation: str, status: "OperationStatus | None") -> OperationRecord | None:
-    """Read the record of this machine. A store has it if another daemon has planned or run the operation.
-
-    An id does not name its cluster, so the stores of a large fleet are not searched.
-    """
-    record = read_local_record(wiring.settings.operations, operation)
-    if status and (status.awaiting or status.hold) and not (record and record.plan):
-        with suppress(QuorateError):
-            return read_stored_record(wiring, status.run.cluster, operation) or record
-    if record or status or len(wiring.settings.inventory.clusters) > FEW_CLUSTERS:
-        return record
-    return find_stored_record(wiring, operation)[0]

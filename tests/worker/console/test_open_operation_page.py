@@ -12,6 +12,7 @@ from quorate.engine.operation import GivenApproval
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import Gate, HoldChoice
 from quorate.engine.recovery_option import RecoveryOption
+from quorate.engine.site_move import SiteMachine, SiteMove
 from quorate.errors import DidNotConverge
 from tests.support.browser import PHONE, check_appearance
 from tests.support.cluster_states import QUORUM_LOST
@@ -44,6 +45,7 @@ async def restore(client, tmp_path):
     fleet = build_fleet(build_health("demo", QUORUM_LOST, environment="production"))
     with run_fleet_console(fleet, tmp_path, client=client) as console:
         restore = RecordedRestore(client, tmp_path, console=console, remarks=dict(REMARKS))
+        restore.moved["overrides"] = ("snapshot-age",)
         async with restore.worker():
             yield restore
 
@@ -114,10 +116,39 @@ async def test_plan_with_another_digest_is_not_shown_to_the_approver(restore):
     assert "nothing at all" not in text
 
 
-async def test_plan_of_another_daemon_is_read_from_the_store(restore):
+async def test_plan_of_another_daemon_comes_from_the_workflow_and_not_from_the_store(restore, tmp_path):
     await wait_for_approval_request(await restore.start())
     (restore.console.settings.operations / restore.operation / "plan.json").unlink()
-    assert LOSS in await read_page(restore)
+    (stored_plan,) = tmp_path.rglob("plan.json")
+    stored_plan.write_text(encode_plan(replace(restore.plan, losses=("nothing at all",))))
+    text = await read_page(restore)
+    assert LOSS in text
+    assert "nothing at all" not in text
+    assert "<dt>Overridden gates</dt><dd>snapshot-age</dd>" in text
+
+
+async def test_approver_reads_what_fits_the_situation_of_the_restore(restore):
+    await wait_for_approval_request(await restore.start())
+    repair = RecoveryOption("replace-member", "replace b", "nothing", "quorate replace-member demo b")
+    newer = replace(FROM_MEMBER, what="restore from c, which answers at revision 2357")
+    for remarks, texts in (
+        ({"had_quorum": True, "ways": (repair,)}, ("/runbooks/undelete", "only repair a member")),
+        ({"ways": (newer,)}, ("Newer data exists",)),
+    ):
+        plan = encode_plan(replace(restore.plan, **remarks))
+        (restore.console.settings.operations / restore.operation / "plan.json").write_text(plan)
+        restore.console.backend.cache.clear()
+        text = await read_page(restore)
+        assert [each for each in (*texts, "<b>Yes.", "This is unknown") if each in text] == list(texts)
+
+
+async def test_restore_onto_new_machines_claims_no_lost_quorum(restore):
+    site = SiteMove((), tuple(SiteMachine(name, name, (), (), template="old") for name in "abc"))
+    restore.moved["shares"] = tuple(replace(share, site=site) for share in restore.plan.chosen.shares)
+    await wait_for_approval_request(await restore.start())
+    text = await read_page(restore)
+    assert "onto new machines" in text
+    assert "had no quorum" not in text
 
 
 async def test_terminated_operation_is_shown_without_an_outcome(restore):

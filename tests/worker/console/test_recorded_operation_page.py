@@ -5,7 +5,9 @@ import json
 import re
 import shutil
 import socket
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from playwright.async_api import expect
@@ -93,6 +95,26 @@ def test_audit_page_reports_a_removed_record(console):
     first, _, *rest = chain.read_text().splitlines(keepends=True)
     chain.write_text("".join((first, *rest)))
     assert "The audit trail is damaged" in console.get(f"{PATH}/audit").text
+
+
+def test_store_that_hangs_delays_no_other_operation(console):
+    is_asked, may_answer, stores = threading.Event(), threading.Event(), console.backend.wiring.stores
+
+    class HangingStores:
+        def at(self, settings):
+            is_asked.set()
+            may_answer.wait(120)
+            return stores.at(settings)
+
+    console.backend.wiring.stores = HangingStores()
+    with ThreadPoolExecutor(12) as pool:
+        try:
+            searches = pool.map(console.get, [f"/operations/restore-{number}" for number in range(12)])
+            assert is_asked.wait(60)
+            assert {each.status for each in searches} == {503}
+            assert [console.get(PATH + each).status for each in ("", "/audit")] == [200, 200]
+        finally:
+            may_answer.set()
 
 
 def test_wrong_addresses_get_a_clear_error(console):

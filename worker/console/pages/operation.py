@@ -9,15 +9,16 @@ from typing import Any
 from starlette.responses import HTMLResponse, Response
 
 from quorate.advice import advise
-from quorate.errors import BadInput, Missing
+from quorate.audit import find_broken_records
+from quorate.errors import BadInput, Missing, NoAnswer, Unreachable
 from quorate.report.html_style import PAGE_STYLE
 from worker.console.lists import select_page
-from worker.console.operation_cache import DETAIL_AGE_S, read_detail, read_fresh_detail
+from worker.console.operation_cache import DETAIL_AGE_S, read_detail, read_fresh_detail, read_stores
 from worker.console.operation_view import OperationPageView, build_page_view, format_operation_title
 from worker.console.pages.steering import build_steering_values
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.audit_trail import parse_audit_records, verify_trail
+from worker.service.audit_trail import TrailVerification, parse_audit_records, verify_trail
 from worker.service.json.audit import trail_json
 from worker.service.json.operations import operation_json
 from worker.service.operation_detail import OperationDetail
@@ -26,6 +27,7 @@ from worker.service.text.audit import AUDIT_HEADINGS, build_audit_rows, describe
 from worker.state.operation_record import OperationRecord
 
 ACTIONS_SHOWN = 200
+REPORT_S = 30.0
 # The style of a report is inside its sealed text, so the policy of the other pages would forbid it.
 STYLE_HASH = base64.b64encode(hashlib.sha256(PAGE_STYLE.encode()).digest()).decode()
 REPORT_POLICY = (
@@ -87,21 +89,34 @@ async def seal_report_text(request: ConsoleRequest, form: str) -> str:
     detail = await read_detail(request, request.path["operation"])
     operation = require_record(detail).operation
     peers = {run.operation for run in request.fleet.list_finished_runs(detail.cluster)}
-    _, text = await asyncio.to_thread(
-        build_sealed_report,
-        request.wiring,
-        operation,
-        form,
-        request.person.name,
-        peers=peers if operation in peers else (),  # otherwise the fleet is older than the operation
-    )
+    actor = request.person.name
+
+    def build_text() -> str:
+        known_peers = peers if operation in peers else ()  # otherwise the fleet is older than the operation
+        return build_sealed_report(request.wiring, operation, form, actor, peers=known_peers)[1]
+
+    text = await read_stores(request, "reports", (operation, form, actor), build_text, REPORT_S)
+    if isinstance(text, NoAnswer):
+        raise Unreachable(f"The report has not been made: {text.reason}", next=advise("report", operation))
     return text
 
 
+async def verify_shown_trail(request: ConsoleRequest, record: OperationRecord) -> TrailVerification:
+    """Only a trail with problems needs the stores, which may have the chain of another daemon."""
+    operation, problems = record.operation, tuple(await asyncio.to_thread(find_broken_records, record.chains))
+    if problems:
+        answer = await read_stores(
+            request, "records", (operation, problems), lambda: verify_trail(request.wiring, operation)
+        )
+        if not isinstance(answer, NoAnswer):
+            return answer
+        problems = (*problems, f"the chains of other daemons are unknown: {answer.reason}")
+    return TrailVerification(operation, record, problems)
+
+
 async def show_audit(request: ConsoleRequest) -> Response:
-    detail = await read_detail(request, request.path["operation"])
-    operation = require_record(detail, with_trail=True).operation
-    verification = await asyncio.to_thread(verify_trail, request.wiring, operation)
+    detail = await read_fresh_detail(request, request.path["operation"])
+    verification = await verify_shown_trail(request, require_record(detail, with_trail=True))
     return request.render(
         "audit.html",
         of="",
