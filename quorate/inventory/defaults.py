@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from quorate.inventory.backup_policy import expand_switch
+from quorate.inventory.backup_policy import BACKUP_PRESETS, expand_switch
 from quorate.inventory.drill_policy import expand_drills_allowed
 from quorate.inventory.remedy_policy import expand_mode
 
@@ -30,8 +30,10 @@ def apply_defaults(defaults: Any, own: Any, section: str = "") -> Any:
         own = expand_drills_allowed(own)
     if not isinstance(own, dict) or section == "jump":  # a jump host is a list of one
         return own
-    merged = dict(defaults)
+    inherits_preset = section == "backup" and "preset" not in own
+    merged = {**BACKUP_PRESETS.get(str(defaults.get("preset")), {}), **defaults} if inherits_preset else defaults
     for field, replaced in REPLACED_FIELDS.get(section, {}).items():
-        if own.get(field) and own[field] != defaults.get(field):
+        is_same_key = field == "identity" and own.get(field) == defaults.get(field)
+        if own.get(field) and not is_same_key:
             merged = {name: value for name, value in merged.items() if name not in replaced}
     return merged | {name: apply_defaults(merged.get(name), value, name) for name, value in own.items()}
