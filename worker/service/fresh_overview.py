@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -41,19 +42,31 @@ if TYPE_CHECKING:  # without a daemon, Temporal's client is never loaded
 
 
 SCHEDULE_S = 0.2  # more time for the server, for the schedules of each cluster
-FRESH_SURVEYS_AT_ONCE = 16  # each takes about 14 threads for three members
+FRESH_SURVEYS_AT_ONCE = FEW_CLUSTERS  # each takes about 14 threads for three members
 
 
 async def read_overview(
     wiring: Wiring, fleet_filter: FleetFilter = NO_FILTER, warn: Callable[[str], None] = ignore
 ) -> Overview:
-    """Survey the selected clusters and query the server at the same time. `warn` is told if connecting is slow."""
+    """Survey the selected clusters and query the server. `warn` is told if connecting is slow."""
     settings, clusters = wiring.settings, wiring.settings.inventory.clusters
     names = sorted(name for name, each in clusters.items() if fleet_filter.matches_settings(name, each))
-    # The surveys start first, because they can run while Temporal's client is being loaded.
-    surveys = start_thread(partial(survey_clusters, wiring, names))
-    healths, server = await asyncio.gather(surveys, read_server_state(settings, names, warn))
+    if len(clusters) <= FEW_CLUSTERS:
+        # The surveys start first, because they can run while Temporal's client is being loaded.
+        surveys = start_thread(partial(survey_clusters, wiring, names))
+        healths, server = await asyncio.gather(surveys, read_server_state(settings, names, warn))
+    else:  # beside many surveys, loading a library would use up the time limit of a request
+        open_stores(wiring, names)
+        healths = await start_thread(partial(survey_clusters, wiring, names))
+        server = await read_server_state(settings, names, warn)
     return await asyncio.to_thread(build_overview, settings, healths, server, fleet_filter)
+
+
+def open_stores(wiring: Wiring, names: Sequence[str]) -> None:
+    """Load the adapters and build their clients. The surveys report any error."""
+    for name in names:
+        with suppress(QuorateError):
+            wiring.stores.at(wiring.settings.get_store(name))
 
 
 def survey_clusters(wiring: Wiring, names: Sequence[str]) -> tuple[ClusterHealth, ...]:
