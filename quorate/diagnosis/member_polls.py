@@ -28,23 +28,23 @@ def fingerprint_members(statuses: MemberStatuses) -> int:
     )
 
 
-def get_polled_quorum_state(seen: ClusterState) -> str:
-    """Return `holds` if a majority agrees on a leader, and `lost` if only a minority without a leader answers.
+def get_polled_quorum_state(seen: ClusterState, *, has_lasted: bool) -> str:
+    """Return `holds` if a majority agrees on a leader, and `lost` if no member that answers has one.
 
-    Anything else is `unknown`: an election may be under way, or the silent members may serve.
+    A majority may be electing one, unless its state `has_lasted`. Anything else is `unknown`.
     """
     voters = [each for each in seen.answering.values() if not each.learner]
     votes = Counter((each.cluster_id, each.leader) for each in voters if each.leader)
     if max(votes.values(), default=0) >= seen.quorum:
         return "holds"
-    return "lost" if not votes and 0 < len(voters) < seen.quorum else "unknown"
+    return "lost" if voters and not votes and (has_lasted or len(voters) < seen.quorum) else "unknown"
 
 
-def diagnose_polled_members(case: DiagnosisContext) -> Iterator[Finding]:
+def diagnose_polled_members(case: DiagnosisContext, state: str) -> Iterator[Finding]:
     seen, advice = case.seen, advise("inspect", case.name)
     silent = {name: each for name, each in seen.etcd.items() if isinstance(each, NoAnswer)}
     evidence = "; ".join(f"{name}: {each.reason}" for name, each in sorted(silent.items()))
-    if (state := get_polled_quorum_state(seen)) == "holds":
+    if state == "holds":
         if any(not each.late for each in silent.values()):
             yield Finding("member-lost", "FAIL", f"{join_names(silent)} is lost, the quorum holds", evidence, advice)
         elif silent:
@@ -59,3 +59,6 @@ def diagnose_polled_members(case: DiagnosisContext) -> Iterator[Finding]:
             yield Finding(
                 "majority-unreachable", "FAIL", f"the state of the cluster is unknown: {count}", evidence, advice
             )
+    elif state == "lost":
+        evidence = "they may not reach each other. Do NOT restore before the nodes have been inspected"
+        yield Finding("quorum-lost", "FAIL", "quorum is lost: the members elect no leader", evidence, advice)

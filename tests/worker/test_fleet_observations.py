@@ -35,6 +35,7 @@ def observe(
         now - survey_age_s,
         statuses,
         fingerprint_members(statuses),
+        fingerprint_since=now - poll_age_s,
         polled_at=now - poll_age_s,
         catalogue=reduce_catalogue(build_backup_index(), {}, now - list_age_s),
         survey=health and reduce_survey(health, now - survey_age_s),
@@ -127,6 +128,36 @@ def test_catalogue_keeps_the_newest_backup_that_counts_and_the_quarantined_one_a
     index = BackupIndex(manifests, {}, {manifests[-1].directory: MarkState(quarantined=manifests[-1].created_at)})
     catalogue = reduce_catalogue(index, {}, time.time())
     assert (catalogue.manifests, catalogue.counting) == (manifests[-2:], (manifests[-2],))
+
+
+def test_majority_that_stays_without_a_leader_has_lost_the_quorum():
+    statuses = {name: replace(each, leader="") for name, each in HEALTHY.etcd.items()}
+    summary = summarize(statuses, fingerprint_since=time.time() - 11)
+    assert (summary.quorum.text, list_ids(summary)) == ("LOST, 3 of 3 answer", ["quorum-lost"])
+
+
+def test_late_member_does_not_hide_a_failure_of_the_nodes():
+    health = replace(build_health(), findings=(Finding("control-plane", "FAIL", "", "", advise("doctor")),))
+    assert list_ids(summarize(HEALTHY.etcd | {"c": LATE}, health=health)) == ["control-plane", "timed-out"]
+
+
+@pytest.mark.parametrize(("list_age_s", "states"), [(100, ["unknown", "FAIL"]), (1, ["OK", "OK"])])
+def test_survey_that_finds_the_store_dead_or_empty_overrules_only_an_older_listing(list_age_s, states):
+    dead = summarize(health=build_health(survey=replace(HEALTHY, store="no answer")), list_age_s=list_age_s)
+    catalogue = observe(list_age_s=list_age_s).choose_catalogue(replace(HEALTHY, manifests=()), time.time() - 60)
+    assert [dead.state, summarize(catalogue=catalogue).state] == states
+
+
+@pytest.mark.parametrize(
+    "fields", [{"survey_error": "no file"}, {"is_restoring": True}, {"survey_age_s": 901}, {"survey_age_s": 890}]
+)
+def test_restart_neither_ends_nor_delays_unknown_nodes(fields):
+    cluster = observe(survey_age_s=0).inherit_survey(summarize(health=build_health(), **fields), LIMITS.survey_s)
+    assert cluster.build_summary(time.time() + 20, LIMITS).state == "unknown"
+
+
+def test_cluster_whose_ssh_hangs_is_still_expected_to_hang_after_a_change():
+    assert observe(QUORUM_LOST.etcd, health=build_health(survey=replace(HEALTHY, nodes=HANGING))).may_hang
 
 
 def fill_queue(*clusters):

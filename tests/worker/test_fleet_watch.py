@@ -31,6 +31,7 @@ from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
 from worker.daemon.fleet_publisher import FleetPublisher
 from worker.daemon.fleet_schedules import UNCHANGED_S, ScheduleFindings
+from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import lock_state_directory, write_status
 from worker.service.cluster_summary import ClusterSummary
 from worker.service.fleet import NO_FILTER
@@ -176,6 +177,14 @@ def test_json_of_a_cluster_waits_for_a_survey_and_has_the_fields_of_inspect(cli,
     shown = asyncio.run(read_cluster_json(watch, "c11", str))
     _, inspected = cli.json("inspect", "c11")
     assert (shown.keys(), shown["quorum"]) == (inspected.keys(), inspected["quorum"])
+
+
+def test_edited_store_is_unknown_until_it_is_listed(watch, settings):
+    settings.path.write_text(settings.path.read_text().replace('/store"', '/other"'))
+    watch.wiring.settings = load_settings(settings.path)
+    watch.watch_clusters()
+    watch.record_members("c00", HEALTHY.etcd, None)
+    assert publish_state(watch, "c00") == "unknown"
 
 
 def test_versions_change_only_for_news(watch):

@@ -1,7 +1,7 @@
 """What the daemon has observed of one cluster, and the summary that follows from it.
 
 Polls of the members and of the store are cheap and frequent. A survey also logs in to the nodes, and is rare. Its
-findings count only while the polls show the members as the survey saw them.
+findings about members count only while the polls show the members as the survey saw them.
 """
 
 from collections.abc import Iterator, Mapping
@@ -41,7 +41,19 @@ from worker.service.cluster_health import (
 from worker.service.cluster_summary import UNKNOWN, ClusterSummary, QuorumSummary, format_quorum
 
 POLL_STALE_S = 45.0
-AWAITS_SURVEY = "the nodes have not been inspected since the last change"
+ELECTION_LIMIT_S = 5.0  # members that have no leader for longer have lost the quorum
+NODES = "the nodes"  # begins each reason for `unknown` that only a survey can remove
+# These findings of a survey end when the status of the members changes.
+MEMBER_FINDINGS = {
+    "quorum-lost",
+    "member-lost",
+    "majority-unreachable",
+    "timed-out",
+    "unreadable",
+    "cause-not-removed",
+    "nospace",
+    "corrupt",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +76,7 @@ class SurveyResult:
     lineages: tuple[Lineage, ...]
     awaits_site_restore: bool
     has_timed_out: bool
+    store_error: str
 
 
 def reduce_survey(health: ClusterHealth, started_at: float) -> SurveyResult:
@@ -77,27 +90,40 @@ def reduce_survey(health: ClusterHealth, started_at: float) -> SurveyResult:
         tuple(each for each in health.findings if each.id not in polled_ids),
         {name: NodeState(claim=node.claim) for name, node in survey.reachable.items() if node.holder},
         survey.lineages,
+        store_error=survey.store,
         awaits_site_restore=health.context.awaits_site_restore,
         has_timed_out=bool(survey.late_reads) or any(isinstance(each, NoAnswer) and each.late for each in answers),
     )
 
 
 def reduce_catalogue(index: BackupIndex, doubts: Mapping[str, str], now: float) -> ClusterState:
+    listing = ClusterState(
+        {},
+        {},
+        manifests=index.manifests,
+        doubted=dict(doubts),
+        quarantined=dict(index.quarantined),
+        proved=get_last_proof_time(index),
+    )
+    return reduce_listing(listing, now)
+
+
+def reduce_listing(seen: ClusterState, listed_at: float) -> ClusterState:
     """Keep the manifests that findings depend on: of each cluster id the newest that counts, and the last of all.
 
     The newest one without a trusted signature stands for all of them.
     """
-    newest = {each.cluster_id: each for each in index.sound(doubts) if each.counts}
-    untrusted = [each for each in index.manifests if each.id in doubts]
-    ids = {each.id for each in (*newest.values(), *untrusted[-1:], *index.manifests[-1:])}
+    newest = {each.cluster_id: each for each in seen.counting}
+    untrusted = [each for each in seen.manifests if each.id in seen.doubted]
+    ids = {each.id for each in (*newest.values(), *untrusted[-1:], *seen.manifests[-1:])}
     return ClusterState(
         nodes={},
         etcd={},
-        manifests=tuple(each for each in index.manifests if each.id in ids),
-        doubted={key: doubts[key] for key in ids & doubts.keys()},
-        quarantined={key: index.quarantined[key] for key in ids & index.quarantined.keys()},
-        proved=get_last_proof_time(index),
-        compared=now,
+        manifests=tuple(each for each in seen.manifests if each.id in ids),
+        doubted={key: seen.doubted[key] for key in ids & seen.doubted.keys()},
+        quarantined={key: seen.quarantined[key] for key in ids & seen.quarantined.keys()},
+        proved=seen.proved,
+        compared=listed_at,
     )
 
 
@@ -120,6 +146,7 @@ class ClusterObservations:
     watched_since: float
     statuses: MemberStatuses = field(default_factory=dict)
     fingerprint: int = 0  # of `statuses`
+    fingerprint_since: float = 0.0
     loss: LossEstimate | None = None
     polled_at: float = 0.0
     catalogue: ClusterState | None = None  # only its fields about the store are set
@@ -132,7 +159,7 @@ class ClusterObservations:
     node_operation: str = ""  # the id of the open operation that changes the nodes
     is_restoring: bool = False  # that operation is a restore, and does not wait for a person
 
-    def inherit_survey(self, summary: ClusterSummary | None) -> "ClusterObservations":
+    def inherit_survey(self, summary: ClusterSummary | None, max_age_s: float) -> "ClusterObservations":
         """Take over what was known before a start or a reload, so that neither turns a cluster OK.
 
         Warnings stay until the next survey. After a failure, the state is unknown until then.
@@ -140,15 +167,24 @@ class ClusterObservations:
         if summary is None:
             return self
         findings = tuple(each for each in summary.findings if each.id in summary.survey_finding_ids)
-        if AWAITS_SURVEY in summary.unknown_reasons or any(each.level == "FAIL" for each in findings):
+        was_unknown = any(each.startswith(NODES) for each in summary.unknown_reasons)
+        if was_unknown or any(each.level == "FAIL" for each in findings):
             return replace(self, outdated_at=self.watched_since)
+        if not findings and self.watched_since - summary.surveyed_at > max_age_s:
+            return self  # as after the first start
         return replace(self, inherited_findings=findings, inherited_from=summary.surveyed_at)
 
     @property
     def survey_findings(self) -> tuple[Finding, ...]:
-        if self.needs_survey:
+        """The findings of the last survey that may still be true. An operation may have changed anything."""
+        if self.surveyed_at < self.outdated_at:
             return ()
-        return self.survey.findings if self.survey else self.inherited_findings
+        findings = self.survey.findings if self.survey else self.inherited_findings
+        return tuple(each for each in findings if not (each.id in MEMBER_FINDINGS and self.needs_survey))
+
+    @property
+    def surveyed_at(self) -> float:
+        return self.survey.started_at if self.survey else self.inherited_from
 
     @property
     def valid_survey(self) -> SurveyResult | None:
@@ -174,7 +210,7 @@ class ClusterObservations:
     def may_hang(self) -> bool:
         """Whether a survey will probably wait for a time-out."""
         is_late = any(isinstance(each, NoAnswer) and each.late for each in self.statuses.values())
-        return is_late or bool((survey := self.valid_survey) and survey.has_timed_out)
+        return is_late or bool(self.survey and self.survey.has_timed_out)
 
     def build_summary(
         self,
@@ -186,15 +222,23 @@ class ClusterObservations:
         context, quorum = self._build_context(now, limits)
         is_loss_known = self._is_poll_recent(now) and context.newest and not context.is_newest_unlinked
         health = ClusterHealth(context, (), self.loss if is_loss_known else None, drills=drills, follower=follower)
-        health = mark_running_claim(replace(health, findings=self._collect_findings(health)), self.node_operation)
+        health = mark_running_claim(
+            replace(health, findings=self._collect_findings(health, quorum)), self.node_operation
+        )
         summary = summarize_health(health, quorum)
         return replace(
             summary,
             store=replace(summary.store, observed_at=self.catalogue.compared if self.catalogue else 0.0),
             unknown_reasons=tuple(self._list_unknown_reasons(now, limits)),
-            surveyed_at=self.survey.started_at if self.survey else self.inherited_from,
+            surveyed_at=self.surveyed_at,
             survey_finding_ids=tuple(each.id for each in self.survey_findings),
         )
+
+    def choose_catalogue(self, seen: ClusterState, started_at: float) -> ClusterState | None:
+        """Prefer the listing of a survey if it is the newer one. One from the cache may lack older backups."""
+        if seen.store or seen.compared or (self.catalogue and self.catalogue.compared > started_at):
+            return self.catalogue
+        return reduce_listing(seen, started_at)
 
     def renew_summary(self, summary: ClusterSummary, now: float) -> ClusterSummary | None:
         """Add a poll that has shown no change, which is much cheaper than a new summary. None if that is needed."""
@@ -211,6 +255,8 @@ class ClusterObservations:
     def _describe_missing_catalogue(self, now: float, limits: AgeLimits) -> str:
         if self.catalogue is None:
             return "the backups have not been listed yet"
+        if self.survey and self.survey.store_error and self.survey.started_at > self.catalogue.compared:
+            return f"the backups could not be listed: {self.survey.store_error}"
         return "the list of backups is out of date" if now - self.catalogue.compared > limits.catalogue_s else ""
 
     def _build_context(self, now: float, limits: AgeLimits) -> tuple[DiagnosisContext, QuorumSummary]:
@@ -232,7 +278,7 @@ class ClusterObservations:
         """Prefer the verdict of a valid survey, which has tried a read and has seen the processes."""
         if not seen.etcd:
             return QuorumSummary(observed_at=self.polled_at)
-        state = get_polled_quorum_state(seen)
+        state = get_polled_quorum_state(seen, has_lasted=self.polled_at - self.fingerprint_since >= ELECTION_LIMIT_S)
         if survey := self.valid_survey:
             is_confirmed = survey.quorum.holds == (state == "holds") and self.polled_at > survey.started_at
             return replace(survey.quorum, observed_at=self.polled_at) if is_confirmed else survey.quorum
@@ -247,15 +293,16 @@ class ClusterObservations:
             observed_at=self.polled_at,
         )
 
-    def _collect_findings(self, health: ClusterHealth) -> tuple[Finding, ...]:
+    def _collect_findings(self, health: ClusterHealth, quorum: QuorumSummary) -> tuple[Finding, ...]:
         context, survey = health.context, self.valid_survey
-        findings = list(self.survey_findings)
+        findings: list[Finding] = []
         if self.needs_survey and context.seen.etcd:
             advice = advise("watch", self.node_operation) if self.node_operation else advise("inspect", self.name)
             findings += (
                 replace(each, advice=advice)
-                for each in (*diagnose_polled_members(context), *diagnose_alarms(context))
+                for each in (*diagnose_polled_members(context, quorum.state), *diagnose_alarms(context))
             )
+        findings += self.survey_findings
         # Only a survey reads which restores link a new cluster id with the backups.
         is_undecided = survey.awaits_site_restore if survey else context.is_newest_unlinked
         if self.store_error or not (context.seen.store or is_undecided):
@@ -273,10 +320,10 @@ class ClusterObservations:
         if not self.store_error and (problem := self._describe_missing_catalogue(now, limits)):
             yield problem
         if self.is_restoring:
-            yield "the nodes are not inspected while a restore runs"
+            yield f"{NODES} are not inspected while a restore runs"
         elif self.survey_error:
-            yield f"the nodes could not be inspected: {self.survey_error}"
+            yield f"{NODES} could not be inspected: {self.survey_error}"
         elif self.needs_survey:
-            yield AWAITS_SURVEY
-        elif now - (self.survey.started_at if self.survey else self.watched_since) > limits.survey_s:
-            yield "the inspection of the nodes is overdue"
+            yield f"{NODES} have not been inspected since the last change"
+        elif now - (self.surveyed_at or self.watched_since) > limits.survey_s:
+            yield f"{NODES} are overdue for an inspection"

@@ -34,7 +34,7 @@ MEMBER_PACE_S = {
     SurveyReason.CHANGED: 1.0,
     SurveyReason.REQUESTED: 1.0,
     SurveyReason.FINDINGS: 2.4,
-    SurveyReason.ROUTINE: 2.4,
+    SurveyReason.ROUTINE: 1.2,
 }
 
 

@@ -63,7 +63,7 @@ class FleetWatch:
         self.wiring, self.query_server = wiring, query_server
         self.lock = threading.RLock()
         self.stop_event: threading.Event | None = None  # None while no thread runs
-        self.started_at = time.time()
+        self.started_at, self.stores = time.time(), wiring.settings.inventory.stores
         self.publisher, self.queue, self.schedule_rules = FleetPublisher(), SurveyQueue(), ScheduleFindings()
         self.draft = Fleet()  # the next fleet, without its clusters
         self.obstacles: tuple[BackupObstacle, ...] = ()
@@ -117,42 +117,49 @@ class FleetWatch:
             yield PeriodicCheck(f"surveys-{number}", self.run_next_survey, QUEUE_S)
 
     def watch_clusters(self) -> None:
-        """Begin anew with each cluster whose settings have changed."""
+        """Begin anew with each cluster whose settings or whose first store have changed."""
         settings, now = self.wiring.settings, time.time()
+        clusters, stores = settings.inventory.clusters, settings.inventory.stores
+        changed_stores, self.stores = set(list_changed_keys(self.stores, stores)), stores
         last_file = None if self.clusters else read_fleet_file(settings.state)
         summaries = {each.name: each for each in last_file.clusters} if last_file else self.publisher.fleet.clusters
         with self.lock:
+            self.queue.interval_s = compute_survey_interval_s(sum(len(each.members) for each in clusters.values()))
+            max_age_s = STALE_INTERVALS * self.queue.interval_s
             kept = {
                 name: each
                 for name, each in self.clusters.items()
-                if each.settings == settings.inventory.clusters.get(name)
+                if each.settings == clusters.get(name) and each.settings.backup.store not in changed_stores
             }
             self.clusters = {
-                name: kept.get(name) or ClusterObservations(name, each, now).inherit_survey(summaries.get(name))
-                for name, each in settings.inventory.clusters.items()
+                name: kept.get(name)
+                or ClusterObservations(name, each, now).inherit_survey(summaries.get(name), max_age_s)
+                for name, each in clusters.items()
             }
             self.packed_surveys = {name: each for name, each in self.packed_surveys.items() if name in kept}
-            self.queue.interval_s = compute_survey_interval_s(
-                sum(len(each.settings.members) for each in self.clusters.values())
-            )
             self.queue.forget_clusters(self.queue.started_at.keys() - kept.keys())
             self._follow_node_operations()
             self.summary_due_at.clear()
 
     def record_members(self, name: str, statuses: MemberStatuses, loss: LossEstimate | None) -> None:
         """Record a poll. Most only confirm that the quorum holds, and then the summary needs no new diagnosis."""
-        fingerprint, now, summary = (
-            fingerprint_members(statuses),
-            time.time(),
-            self.publisher.fleet.clusters.get(name),
-        )
+        fingerprint, now = fingerprint_members(statuses), time.time()
+        summary = self.publisher.fleet.clusters.get(name)
         is_calm = summary and summary.quorum.holds and not summary.change_log and bool(summary.loss) == bool(loss)
         with self.lock:
             cluster = self.clusters.get(name)
             if is_calm and cluster and fingerprint == cluster.fingerprint == (cluster.survey or cluster).fingerprint:
                 self.clusters[name] = replace(cluster, statuses=statuses, loss=loss, polled_at=now)
             else:
-                self._update_cluster(name, statuses=statuses, fingerprint=fingerprint, loss=loss, polled_at=now)
+                since = cluster.fingerprint_since if cluster and cluster.fingerprint == fingerprint else now
+                self._update_cluster(
+                    name,
+                    statuses=statuses,
+                    fingerprint=fingerprint,
+                    fingerprint_since=since,
+                    loss=loss,
+                    polled_at=now,
+                )
 
     def record_catalogue(self, name: str, index: BackupIndex, doubts: Mapping[str, str]) -> None:
         self._update_cluster(name, catalogue=reduce_catalogue(index, doubts, time.time()), store_error="")
@@ -234,7 +241,9 @@ class FleetWatch:
         error = run_and_describe_failure(partial(self._survey_cluster, cluster, is_detailed=is_detailed))
         with self.lock:
             survey = self.clusters.get(name, cluster).survey
-            self.queue.end_survey(name, has_findings=bool(error or not survey or survey.findings))
+            self.queue.end_survey(
+                name, has_findings=bool(error or not survey or survey.findings or survey.store_error)
+            )
             self._update_cluster(name, survey_error=error)
 
     def _survey_cluster(self, cluster: ClusterObservations, *, is_detailed: bool) -> None:
@@ -242,9 +251,11 @@ class FleetWatch:
         health = run_survey(self.wiring, cluster, is_detailed=is_detailed)
         result, packed = reduce_survey(health, started_at), pack_survey(health)
         with self.lock:
-            if (present := self.clusters.get(cluster.name)) and present.settings is cluster.settings:
+            if (present := self.clusters.get(cluster.name)) and present.watched_since == cluster.watched_since:
                 self.packed_surveys[cluster.name] = packed
-                self._update_cluster(cluster.name, survey=result)
+                self._update_cluster(
+                    cluster.name, survey=result, catalogue=present.choose_catalogue(health.survey, started_at)
+                )
 
     def publish_fleet(self) -> None:
         """Build the summaries that are due, and publish them with all others."""
