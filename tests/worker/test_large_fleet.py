@@ -3,8 +3,10 @@
 import asyncio
 import gzip
 import os
+import resource
 import socket
 import threading
+import time
 import urllib.request
 from collections import Counter
 from contextlib import closing
@@ -32,6 +34,7 @@ from tests.support.daemon_workers import wait_for_answer
 from tests.support.queues import PLACES_QUEUE, SCHEDULED_QUEUE
 from tests.support.waiting import wait_until
 from worker.daemon.first_backup import FirstBackups
+from worker.daemon.machine_checks import raise_descriptor_limit
 from worker.daemon.metrics_server import serve_metrics
 from worker.daemon.monitor import DaemonMonitor
 from worker.daemon.record_summary import RecordSummary, update_summary
@@ -42,6 +45,7 @@ from worker.runtime.first_backup_status import read_first_backups
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
+from worker.service.schedule_status import read_schedule_status
 from worker.service.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.scheduled_backup import ScheduledBackup
@@ -65,8 +69,12 @@ def change_clusters(settings, names, *, port=0, **backup):
 
 
 def build_scheduled_fleet(site, scheduled_count, **backup):
-    settings = change_clusters(site.settings, NAMES[:scheduled_count], every=30 * 86400.0, **backup)
-    return change_clusters(settings, NAMES[scheduled_count:], schedule=None)
+    """`demo` gets no schedule, because other tests count its runs on the same server."""
+    settings, schedule = (
+        change_clusters(site.settings, NAMES, schedule=None),
+        site.settings.get_cluster("demo").backup.schedule,
+    )
+    return change_clusters(settings, NAMES[1 : scheduled_count + 1], schedule=schedule, every=30 * 86400.0, **backup)
 
 
 def build_monitor(settings):
@@ -159,6 +167,25 @@ def test_large_fleet_keeps_only_the_newest_manifest_in_memory(site):
     assert (store.newest_backup, store.index, store.cached_index.manifests_by_key) == (backups[1], None, None)
     assert store.is_readable
     assert len(store.read_index().manifests) == 2
+
+
+def test_limit_of_open_files_is_raised_only_if_the_members_need_it(site):
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (1024, limits[1]))
+        for names, expected in ((["demo"], 1024), (NAMES, min(2424, limits[1]))):
+            raise_descriptor_limit(change_clusters(site.settings, names).inventory)
+            assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == expected
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+
+@pytest.mark.server
+async def test_daemon_expects_a_backup_when_the_server_does(site, client):
+    settings = build_scheduled_fleet(site, 1)
+    await reconcile_schedules(settings, client)
+    (wanted,) = list_wanted_schedules(settings).values()
+    assert (await read_schedule_status(client, wanted.id)).next_run_at == round(wanted.find_backup_after(time.time()))
 
 
 @pytest.mark.server

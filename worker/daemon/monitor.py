@@ -187,7 +187,7 @@ class DaemonMonitor:
         self.wiring.hosts.shares_connections = is_large_fleet(self.wiring.settings)  # steps on nodes have their own
         self.fleet.follow_inventory()
         self.build_watches()
-        raise_descriptor_limit(sum(len(each.cluster.members) for each in self.clusters))
+        raise_descriptor_limit(self.wiring.settings.inventory)
         self.polls.replace_monitors(self.clusters)
         self.pool.cluster_count = len(self.watched_clusters)
         self.pool.replace_checks([check for each in self.watched_clusters.values() for check in each.checks])

@@ -68,7 +68,8 @@ def run_and_describe_failure(run: Callable[[], None]) -> str:
     except QuorateError as error:
         return str(error)
     except Exception as error:
-        log.exception("a defect of ours; the check is repeated")
+        if threading.main_thread().is_alive():  # an ending process refuses new threads, which is no defect
+            log.exception("a defect of ours; the check is repeated")
         return f"{type(error).__name__}: {error}"
     return ""
 

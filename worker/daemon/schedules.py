@@ -1,6 +1,7 @@
 """Reconcile Temporal's Schedules with the inventory: create, change and pause them, but never delete one."""
 
 import asyncio
+import time
 from collections.abc import Awaitable
 from contextlib import ExitStack, suppress
 
@@ -66,8 +67,9 @@ async def reconcile_schedules(
     """Reconcile the schedules, and return the result by id. One that the server refuses does not stop the others.
 
     `digests` receives those that are done. They are skipped the next time, if the server still lists them.
+    A large fleet takes minutes: the backups that are due next come first, and one that became due meanwhile starts.
     """
-    ownership = read_ownership(settings)
+    ownership, started_at = read_ownership(settings), time.time()
     wanted = await asyncio.to_thread(list_wanted_schedules, settings, ownership)
     done = {} if digests is None else digests
     listed_ids, results = set(await list_schedule_ids(client, ownership.names)), {}
@@ -76,10 +78,14 @@ async def reconcile_schedules(
         digest = schedule.digest
         if done.pop(schedule.id, "") != digest or schedule.id not in listed_ids:
             results[schedule.id] = await reconcile_schedule(client, schedule)
+        is_overdue = is_large_fleet(settings) and schedule.find_backup_after(started_at) < time.time()
+        if is_overdue and results.get(schedule.id) == "created":
+            await client.get_schedule_handle(schedule.id).trigger(rpc_timeout=ANSWER_TIMEOUT)
         if not results.get(schedule.id, "").startswith("refused"):
             done[schedule.id] = digest
 
-    await query_few_at_once(reconcile_if_changed, wanted.values(), limit_queries(settings))
+    ordered = sorted(wanted.values(), key=lambda each: (each.id in listed_ids, each.find_backup_after(started_at)))
+    await query_few_at_once(reconcile_if_changed, ordered, limit_queries(settings))
     for schedule_id in listed_ids - wanted.keys():
         done.pop(schedule_id, None)
         results[schedule_id] = await pause_orphaned(client, schedule_id)

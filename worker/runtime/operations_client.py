@@ -76,6 +76,7 @@ STATUS_TIMEOUT = timedelta(seconds=2)
 ANSWER_TIMEOUT = timedelta(seconds=30)
 POLL_S = 0.3
 START_S = 30.0
+NO_SCHEDULED_RUNS = " AND ".join(f"WorkflowType != '{each}'" for each in DUE_WORKFLOWS)
 LIST_LIMIT = 500
 POLLER_AGE_S = 90  # one poll takes up to a minute
 
@@ -263,10 +264,12 @@ class OperationsClient:
     async def list_indexed_open_runs(self) -> tuple[OperationRun, ...]:
         """Return the running operations with one request to the server's index, which may lack the newest."""
         lock_ids = set(self.list_lock_ids())
-        return tuple(each for each in await self._query_open_runs() if each.workflow_id in lock_ids)
+        return tuple(each for each in await self._query_open_runs(NO_SCHEDULED_RUNS) if each.workflow_id in lock_ids)
 
-    async def _query_open_runs(self) -> list[OperationRun]:
-        query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND ExecutionStatus = 'Running'"
+    async def _query_open_runs(self, *conditions: str) -> list[OperationRun]:
+        query = " AND ".join(
+            (f"WorkflowId STARTS_WITH '{self.names.prefix}'", "ExecutionStatus = 'Running'", *conditions)
+        )
         return [await read_operation_run(each) async for each in self.client.list_workflows(query)]
 
     async def list_recent_runs(self, limit: int = 0) -> tuple[OperationRun, ...]:
@@ -274,8 +277,7 @@ class OperationsClient:
 
         A scheduled run is represented by the operation that it started.
         """
-        no_schedules = " AND ".join(f"WorkflowType != '{each}'" for each in DUE_WORKFLOWS)
-        query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND {no_schedules}"
+        query = f"WorkflowId STARTS_WITH '{self.names.prefix}' AND {NO_SCHEDULED_RUNS}"
         limit = min(limit or LIST_LIMIT, LIST_LIMIT)
         return tuple(
             [
@@ -363,11 +365,14 @@ class OperationsClient:
         if last_progress and not run.has_step_history and description.status is WorkflowExecutionStatus.COMPLETED:
             last_progress = finish_running_step(last_progress)
         note = "" if progress or is_closed else await self.explain_missing_progress()
+        hold = await description.memo_value("hold", None, type_hint=Hold)
+        if hold and progress and progress.hold and progress.hold.number == hold.number:
+            hold = replace(hold, is_undoing=progress.hold.is_undoing)  # the memo of an older version lacks it
         return OperationStatus(
             run=run,
             is_closed=is_closed,
             progress=last_progress,
-            hold=await description.memo_value("hold", None, type_hint=Hold),
+            hold=hold,
             awaiting=await description.memo_value("awaiting", None, type_hint=AwaitedApproval),
             activities=await read_activities(description, last_progress),
             note=note,
@@ -445,12 +450,14 @@ class OperationsClient:
             else:
                 return result
 
-    async def has_update_succeeded(self, run: OperationRun, update_id: str) -> bool:
-        """Tell whether the operation has got an update with this id, and has not refused it."""
+    async def has_update_succeeded(self, run: OperationRun, update_id: str) -> bool | None:
+        """Tell whether the update with this id has succeeded or failed; None if the server knows no outcome."""
         try:
             await self.get_run_handle(run).get_update_handle(update_id).result(rpc_timeout=RPC_TIMEOUT)
-        except (RPCError, WorkflowUpdateFailedError, WorkflowUpdateRPCTimeoutOrCancelledError):
+        except WorkflowUpdateFailedError:
             return False
+        except (RPCError, WorkflowUpdateRPCTimeoutOrCancelledError):
+            return None
         return True
 
     async def send_update(self, run: OperationRun, name: str, *arguments: Any, update_id: str | None = None) -> Any:

@@ -1,6 +1,7 @@
 """The schedules that the inventory wants, and Temporal's form of each."""
 
 import hashlib
+import math
 import threading
 import time
 from collections.abc import Iterator
@@ -133,6 +134,12 @@ class WantedSchedule:
         The others are counted. A maintenance keeps to its hour.
         """
         return min(self.expected_s, MAINTENANCE_LATE_S) if self.is_maintenance else self.expected_s
+
+    def find_backup_after(self, moment: float) -> float:
+        """Return when a backup with an interval is due next; infinity for any other schedule."""
+        if self.schedule.cron or self.workflow != DUE_BACKUP_WORKFLOW:
+            return math.inf
+        return moment + (self.offset_s - moment) % self.expected_s
 
     def build_temporal_schedule(self, state: ScheduleState, next_run_at: float | None = None) -> temporal.Schedule:
         """Build Temporal's schedule. `next_run_at` is the next run of the schedule that it replaces."""
