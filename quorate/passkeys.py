@@ -73,12 +73,14 @@ def convert_assertion(assertion: PasskeyAssertion, *, key: str, origin: str, nam
     authenticator_data = decode_part(assertion.authenticator_data)
     if len(authenticator_data) < EXTENSIONS_OFFSET:
         raise BadInput("the answer of the passkey is incomplete")
+    # Some browsers on Android escape the slashes, and OpenSSH compares the origin byte by byte.
+    client_data, escaped_origin = decode_part(assertion.client_data), origin.replace("/", "\\/").encode()
     fields = (
         pack_string(PASSKEY_ALGORITHM.encode()),
         pack_string(convert_der_signature(decode_part(assertion.signature))),
         authenticator_data[FLAGS_OFFSET:EXTENSIONS_OFFSET],
-        pack_string(origin.encode()),
-        pack_string(decode_part(assertion.client_data)),
+        pack_string(escaped_origin if b'"origin":"%s"' % escaped_origin in client_data else origin.encode()),
+        pack_string(client_data),
         pack_string(authenticator_data[EXTENSIONS_OFFSET:]),
     )
     return build_checked_signature(

@@ -45,9 +45,13 @@ class Signer:
 class BrowserData:
     """What a browser adds to the signature of a passkey."""
 
-    origin: bytes
+    origin: bytes  # as the client data spells it
     client_data: bytes  # JSON that names the challenge and the origin; the passkey signs it in place of the data
     extensions: bytes
+
+    @property
+    def plain_origin(self) -> str:
+        return decode_name(self.origin).replace("\\/", "/")
 
     def check_challenge(self, challenge: bytes) -> None:
         """Compare the beginning byte by byte, as OpenSSH does. It refuses the same JSON in another order."""

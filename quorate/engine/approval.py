@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from quorate.audit import SignedApproval
 from quorate.engine.operation import AwaitedApproval, GivenApproval, find_approval_refusal
 from quorate.errors import NotApproved
-from quorate.ssh_signatures import SshSignature, decode_name, format_fingerprint, format_signature
+from quorate.ssh_signatures import SshSignature, format_fingerprint, format_signature
 
 APPROVAL_NAMESPACE = "quorate-approve"
 UNPROVED_APPROVAL = "not proved"
@@ -128,5 +128,5 @@ def check_passkey_origin(signature: SshSignature, console_origin: str) -> None:
     """NotApproved if a passkey has signed on another site than the console, which may have shown another plan."""
     if signature.browser and not console_origin:
         raise NotApproved("it is signed with a passkey, but the inventory has no console")
-    if signature.browser and (origin := decode_name(signature.browser.origin)) != console_origin:
+    if signature.browser and (origin := signature.browser.plain_origin) != console_origin:
         raise NotApproved(f"the passkey has signed on {origin}, not on {console_origin}")

@@ -55,11 +55,14 @@ def find_signer(assertion, *signers):
 
 
 @pytest.mark.parametrize(
-    "changes", [{}, {"flags": 0x1D}, {"flags": 0x85, "extensions": b"\xa0"}, {"later_field": "x"}], ids=str
+    "changes",
+    [{}, {"flags": 0x1D}, {"flags": 0x85, "extensions": b"\xa0"}, {"later_field": "x"}, {"slash": b"\\/"}],
+    ids=str,
 )
 def test_assertion_becomes_signature_that_openssh_accepts(changes, tmp_path):
     signer, signature = find_signer(PASSKEY.sign(CHALLENGE, **changes), Signer("lee", SoftwarePasskey().key), KIM)
     assert (signer, parse_signature(format_signature(signature))) == (KIM, signature)
+    check_passkey_origin(signature, ORIGIN)
     assert is_good_for_openssh(signature, tmp_path)
 
 

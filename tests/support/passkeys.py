@@ -39,11 +39,14 @@ class SoftwarePasskey:
         fields = (PASSKEY_TYPE.encode(), b"nistp256", point, self.host)
         return f"{PASSKEY_TYPE} {encode(b''.join(map(pack_string, fields)))}"
 
-    def sign(self, challenge: str, /, *, flags=0x05, extensions=b"", sort_keys=False, **changes) -> PasskeyAssertion:
+    def sign(
+        self, challenge: str, /, *, flags=0x05, extensions=b"", sort_keys=False, slash=b"/", **changes
+    ) -> PasskeyAssertion:
         """Sign as a browser does. `changes` replace fields of the client data."""
         challenge = base64.urlsafe_b64encode(base64.b64decode(challenge)).decode().rstrip("=")
         fields = {"type": "webauthn.get", "challenge": challenge, "origin": self.origin, "crossOrigin": False}
         client_data = json.dumps(fields | changes, separators=(",", ":"), sort_keys=sort_keys).encode()
+        client_data = client_data.replace(b"/", slash)
         data = hashlib.sha256(self.host).digest() + bytes([flags, 0, 0, 0, 7]) + extensions
         signature = self.private.sign(data + hashlib.sha256(client_data).digest(), ec.ECDSA(hashes.SHA256()))
         return PasskeyAssertion(encode(data), encode(client_data), encode(signature))

@@ -13,6 +13,7 @@ from quorate.engine.decisions import describe_consequence
 from quorate.engine.operation import GivenApproval
 from quorate.engine.plan import HoldChoice
 from quorate.engine.runbook import Outcome
+from quorate.errors import DidNotConverge
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan_with_authentication
 from tests.support.restore_commands import KEEP_DATA, PLACE_DATA, START_ETCD, STOP_ETCD
@@ -326,6 +327,22 @@ async def test_rollback_does_not_start_units_that_did_not_run(fakes: RestoreOnFa
         assert (await handle.result()).outcome == Outcome.UNDONE
     assert wiped.units["etcd.service"].state == "inactive"
     assert rolled_back(fakes, before)
+
+
+@pytest.mark.long
+async def test_decision_after_an_upgrade_is_recorded_although_an_earlier_one_was_not(fakes, monkeypatch):
+    fakes.cluster.wrong["members.verify"] = DidNotConverge("the members differ")
+    with monkeypatch.context() as older_version:
+        older_version.setattr("temporalio.workflow.patched", lambda _: False)
+        async with fakes.worker():
+            handle = await fakes.begin()
+            await resolve_hold(handle, (await wait_for_hold(handle)).number, HoldChoice.RETRY)
+            await wait_for_hold(handle, 2)
+    async with fakes.worker():
+        await resolve_hold(handle, 2, HoldChoice.ABORT)
+        await handle.result()
+    trail = (fakes.root / fakes.operation / "audit/chain.jsonl").read_text()
+    assert ("retry by ann" in trail, "abort by ann" in trail) == (False, True)
 
 
 async def test_failed_rollback_holds_again(fakes: RestoreOnFakes) -> None:

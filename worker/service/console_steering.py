@@ -163,13 +163,15 @@ class ConsoleSteering:
             raise NotApproved(f"the plan does not list this passkey for {offer.person.name}; nothing was approved")
         return format_signature(match[1])
 
-    async def resolve_hold(self, *, hold: str, choice: str, typed_name: str) -> None:
+    async def resolve_hold(self, *, run_id: str, hold: str, choice: str, typed_name: str) -> None:
         """Resolve the hold with that number. A later hold may have another reason, which the person has not read."""
         person, status = self.offer.person, self.offer.detail.status
         if not person.can_operate:
             raise Refusal(f"{person.name} is not an operator")
         if choice not in tuple(HoldChoice) or not (hold.isdecimal() and len(hold) < 10):
             raise BadInput(f"expected the number of a hold, and one of the choices {', '.join(HoldChoice)}")
+        if run_id and run_id != self.control.run.run_id:  # each run counts its holds from 1
+            raise Refusal(f"hold {hold} is over; the operation has been adopted since then")
         if choice in CHOICES_TO_CONFIRM:
             self.offer.check_cluster_name(typed_name)
         await self.control.send_choice(int(hold), HoldChoice(choice), person.name, status.hold if status else None)
@@ -187,6 +189,9 @@ class ConsoleSteering:
     async def send_once(self, *answer: str) -> AsyncIterator[str]:
         """Yield the id of the Update. A second tap shares it, and is not refused for what the first has done."""
         update_id = hashlib.sha256(repr((self.offer.person.name, *answer)).encode()).hexdigest()
+        # The server would repeat a failure for the same id, also after its cause has gone.
+        while await self.control.client.has_update_succeeded(self.control.run, update_id) is False:
+            update_id = hashlib.sha256(update_id.encode()).hexdigest()
         try:
             yield update_id
         except (Refusal, NotApproved):

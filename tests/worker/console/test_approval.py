@@ -119,6 +119,19 @@ async def test_operation_itself_refuses_a_passkey_that_signed_on_another_origin(
     assert (await asyncio.to_thread(restore.console.get, f"{restore.path}/approvals/1/message")).status == 404
 
 
+async def test_approval_that_has_failed_can_be_sent_again_when_the_cause_is_gone(restore):
+    passkey = SoftwarePasskey(restore.console.url)
+    restore.list_approvers({"name": "kim", "ssh_key": passkey.key})
+    plan = await restore.ask_for_approval()
+    message = format_approval_message("demo", restore.operation, await wait_for_approval_request(restore.handle))
+    form = plan | build_form_fields(passkey.sign(build_challenge(APPROVAL_NAMESPACE, message)))
+    restore.console_origin, restore.moved = "", {"bump": 7}
+    await restore.expect_refusal(409, "has no console", "approve", form)
+    restore.console_origin = restore.console.url
+    assert [(await restore.post("approve", form)).status for _ in range(2)] == [303, 303]
+    assert await restore.count_updates() == 2
+
+
 async def test_browser_cannot_begin_a_restore_that_nobody_has_confirmed(restore):
     form = await restore.ask_for_approval(is_confirmed=False) | {"confirm": "demo"}
     for name, reason in (("ann", "another person has to approve"), ("kim", "nobody has confirmed this plan")):

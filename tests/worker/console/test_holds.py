@@ -41,6 +41,8 @@ async def test_each_choice_shows_its_consequence_and_answers_only_the_hold_that_
         await restore.expect_refusal(400, "type the name of the cluster", "resolve", retry | change)
     for change in ({"choice": "restore"}, {"hold": ""}, {"hold": "9" * 5000}):
         await restore.expect_refusal(400, "expected the number of a hold", "resolve", retry | change)
+    assert await page.locator("#choice-retry [name=run]").input_value() == restore.handle.first_execution_run_id
+    await restore.expect_refusal(409, "has been adopted since then", "resolve", retry | {"run": "an earlier run"})
     assert await restore.count_updates() == 0
 
     await page.get_by_role("button", name="Retry the step").click()

@@ -43,7 +43,10 @@ async def approve_operation(request: ConsoleRequest) -> Response:
 async def resolve_hold(request: ConsoleRequest) -> Response:
     steering, form = await read_steering(request), request.form
     await steering.resolve_hold(
-        hold=form.get("hold", ""), choice=form.get("choice", ""), typed_name=form.get("confirm", "")
+        run_id=form.get("run", ""),
+        hold=form.get("hold", ""),
+        choice=form.get("choice", ""),
+        typed_name=form.get("confirm", ""),
     )
     return redirect_to_operation(request)
 
