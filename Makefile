@@ -24,7 +24,7 @@ BIN := .venv/bin
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help setup tools check lint types fast test test-long demo bench robustness year soak lab-up lab-down screens runbooks clean
+.PHONY: help setup tools check lint types fast test test-long demo bench robustness year soak lab-up lab-down screens picture runbooks clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
@@ -104,7 +104,7 @@ lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=syst
 lab-down: setup  ## remove it: LAB=demo
 	@$(BIN)/python -m deploy.lab down $(LAB)
 
-demo: setup  ## a real cluster is backed up, wrecked, restored and proven
+demo: setup  ## a real cluster is backed up, wrecked, restored and proven; CONSOLE=1 leaves its console open
 	@$(BIN)/python -m deploy.demo
 
 bench: setup  ## the figures of docs/performance.md, beside a shell script
@@ -112,6 +112,9 @@ bench: setup  ## the figures of docs/performance.md, beside a shell script
 
 screens: setup  ## type commands on a lab, and rewrite the screens in README.md and docs/
 	@$(BIN)/python -m deploy.screens
+
+picture: setup  ## wreck a lab, and take docs/console.png from its console
+	@$(BIN)/python -m deploy.demo.picture
 
 runbooks: setup  ## rewrite the console blocks of runbooks/
 	@$(BIN)/python -m tests.runbooks

@@ -1,0 +1,98 @@
+"""`python -m deploy.demo.picture`: take the picture of a real console while a restore waits for approval."""
+
+from __future__ import annotations
+
+import base64
+import shutil
+import signal
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import yaml
+from playwright.sync_api import Page, sync_playwright
+
+from deploy.demo.workstation import Workstation
+from deploy.lab import apt
+from deploy.lab.chromium import make_chromium
+from deploy.lab.lab import LabSpec, down, load, up, wreck
+from quorate.errors import StillRunning
+
+SPEC = LabSpec("prod-eu", members=3, control_plane="none")
+HOME = Path("/tmp/quorate")  # the commands on the pages show this path
+PICTURE = Path(__file__).parents[2] / "docs" / "console.png"
+DESKTOP_PX, PHONE_PX, HEIGHT_PX = 1000, 390, 940
+TIMEOUT_MS = 180_000
+SHEET = """<main style="display: flex; gap: 24px; width: max-content; padding: 24px; background: #e6eaef">
+<img src="data:image/png;base64,{desktop}" style="border: 1px solid #b8c1cc; border-radius: 8px; margin: 7px 0">
+<img src="data:image/png;base64,{phone}" style="border: 8px solid #16202c; border-radius: 28px">
+</main>"""
+
+
+def main() -> int:
+    if taken := [str(folder) for folder in (SPEC.folder, HOME) if folder.exists()]:
+        print(f"picture: {' and '.join(taken)} must not exist", file=sys.stderr)
+        return 1
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with ExitStack() as stack:
+        HOME.mkdir(mode=0o700)
+        stack.callback(shutil.rmtree, HOME)
+        stack.callback(down, SPEC.name, print)
+        workstation = Workstation(up(SPEC, print), HOME)
+        stack.callback(workstation.stop_daemon)
+        protect_cluster(workstation)
+        request_restore(workstation)
+        take_picture(workstation)
+    print(f"picture: {PICTURE} has {PICTURE.stat().st_size // 1024} KiB")
+    return 0
+
+
+def protect_cluster(workstation: Workstation) -> None:
+    load(workstation.lab, 10)
+    workstation.create_home()
+    workstation.show_command(workstation.init_command)
+    config = workstation.home / "quorate.yaml"
+    inventory = yaml.safe_load(config.read_text()) | {"console": {"listen": "127.0.0.1:0"}}
+    inventory["clusters"][SPEC.name]["approval"] = {"people": 2, "approvers": ["ann", "kim", "lee"]}
+    config.write_text(yaml.safe_dump(inventory))
+    workstation.show_command("quorate up --detach")
+    workstation.show_command(f"quorate snapshots verify {SPEC.name} --restore --on-member")
+
+
+def request_restore(workstation: Workstation) -> None:
+    load(workstation.lab, 1)
+    wreck(workstation.lab, "quorum-loss")
+    survivor = workstation.lab.nodes[-1].name
+    command = f"quorate restore {SPEC.name} --from-member {survivor} --confirm {SPEC.name} --as ann --wait-timeout 5s"
+    workstation.show_command(command, StillRunning.exit_code)
+
+
+def take_picture(workstation: Workstation) -> None:
+    """Show the cluster on a desktop, and beside it the approval on a phone."""
+    options = make_chromium(print).build_launch_options()
+    apt.unpack_packages(("fonts-inter",), HOME / "font")  # the console's first choice, which servers lack
+    options["env"]["XDG_DATA_HOME"] = str(HOME / "font/usr/share")
+    options["args"].append("--disable-lcd-text")
+    with sync_playwright() as playwright, playwright.chromium.launch(**options) as chromium:
+        page = chromium.new_page()
+        page.set_default_timeout(TIMEOUT_MS)
+        page.goto(workstation.read_json("quorate console --as kim")["url"])
+        page.click("tbody th a")
+        page.wait_for_selector(".ways")
+        page.get_by_role("link", name="Read the plan").wait_for()
+        desktop = capture_page(page, DESKTOP_PX)
+        page.get_by_role("link", name="Read the plan").click()
+        page.wait_for_selector("#losses")
+        phone, sheet = capture_page(page, PHONE_PX), chromium.new_page()
+        sheet.set_content(SHEET.format(desktop=desktop, phone=phone))
+        sheet.locator("main").screenshot(path=PICTURE)
+
+
+def capture_page(page: Page, width_px: int) -> str:
+    page.set_viewport_size({"width": width_px, "height": HEIGHT_PX})
+    page.mouse.move(0, 0)
+    return base64.b64encode(page.screenshot(caret="initial")).decode()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
