@@ -20,7 +20,6 @@ from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.ports import EtcdClients
 
 EXPLANATIONS_AT_ONCE = 4
-EXPLANATION_WAIT_S = 10.0
 EXPLAIN_EVERY_S = 60.0  # for a member that keeps failing in the same way
 
 
@@ -77,11 +76,6 @@ class PolledMember:
     async def poll_status(self) -> EtcdStatus | NoAnswer:
         if self.target.through:
             return await self._ask_in_thread()
-        while (answer := await self._ask_probe()) is None:
-            continue
-        return answer
-
-    async def _ask_probe(self) -> EtcdStatus | NoAnswer | None:
         try:
             status, members = await self.probe.read_answers()
             if members != self.encoded_members:
@@ -91,22 +85,24 @@ class PolledMember:
         except (UnexplainedError, DecodeError) as error:
             return await self._explain_failure(str(error))
         except OSError as error:
-            message = f"Status of {self.target.name} ({self.target.url}): {describe_socket_error(error)}"
-            return NoAnswer(message, Unreachable.kind, late=isinstance(error, TimeoutError))
+            return self._build_silence(describe_socket_error(error), late=isinstance(error, TimeoutError))
+
+    def _build_silence(self, reason: str, *, late: bool = False) -> NoAnswer:
+        return NoAnswer(f"Status of {self.target.name} ({self.target.url}): {reason}", Unreachable.kind, late=late)
 
     def close(self) -> None:
         self.probe.close()
 
-    async def _explain_failure(self, failure: str) -> EtcdStatus | NoAnswer | None:
-        """Ask again with the client that operations use. None if so many wait that the probe has to try again."""
+    async def _explain_failure(self, failure: str) -> EtcdStatus | NoAnswer:
+        """Ask again with the client that operations use. Its answer counts, unless too many wait for one."""
         is_recent = time.monotonic() - self.explained_at < EXPLAIN_EVERY_S
         if self.explanation and self.explanation[0] == failure and is_recent:
             return self.explanation[1]
         try:
-            async with asyncio.timeout(EXPLANATION_WAIT_S):
+            async with asyncio.timeout(self.clients.timeout_s):
                 await self.clients.explanation_slots.acquire()
         except TimeoutError:
-            return None
+            return self.explanation[1] if self.explanation else self._build_silence(failure)
         try:
             answer = await self._ask_in_thread()
         finally:

@@ -1,5 +1,6 @@
 """The revision clock in an SQLite file, which the daemon writes and commands read."""
 
+import math
 import sqlite3
 import threading
 from collections.abc import Iterable, Iterator
@@ -8,7 +9,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from quorate.errors import Failed
-from quorate.etcd.revision_clock import RevisionSample, select_expired_samples
+from quorate.etcd.revision_clock import (
+    DENSE_SPAN_S,
+    FORGET_AFTER_S,
+    SPARSE_EVERY_S,
+    RevisionSample,
+    select_expired_samples,
+)
 
 WAIT_S = 2.0  # for another process that is writing
 CREATE_TABLE = """
@@ -27,6 +34,7 @@ class SqliteRevisionSamples:
 
     path: Path
     writing: threading.Lock = field(default_factory=threading.Lock)
+    thinned_at: dict[str, float] = field(default_factory=dict)  # by cluster
 
     def add(self, cluster: str, ticks: tuple[RevisionSample, ...]) -> None:
         self.add_many([(cluster, tick) for tick in ticks])
@@ -65,12 +73,23 @@ class SqliteRevisionSamples:
             return max(found, key=lambda tick: tick.revision, default=None)
 
     def thin(self, cluster: str, now: float) -> None:
+        """Delete expired samples. After the first time, read only those that have aged since, and the oldest."""
         if not self.path.exists():
             return
+        aged = (
+            self.thinned_at.get(cluster, -math.inf) - DENSE_SPAN_S - SPARSE_EVERY_S,
+            now - DENSE_SPAN_S + SPARSE_EVERY_S,
+        )
+        with self._opened() as database:
+            old = read_samples(
+                database,
+                "cluster = ? AND (heard BETWEEN ? AND ? OR heard < ?)",
+                (cluster, *aged, now - FORGET_AFTER_S),
+            )
+        gone = [(cluster, tick.heard, tick.cluster_id) for tick in select_expired_samples(old, now)]
         with self.writing, self._opened() as database:
-            old = read_samples(database, "cluster = ?", (cluster,))
-            gone = [(cluster, tick.heard, tick.cluster_id) for tick in select_expired_samples(old, now)]
             database.executemany("DELETE FROM ticks WHERE cluster = ? AND heard = ? AND cluster_id = ?", gone)
+        self.thinned_at[cluster] = now
 
     @contextmanager
     def _opened(self) -> Iterator[sqlite3.Connection]:

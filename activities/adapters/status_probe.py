@@ -26,7 +26,6 @@ LOGIN_PATH = "/etcdserverpb.Auth/Authenticate"
 WAIT_STEPS = 12
 RECONNECT_STEP = 4  # a firewall may have dropped the kept connection without a word
 NEXT_ADDRESS_S = 0.25  # of a name with several addresses
-JUST_LOADED_S = 0.1
 KEPT_SHARE = 0.75  # of the limit of open files; beyond it, each poll connects anew
 
 
@@ -48,7 +47,7 @@ class TlsContexts:
 
     secrets: "SecretResolver"
     contexts: WeakValueDictionary[bytes, ssl.SSLContext] = field(default_factory=WeakValueDictionary)
-    just_loaded: dict[tuple[str, str, str], ssl.SSLContext] = field(default_factory=dict)
+    reads: dict[tuple[str, ...], asyncio.Task[list[bytes]]] = field(default_factory=dict)  # those under way
     handshake_turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def wait_for_turn(self) -> None:
@@ -56,17 +55,17 @@ class TlsContexts:
         async with self.handshake_turn:
             await asyncio.sleep(0)
 
-    def load_context(self, target: ProbeAddress) -> ssl.SSLContext:
-        """Read the present certificates, once for the members that connect at the same moment."""
-        references = target.ca, target.cert, target.key
-        if references not in self.just_loaded:
-            self.just_loaded[references] = self._read_context(target)
-            asyncio.get_running_loop().call_later(JUST_LOADED_S, self.just_loaded.clear)
-        return self.just_loaded[references]
+    async def read_secrets(self, *references: str) -> list[bytes]:
+        """Read in a thread, because a file system can hang. All who need the same secrets wait for that one."""
+        if references not in self.reads:
+            read = asyncio.to_thread(lambda: [self.secrets.resolve(each) if each else b"" for each in references])
+            self.reads[references] = asyncio.create_task(read)
+            self.reads[references].add_done_callback(lambda _: self.reads.pop(references))
+        return await asyncio.shield(self.reads[references])
 
-    def _read_context(self, target: ProbeAddress) -> ssl.SSLContext:
-        """Return the context that all members with the same certificates share."""
-        ca, cert, key = (self.secrets.resolve(each) if each else b"" for each in (target.ca, target.cert, target.key))
+    async def load_context(self, target: ProbeAddress) -> ssl.SSLContext:
+        """Read the present certificates. Members with the same ones share a context."""
+        ca, cert, key = await self.read_secrets(target.ca, target.cert, target.key)
         if target.ca and not ca:  # `ssl` would trust the authorities of the system
             raise UnexplainedError(f"{target.ca} is empty")
         digest = sha256(b"\0".join((ca, cert, key))).digest()
@@ -145,7 +144,7 @@ class StatusProbe:
         url = urlsplit(self.target.url)
         assert url.hostname, "the inventory has checked it"
         assert url.port
-        self.context = None if url.scheme == "http" else self.contexts.load_context(self.target)
+        self.context = None if url.scheme == "http" else await self.contexts.load_context(self.target)
         connection = UnaryConnection(authority=url.netloc, hostname=url.hostname, context=self.context)
         await asyncio.get_running_loop().create_connection(
             lambda: connection, url.hostname, url.port, happy_eyeballs_delay=NEXT_ADDRESS_S
@@ -160,8 +159,8 @@ class StatusProbe:
             self.token = ""
             if not self.target.user:
                 raise
-        password = self.contexts.secrets.resolve(self.target.password).decode().rstrip("\n")
-        request = rpc.AuthenticateRequest(name=self.target.user, password=password)
+        (password,) = await self.contexts.read_secrets(self.target.password)
+        request = rpc.AuthenticateRequest(name=self.target.user, password=password.decode().rstrip("\n"))
         (answer,) = await connection.call({LOGIN_PATH: request.SerializeToString()})
         self.token = rpc.AuthenticateResponse.FromString(answer).token
         return await connection.call(STATUS_REQUESTS, self.token)

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import timedelta
 
 from temporalio import activity
@@ -21,9 +21,10 @@ HARMLESS_KINDS = {"tidy"}  # it claims the nodes but changes nothing that a back
 ANSWER_TIMEOUT = timedelta(seconds=4)  # less than a heartbeat may take
 PUT_OFF_S = 60.0  # the longest delay for steps on nodes, because those of a drill may take hours
 BEAT_S = 1.0  # how soon a place is free after its backup has ended
-SCHEDULED_BACKUPS = 2  # that make progress at once
 STALLED_S = 6.0  # without progress; then the next backup begins beside this one
 STALL_CHECKS = 3  # within that time
+BUSY_LATE_S = 0.25  # a check that ends so much too late shows that the machine is busy
+BUSY_WEIGHT = 0.2  # of a check while the daemon is busy
 BUSY_CORES = 0.6  # a daemon that uses more may itself be the cause, and another backup would only slow it further
 
 
@@ -38,7 +39,6 @@ class PreflightActivities:
     is_changing_nodes: Callable[[], bool] = lambda: False
     put_off_s: float = PUT_OFF_S
     stalled_s: float = STALLED_S
-    places: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(SCHEDULED_BACKUPS))
 
     @activity.defn(name="due.situation")
     async def situation(self, cluster: str) -> ScheduleSituation:
@@ -61,11 +61,17 @@ class PreflightActivities:
 
         If the daemon ends first, the next one gives the backup another place.
         """
-        turn = asyncio.create_task(self._take_turn(cluster))
+        await self.wait_for_steps()
+        client, info, now = activity.client(), activity.info(), await self._look(cluster, beside_held=True)
+        run = client.get_workflow_handle(info.workflow_id or "", run_id=info.workflow_run_id)
+        await run.signal(BEGIN_SIGNAL, now, rpc_timeout=ANSWER_TIMEOUT)
+        backup = ServerNames.of(run.id).workflow(cluster, "backup")
+        stall = asyncio.create_task(wait_for_stall(client, backup, self.stalled_s))
         try:
             while not activity.is_worker_shutdown():
-                if turn.done():
-                    turn.result()  # raises its error
+                if stall.done():
+                    stall.result()  # raises its error
+                    return
                 activity.heartbeat()
                 with suppress(TimeoutError):
                     await asyncio.wait_for(activity.wait_for_worker_shutdown(), BEAT_S)
@@ -74,16 +80,8 @@ class PreflightActivities:
                 return  # the run has ended first; the SDK would log a stack trace
             raise
         finally:
-            turn.cancel()
+            stall.cancel()
         raise Unreachable("the daemon is stopping")
-
-    async def _take_turn(self, cluster: str) -> None:
-        async with self.places:
-            await self.wait_for_steps()
-            client, info, now = activity.client(), activity.info(), await self._look(cluster, beside_held=True)
-            run = client.get_workflow_handle(info.workflow_id or "", run_id=info.workflow_run_id)
-            await run.signal(BEGIN_SIGNAL, now, rpc_timeout=ANSWER_TIMEOUT)
-            await wait_for_stall(client, ServerNames.of(run.id).workflow(cluster, "backup"), self.stalled_s)
 
     async def wait_for_steps(self) -> None:
         """Wait up to a minute while steps change nodes, because backups at the same time double an outage."""
@@ -132,19 +130,20 @@ async def find_running_operation(client: Client, workflow: str) -> RunningOperat
 async def wait_for_stall(client: Client, workflow: str, stalled_s: float) -> None:
     """Wait until the steps of a workflow have reported nothing new for so long. A retry repeats old reports."""
     reports: set[tuple[str, bytes]] = set()
-    checks_left = STALL_CHECKS
-    while checks_left:
-        used_s, pause_s = time.process_time(), stalled_s / STALL_CHECKS
+    checks_left: float = STALL_CHECKS
+    while checks_left > 0:
+        began_at, used_s, pause_s = time.monotonic(), time.process_time(), stalled_s / STALL_CHECKS
         await asyncio.sleep(pause_s)
-        if time.process_time() - used_s > BUSY_CORES * pause_s:
-            continue
         with suppress(RPCError):
             description = await client.get_workflow_handle(workflow).describe(rpc_timeout=ANSWER_TIMEOUT)
             latest = {
                 (each.activity_id, each.heartbeat_details.SerializeToString())
                 for each in description.raw_description.pending_activities
                 # A step that waits for this daemon is not the fault of its cluster.
-                if each.attempt > 1 or each.state != PendingActivityState.PENDING_ACTIVITY_STATE_SCHEDULED
+                if each.last_failure.HasField("application_failure_info")
+                or each.state != PendingActivityState.PENDING_ACTIVITY_STATE_SCHEDULED
             }
-            checks_left = checks_left - 1 if latest and latest <= reports else STALL_CHECKS
+            is_late = time.monotonic() - began_at > pause_s + BUSY_LATE_S
+            weight = BUSY_WEIGHT if is_late or time.process_time() - used_s > BUSY_CORES * pause_s else 1.0
+            checks_left = checks_left - weight if latest and latest <= reports else STALL_CHECKS
             reports |= latest

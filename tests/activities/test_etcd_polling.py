@@ -97,6 +97,31 @@ class TestFailures:
         process.task.cancel()
         await asyncio.wait([process.task])
 
+    @pytest.mark.long
+    async def test_stuck_child_process_is_replaced(self, etcd):
+        process = ProbeProcess(silent_s=10)
+        with open_member(etcd.first.target, process.open_probe) as member:
+            await member.poll_status()
+            os.kill(process.pid, signal.SIGSTOP)
+            assert len(await member.probe.read_answers()) == 2
+        process.task.cancel()
+        await asyncio.wait([process.task])
+
+    async def test_file_that_hangs_blocks_only_its_own_member(self, etcd, tmp_path):
+        os.mkfifo(tmp_path / "ca")
+        with open_member(replace(etcd.first.target, ca=f"file:{tmp_path}/ca"), timeout_s=0.1) as stuck:
+            answer = await stuck.poll_status()
+            with closing(replace(stuck.clients, timeout_s=30).open_member(etcd.first.target)) as other:
+                status = await other.poll_status()
+        (tmp_path / "ca").write_text("")
+        assert answer.late
+        assert isinstance(status, EtcdStatus)
+
+    async def test_poll_ends_although_no_explanation_is_available(self, etcd):
+        target = replace(etcd.first.target, cert="", key="")
+        with open_member(target, timeout_s=1, explanation_slots=asyncio.Semaphore(0)) as member:
+            assert isinstance(await member.poll_status(), NoAnswer)
+
     async def test_more_members_than_open_files_all_answer(self, etcd):
         clients, limits = (
             PollingClients(TlsContexts(FileSecrets()), ETCD_CLIENTS),

@@ -152,6 +152,14 @@ class TestFile:
         assert [each.revision for each in file.since("demo", 0)] == [29, 59, 89]
         assert len(file.since("other", 0)) == 2
 
+    def test_thinning_in_steps_leaves_the_same_samples_as_at_once(self, tmp_path: Path) -> None:
+        file = SqliteRevisionSamples(tmp_path / "clock.db")
+        ticks = tuple(tick(n * SAMPLE_EVERY_S, n) for n in range(300))
+        file.add("demo", ticks)
+        for now in (DAY + 450, DAY + 1700, 2 * DAY, 100 * DAY):
+            file.thin("demo", now)
+            assert set(file.since("demo", 0)) == set(ticks) - set(select_expired_samples(ticks, now))
+
     def test_revision_samples_of_100_clusters_are_written_concurrently(self, tmp_path: Path) -> None:
         daemon, command = SqliteRevisionSamples(tmp_path / "clock.db"), SqliteRevisionSamples(tmp_path / "clock.db")
         clusters, together = [f"c{number}" for number in range(100)], Barrier(100)

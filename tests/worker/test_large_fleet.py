@@ -18,7 +18,7 @@ from temporalio import activity
 from temporalio.common import RawValue
 from temporalio.worker import Worker
 
-from activities.backup.preflight import SCHEDULED_BACKUPS, PreflightActivities
+from activities.backup.preflight import PreflightActivities
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.monitoring.metrics import MetricSample, sample_active_operations
 from quorate.operation_ids import format_operation_id
@@ -37,10 +37,12 @@ from worker.daemon.first_backup import FirstBackups
 from worker.daemon.machine_checks import raise_descriptor_limit
 from worker.daemon.metrics_server import serve_metrics
 from worker.daemon.monitor import DaemonMonitor
+from worker.daemon.periodic_checks import THREADS, PeriodicCheck
 from worker.daemon.record_summary import RecordSummary, update_summary
 from worker.daemon.replay_check import WORKFLOW_SANDBOX
 from worker.daemon.schedule_watch import UNCHANGED_AT_ONCE, ScheduleWatch
 from worker.daemon.schedules import reconcile_schedules
+from worker.daemon.task_queues import SCHEDULED_BACKUPS
 from worker.runtime.first_backup_status import read_first_backups
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import order_search_attributes
@@ -169,6 +171,28 @@ def test_large_fleet_keeps_only_the_newest_manifest_in_memory(site):
     assert len(store.read_index().manifests) == 2
 
 
+def test_hanging_store_fails_for_all_its_clusters_and_leaves_threads_for_others(site):
+    monitor, may_end, has_run = (
+        build_monitor(change_clusters(site.settings, NAMES[:6])),
+        threading.Event(),
+        threading.Event(),
+    )
+    hanging = [PeriodicCheck("read", may_end.wait, 3600, store) for store in ("here", "a", "b", "c") * 4]
+    with closing(monitor.pool) as pool:
+        pool.start()
+        pool.replace_checks(hanging)
+        wait_until(lambda: len(pool.started_at) == THREADS)
+        pool.replace_checks([*hanging, PeriodicCheck("read", has_run.set, 3600, "far")])
+        pool.blocked_s = 0
+        monitor.check_obstacles()
+        wait_until(has_run.is_set)
+        assert {(store.store_name, bool(store.error)) for each in monitor.clusters for store in each.stores} == {
+            ("here", True),
+            ("far", False),
+        }
+    may_end.set()
+
+
 def test_limit_of_open_files_is_raised_only_if_the_members_need_it(site):
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
@@ -209,7 +233,9 @@ async def test_only_changed_schedules_and_a_few_others_are_asked_for(site, clien
         return (await watch.read_round())[paused_id][1].is_paused
 
     await wait_for_answer(sees_pause_out_of_turn)
-    edited = change_clusters(settings, ["c2"], every=20 * 86400.0)
+    edited = change_clusters(
+        settings, ["c2"], schedule=settings.get_cluster("c2").backup.schedule, every=20 * 86400.0
+    )
     assert await reconcile_schedules(edited, client, digests) == {edited_id: "changed"}
 
 
@@ -244,7 +270,9 @@ async def test_scheduled_backup_waits_for_those_that_advance_but_not_for_those_t
 
     places = PreflightActivities(order_search_attributes, stalled_s=3.0)
     async with (
-        Worker(client, task_queue=PLACES_QUEUE, activities=[places.place]),
+        Worker(
+            client, task_queue=PLACES_QUEUE, activities=[places.place], max_concurrent_activities=SCHEDULED_BACKUPS
+        ),
         Worker(
             client,
             task_queue=SCHEDULED_QUEUE,

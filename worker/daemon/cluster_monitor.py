@@ -103,6 +103,12 @@ class StoreMonitor:
         if (started_at := self.read_started_at) is not None and time.monotonic() - started_at > limit_s:
             self._record_result(Unreachable(f"{self.store_name} has not answered within {limit_s:.0f} s"), started_at)
 
+    def fail_blocked_read(self) -> None:
+        """Count the store as failed, because this cluster's read would wait behind others that hang."""
+        self._record_result(
+            Unreachable(f"{self.store_name} does not answer the reads of other clusters"), time.monotonic()
+        )
+
     def _record_result(self, error: QuorateError | None, started_at: float) -> None:
         if self.error is None:
             self.failing_since = started_at

@@ -310,19 +310,29 @@ class DaemonMonitor:
         self.board.publish("audit", measure_audit(operations))
         self.obstacles.last_backups = {name: each.last_backup for name, each in records.items() if each.last_backup}
         self.summary = summary
-        if is_large_fleet(settings):  # its catalogues are read too seldom to wait for their turn
+        if summary.changed_clusters:  # an operation may have changed their stores
             changed = filter(None, map(self.watched_clusters.get, summary.changed_clusters))
             self.pool.request_runs([check for each in changed for check in each.catalogue_checks])
 
     def check_obstacles(self) -> None:
         """Measure whether backups are possible, and whether they follow the inventory file."""
         clusters = self.clusters
-        for store in (store for each in clusters for store in each.stores):
-            store.fail_overdue_read()
+        self._fail_hanging_stores()
         self.board.publish("obstacles", self.obstacles.check_clusters(clusters, time.time()))
         self.board.publish("inventory", self.inventory_notice.check_inventory(self.wiring.settings, time.time()))
         free_bytes = get_free_bytes(self.wiring.settings.state)
         self.board.publish("disk", [MetricSample("quorate_state_free_bytes", (), free_bytes)])
+
+    def _fail_hanging_stores(self) -> None:
+        blocked_targets, retries = self.pool.relieve_blocked_targets(), []
+        for cluster in self.watched_clusters.values():
+            for store, check in zip(cluster.monitor.stores, cluster.catalogue_checks, strict=True):
+                store.fail_overdue_read()
+                if check.target in blocked_targets and store.error is None and store.read_started_at is None:
+                    store.fail_blocked_read()
+                    retries.append(check)
+        if retries:
+            self.pool.request_runs(retries)
 
     def check_running_operations(self) -> None:
         """Query Temporal for the running operations, and update their metrics and notifications."""
@@ -360,7 +370,7 @@ class DaemonMonitor:
         try:
             return asyncio.run_coroutine_threadsafe(query, self.loop).result(ANSWER_S)
         except (RPCError, TimeoutError) as error:
-            raise Unreachable(f"the Temporal server: {error or 'no answer'}") from error
+            raise Unreachable(f"the Temporal server: {str(error) or 'no answer'}") from error
 
     async def _read_running_operations(self) -> tuple[OperationStatus, ...]:
         """Return the status of every running operation, from one request for any number of clusters."""

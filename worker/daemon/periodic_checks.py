@@ -18,6 +18,7 @@ from worker.daemon.pacing import stretch_interval
 
 THREADS = 16
 PER_TARGET = 4  # a store that hangs blocks at most so many threads
+BLOCKED_S = 60.0  # a target is blocked if all its checks have been running for so long
 NUMBER = re.compile(r"0x[0-9a-f]+|\d+")
 log = structlog.get_logger("quorate.eyes")  # released logs have this name
 
@@ -111,6 +112,9 @@ class CheckPool:
     running_by_target: Counter[str] = field(default_factory=Counter)  # by target
     run_queue: deque[PeriodicCheck] = field(default_factory=deque)
     condition: threading.Condition = field(default_factory=threading.Condition)
+    started_at: dict[PeriodicCheck, float] = field(default_factory=dict)  # of running checks, by `time.monotonic()`
+    blocked_s: float = BLOCKED_S
+    thread_limit: int = THREADS
     thread_count: int = 0
     cluster_count: int = 0
     is_closed: bool = False
@@ -137,6 +141,17 @@ class CheckPool:
                 check.due_at, check.is_requested = 0.0, True
             heapify(self.scheduled)
             self.condition.notify()
+
+    def relieve_blocked_targets(self) -> set[str]:
+        """Return the targets whose checks all hang, and replace their threads, so that other targets get a turn."""
+        with self.condition:
+            now = time.monotonic()
+            hanging = Counter(check.target for check, at in self.started_at.items() if now - at > self.blocked_s)
+            blocked = {target for target, count in hanging.items() if count >= PER_TARGET}
+            self.thread_limit = THREADS + PER_TARGET * len(blocked)
+            for _ in self.run_queue:
+                self._add_thread()
+            return blocked
 
     def close(self) -> None:
         with self.condition:
@@ -165,7 +180,7 @@ class CheckPool:
         self.run_queue.append(check)
 
     def _add_thread(self) -> None:
-        if self.thread_count < THREADS:
+        if self.thread_count < self.thread_limit:
             with suppress(RuntimeError):  # the system has no thread now; the next one that starts runs the check
                 threading.Thread(target=self._run_checks, name=f"checks-{self.thread_count}", daemon=True).start()
                 self.thread_count += 1
@@ -174,6 +189,7 @@ class CheckPool:
         """Return the next check; None if the calling thread has to end."""
         with self.condition:
             if self.run_queue and not self.is_closed:
+                self.started_at[self.run_queue[0]] = time.monotonic()
                 return self.run_queue.popleft()
             self.thread_count -= 1
             return None
@@ -191,6 +207,7 @@ class CheckPool:
                 self._reschedule_check(check)
 
     def _reschedule_check(self, check: PeriodicCheck) -> None:
+        del self.started_at[check]
         self.running_by_target[check.target] -= 1
         if waiting := self.waiting_by_target[check.target]:
             self._queue_check(waiting.popleft())

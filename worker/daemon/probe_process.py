@@ -26,7 +26,12 @@ from worker.daemon.task_threads import ThreadPerTask
 
 BATCH_S = 0.02
 RESTART_S = 1.0
+SILENT_S = 30.0  # a child that sends nothing for so long is replaced
 LENGTH_BYTES = 4
+
+
+class ChildEndedError(UnexplainedError):
+    """The child has ended before it answered."""
 
 
 @dataclass(slots=True)
@@ -46,14 +51,17 @@ class MessageStream:
             data, self.unsent = pickle.dumps(self.unsent), []
             self.writer.write(len(data).to_bytes(LENGTH_BYTES) + data)
 
-    async def read_messages(self, connection: socket.socket) -> AsyncIterator[tuple[int, Any]]:
-        """Yield messages until the other process is gone."""
+    async def read_messages(
+        self, connection: socket.socket, silent_s: float | None = None
+    ) -> AsyncIterator[tuple[int, Any]]:
+        """Yield messages until the other process is gone, or has been silent for so long."""
         reader, self.writer = await asyncio.open_connection(sock=connection)
         self._send_batch()
         try:
             with suppress(EOFError, OSError):
                 while True:
-                    data = await reader.readexactly(int.from_bytes(await reader.readexactly(LENGTH_BYTES)))
+                    async with asyncio.timeout(silent_s):
+                        data = await reader.readexactly(int.from_bytes(await reader.readexactly(LENGTH_BYTES)))
                     for message in pickle.loads(data):  # noqa: S301 - only these two processes have the socket
                         yield message
         finally:
@@ -63,7 +71,8 @@ class MessageStream:
 class ProbeProcess:
     """The daemon's side. The first question starts the child, and so does the first after its end."""
 
-    def __init__(self) -> None:
+    def __init__(self, silent_s: float = SILENT_S) -> None:
+        self.silent_s = silent_s
         self.stream, self.numbers = MessageStream(), itertools.count()
         self.answers: dict[int, asyncio.Future[list[bytes] | Exception]] = {}  # by probe
         self.task: asyncio.Task[None] | None = None
@@ -74,9 +83,9 @@ class ProbeProcess:
 
     async def ask_probe(self, number: int, address: ProbeAddress) -> list[bytes] | Exception:
         self.task = self.task or asyncio.create_task(self._run_child())
-        self.answers[number] = answer = asyncio.get_running_loop().create_future()
+        self.answers[number] = asyncio.get_running_loop().create_future()
         self.stream.send_message(number, address)
-        return await answer
+        return await self.answers[number]
 
     async def _run_child(self) -> None:
         with suppress(OSError):  # without a child, the gRPC library asks the members
@@ -84,7 +93,7 @@ class ProbeProcess:
         await asyncio.sleep(RESTART_S)
         self.stream, self.task = MessageStream(), None
         for number in tuple(self.answers):
-            self._deliver_answer(number, UnexplainedError("the process of the probes has ended"))
+            self._deliver_answer(number, ChildEndedError("the process of the probes has ended"))
 
     async def _receive_answers(self) -> None:
         own_end, child_end = socket.socketpair()
@@ -92,11 +101,12 @@ class ProbeProcess:
             child = start_child(child_end)
         self.pid = child.pid
         try:
-            async for number, answer in self.stream.read_messages(own_end):
+            async for number, answer in self.stream.read_messages(own_end, self.silent_s):
                 self._deliver_answer(number, answer)
         finally:
             child.kill()
-            child.wait()
+            with suppress(subprocess.TimeoutExpired):  # it may hang in a file system
+                child.wait(RESTART_S)
 
     def _deliver_answer(self, number: int, answer: list[bytes] | Exception) -> None:
         if (future := self.answers.pop(number, None)) and not future.done():
@@ -113,6 +123,8 @@ class RemoteProbe:
 
     async def read_answers(self) -> list[bytes]:
         answer = await self.process.ask_probe(self.number, self.address)
+        if isinstance(answer, ChildEndedError):
+            answer = await self.process.ask_probe(self.number, self.address)
         if isinstance(answer, Exception):
             raise answer
         return answer

@@ -1,6 +1,5 @@
 """The Temporal workers of the daemon: the queue that each polls, and how much each runs at once."""
 
-import asyncio
 import threading
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
@@ -13,7 +12,7 @@ from temporalio.client import Client
 from temporalio.worker import Interceptor, Worker
 
 from activities.adapters.audit_files import FileJournals
-from activities.backup.preflight import BEAT_S, SCHEDULED_BACKUPS, PreflightActivities
+from activities.backup.preflight import BEAT_S, PreflightActivities
 from activities.engine.chain_heads import ChainHeads
 from activities.engine.error_mapping import ErrorInterceptor
 from activities.engine.registration import Activities
@@ -44,8 +43,7 @@ STREAM_SLOTS = 4
 LARGE_FLEET_STREAM_SLOTS = 8  # for scheduled runs: at any time, some clusters of a large fleet hang
 WORKFLOW_SLOTS = 16
 BACKUP_WORKFLOW_SLOTS = 2
-LARGE_FLEET_BACKUPS = 3  # that make progress at once
-OPEN_SCHEDULED_BACKUPS = 8  # with those that have stalled, and those that are next
+SCHEDULED_BACKUPS, LARGE_FLEET_BACKUPS = 2, 3  # that make progress at once
 NODE_IDLE_S = 3600.0  # longer than a step takes, because a new login would prolong an outage
 GRACE = timedelta(seconds=20)
 
@@ -132,13 +130,12 @@ def build_queue_workers(
         stream_activities,
         LARGE_FLEET_STREAM_SLOTS if is_large else STREAM_SLOTS,
     )
-    places = asyncio.Semaphore(LARGE_FLEET_BACKUPS if is_large else SCHEDULED_BACKUPS)
     places_worker = Worker(
         client,
         task_queue=names.places_queue,
         identity=identity,
-        activities=[PreflightActivities(order_search_attributes, step_counter.is_busy, places=places).place],
-        max_concurrent_activities=OPEN_SCHEDULED_BACKUPS,
+        activities=[PreflightActivities(order_search_attributes, step_counter.is_busy).place],
+        max_concurrent_activities=LARGE_FLEET_BACKUPS if is_large else SCHEDULED_BACKUPS,
         max_heartbeat_throttle_interval=timedelta(seconds=BEAT_S),
         graceful_shutdown_timeout=GRACE,
         interceptors=[ErrorInterceptor()],
