@@ -33,7 +33,8 @@ COMMAND_S, PAGE_MS, LOST_QUORUM_S = 2.0, 50.0, 15.0
 KNOWN_S, SHOWN_S = 900, 120
 PAGES_PER_ROUND, PAGE_EVERY_S = 6, 1.1
 POLL_PERIOD_S = 10  # of the daemon; the rounds are spread over it
-FAULTS = {"killed": MemberProcess.kill, "frozen": MemberProcess.freeze}
+# With what the page has to say. A majority whose nodes are silent may serve behind a partition, so it is not LOST.
+FAULTS = {"killed": (MemberProcess.kill, "LOST"), "frozen": (MemberProcess.freeze, "1 of 3 answer")}
 
 
 def measure_views(say: Say, size: FleetSize, times: int, views: Iterable[View]) -> Iterator[Row]:
@@ -84,15 +85,17 @@ def measure_page(_say: Say, fleet: SimulatedFleet, times: int) -> Iterator[Row]:
 def measure_lost_quorum(say: Say, fleet: SimulatedFleet, times: int) -> Iterator[Row]:
     cluster = fleet.clusters[0]
     with open_page(log_in(Quorate(fleet)), "/") as page:
-        for word, fault in FAULTS.items():
+        for word, (fault, expected) in FAULTS.items():
             times_s = []
             for number in range(times):
                 wait_for_quorum(page, cluster)
                 time.sleep(POLL_PERIOD_S * number / times)
-                times_s.append(time_lost_quorum(page, cluster, fault, survivor=number % len(cluster.etcd.members)))
+                times_s.append(
+                    time_lost_quorum(page, cluster, fault, expected, survivor=number % len(cluster.etcd.members))
+                )
                 say(f"bench: two members {word}; after {times_s[-1]:.1f} s: {find_row(page.html, cluster.name)}")
                 cluster.etcd.start()
-            what = f"two members {word}: until the page says LOST, worst of {times}"
+            what = f"two members {word}: until the page says {expected}, worst of {times}"
             yield Row(what, LOST_QUORUM_S, " s", max(times_s), f"median {statistics.median(times_s):.1f} s")
 
 
@@ -101,21 +104,23 @@ def wait_for_quorum(page: OpenPage, cluster: SimulatedCluster) -> None:
 
     def is_shown_healthy() -> bool:
         row = find_row(page.client.fetch_page(f"/?q={cluster.name}").html, cluster.name)
-        return "holds, 3 of 3" in row and "LOST" not in find_row(page.html, cluster.name)
+        return "holds, 3 of 3" in row and "FAIL" not in find_row(page.html, cluster.name)
 
     if not poll_until(is_shown_healthy, SHOWN_S, 1):
         raise LabError(f"after {SHOWN_S} s, the fleet page does not show that {cluster.name} has all members")
 
 
 def time_lost_quorum(
-    page: OpenPage, cluster: SimulatedCluster, fault: Callable[[MemberProcess], None], survivor: int
+    page: OpenPage, cluster: SimulatedCluster, fault: Callable[[MemberProcess], None], expected: str, survivor: int
 ) -> float:
     """Return infinity if the page never shows it."""
     began = time.monotonic()
     for at, member in enumerate(cluster.etcd.members):
         if at != survivor:
             fault(member)
-    is_shown = poll_until(lambda: "LOST" in find_row(page.html, cluster.name), SHOWN_S)
+    is_shown = poll_until(
+        lambda: all(each in find_row(page.html, cluster.name) for each in ("FAIL", expected)), SHOWN_S
+    )
     return time.monotonic() - began if is_shown else math.inf
 
 

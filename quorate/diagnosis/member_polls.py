@@ -37,6 +37,8 @@ def get_polled_quorum_state(seen: ClusterState, *, has_lasted: bool) -> str:
     votes = Counter((each.cluster_id, each.leader) for each in voters if each.leader)
     if max(votes.values(), default=0) >= seen.quorum:
         return "holds"
+    if sum(isinstance(each, NoAnswer) and each.late for each in seen.etcd.values()) >= seen.quorum:
+        return "unknown"  # they may serve on the other side of a partition
     return "lost" if voters and not votes and (has_lasted or len(voters) < seen.quorum) else "unknown"
 
 

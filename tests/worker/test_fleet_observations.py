@@ -80,7 +80,8 @@ def test_missing_or_stale_observation_is_unknown_and_invents_no_finding(fields, 
 @pytest.mark.parametrize(
     ("statuses", "quorum", "finding", "state"),
     [
-        (HANGING | {"a": etcd_status(leader="")}, "LOST, 1 of 3 answer", "quorum-lost", "FAIL"),
+        (HANGING | {"a": etcd_status(leader="")}, "unknown, 1 of 3 answer", "majority-unreachable", "FAIL"),
+        (HANGING | {"a": etcd_status(leader=""), "b": NO_ANSWER}, "LOST, 1 of 3 answer", "quorum-lost", "FAIL"),
         (HANGING | {"a": etcd_status()}, "unknown, 1 of 3 answer", "majority-unreachable", "FAIL"),
         (HANGING, "unknown, 0 of 3 answer", "majority-unreachable", "FAIL"),
         (HEALTHY.etcd | {"c": NO_ANSWER}, "holds, 2 of 3 answer", "member-lost", "FAIL"),
