@@ -80,7 +80,7 @@ class SqliteRevisionSamples:
             self.thinned_at.get(cluster, -math.inf) - DENSE_SPAN_S - SPARSE_EVERY_S,
             now - DENSE_SPAN_S + SPARSE_EVERY_S,
         )
-        with self._opened() as database:
+        with self.writing, self._opened() as database:
             old = read_samples(
                 database,
                 "cluster = ? AND (heard BETWEEN ? AND ? OR heard < ?)",

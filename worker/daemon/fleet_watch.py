@@ -185,12 +185,20 @@ class FleetWatch:
                     name, node_operation=operation, is_restoring=is_restoring, outdated_at=time.time()
                 )
 
-    def record_schedules(self, schedules: SchedulesById) -> None:
+    def record_schedules(
+        self, schedules: SchedulesById, unread_ids: Iterable[str] = (), oldest_read_at: float = 0.0
+    ) -> None:
         with self.lock:
             findings = self.schedule_rules.collect_by_cluster(schedules, time.monotonic())
             self._outdate_summaries(list_changed_keys(self.schedule_findings, findings))
             self.schedule_findings = findings
-            self.draft = replace(self.draft, schedules=dict(schedules), schedules_observed_at=time.time())
+            self.draft = replace(
+                self.draft,
+                schedules=dict(schedules),
+                schedules_observed_at=time.time(),
+                unread_schedule_ids=frozenset(unread_ids),
+                oldest_schedule_read_at=oldest_read_at,
+            )
 
     def record_history(self, operations: Mapping[str, FinishedOperation], drills: tuple[DrillCoverage, ...]) -> None:
         """Record the finished operations. A short one may have begun and ended between two queries of Temporal."""

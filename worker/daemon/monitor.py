@@ -357,7 +357,10 @@ class DaemonMonitor:
             each.labels[0] for each in samples if each.name == "quorate_schedule_paused" and each.value
         }
         self.board.publish("schedules", samples)
-        self.fleet.record_schedules(schedules)
+        read_times = (
+            [self.schedules.read_at[each] for each in schedules] if is_large_fleet(self.wiring.settings) else []
+        )
+        self.fleet.record_schedules(schedules, self.schedules.wanted.keys() - schedules, min(read_times, default=0.0))
 
     def query_server(self, cluster: str) -> None:
         """Query the running operations out of turn, and the schedules of `cluster` unless that is ""."""

@@ -29,7 +29,7 @@ class ScheduleWatch:
     settings: Settings | None = None  # from which `wanted` was built
     wanted: Mapping[str, WantedSchedule] = field(default_factory=dict)
     statuses: dict[str, ScheduleStatus | None] = field(default_factory=dict)
-    read_at: dict[str, float] = field(default_factory=dict)  # by `time.monotonic()`
+    read_at: dict[str, float] = field(default_factory=dict)
 
     def follow_settings(self, settings: Settings) -> None:
         """Build the wanted schedules. For a large fleet that is too slow for the event loop and for each round."""
@@ -67,7 +67,7 @@ class ScheduleWatch:
 
     async def _read_schedule(self, schedule_id: str) -> None:
         status = await read_schedule_status(self.operations.client, schedule_id)
-        self.statuses[schedule_id], self.read_at[schedule_id] = status, time.monotonic()
+        self.statuses[schedule_id], self.read_at[schedule_id] = status, time.time()
 
     async def _list_pauses(self) -> dict[str, bool]:
         """Return whether each schedule on the server is paused. The SDK's list would decode every calendar."""

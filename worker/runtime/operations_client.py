@@ -82,6 +82,7 @@ POLLER_AGE_S = 90  # one poll takes up to a minute
 
 
 @cache
+@cache
 def get_version() -> str:
     """Return the installed version of Quorate."""
     try:

@@ -95,6 +95,8 @@ class Fleet:
     temporal_silent_since: float | None = None
     schedules: SchedulesById = field(default_factory=dict)
     schedules_observed_at: float = 0.0
+    unread_schedule_ids: frozenset[str] = frozenset()  # `schedules` lacks them, because a large fleet takes turns
+    oldest_schedule_read_at: float = 0.0  # 0 if all are read together
     drills: tuple[DrillCoverage, ...] = ()
     finished_operations: "Mapping[str, FinishedOperation]" = field(default_factory=dict)  # by id
     records_observed_at: float = 0.0  # of `drills` and `finished_operations`

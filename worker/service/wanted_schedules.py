@@ -196,7 +196,7 @@ class BackupScheduleCache:
     """The last backup schedule of each cluster. One takes milliseconds to build, and a reload needs them all."""
 
     entries: dict[str, tuple[object, WantedSchedule]] = field(default_factory=dict)  # each with what it depends on
-    lock: threading.Lock = field(default_factory=threading.Lock)
+    locks: dict[str, threading.Lock] = field(default_factory=dict)  # a run that is due waits for no other cluster
 
     def build_schedule(
         self, inventory: Inventory, name: str, ownership: NamespaceOwnership, version: str
@@ -205,7 +205,7 @@ class BackupScheduleCache:
         assert policy.schedule
         # A bundle has the fields that are set, and the equality of models may ignore which those are.
         inputs = inventory, hash(inventory.model_dump_json(exclude_unset=True)), ownership, version
-        with self.lock:
+        with self.locks.setdefault(name, threading.Lock()):
             cached_inputs, schedule = self.entries.get(name, (None, None))
             if schedule is None or cached_inputs != inputs:
                 due = build_due_backup(inventory, name, version)

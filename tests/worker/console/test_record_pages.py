@@ -129,6 +129,16 @@ def test_bad_parameters_are_refused(console):
     assert "17 operations" in console.get("/reports?from=0001-01-01&to=9999-12-31&page=99").text
 
 
+def test_schedules_that_wait_for_their_turn_are_counted(tmp_path):
+    now, unread_ids = time.time(), frozenset({"quorate/a/backup", "quorate/b/backup"})
+    fleet = Fleet(schedules_observed_at=now, unread_schedule_ids=unread_ids, oldest_schedule_read_at=now - 600)
+    with run_fleet_console(fleet, tmp_path) as console:
+        text = console.get("/schedules").text
+        assert "lacks 2 schedules" in text
+        assert "The oldest row" in text
+        assert console.get("/schedules.json").status == 503
+
+
 def test_what_the_daemon_has_not_read_is_unknown_and_not_empty(tmp_path):
     with run_fleet_console(Fleet(), tmp_path) as console:
         for path in ("/drills", "/schedules", "/reports"):

@@ -46,12 +46,18 @@ def select_schedules(request: ConsoleRequest) -> list[ScheduleEntry]:
     ]
 
 
+def count_unread_schedules(request: ConsoleRequest) -> int:
+    cluster = request.query.get("cluster", "")
+    return sum(cluster in {"", parse_schedule_cluster(each)} for each in request.fleet.unread_schedule_ids)
+
+
 async def show_schedules(request: ConsoleRequest) -> Response:
     entries = await asyncio.to_thread(select_schedules, request)
     page = select_page(request, sorted(entries, key=lambda each: (not each.findings, each.id)))
     return request.render(
         "schedules.html",
         page=page,
+        unread_count=count_unread_schedules(request),
         finding_count=sum(bool(each.findings) for each in entries),
         safe_ids=await asyncio.to_thread(list_safe_schedules, request.settings, page.rows),
         advise_schedule=advise_schedule_command,
@@ -61,6 +67,8 @@ async def show_schedules(request: ConsoleRequest) -> Response:
 async def read_schedules_json(request: ConsoleRequest) -> dict[str, Any]:
     if not request.fleet.schedules_observed_at or request.fleet.temporal_silent_since is not None:
         raise Unreachable("the schedules are unknown, because Temporal has not answered", next=advise("doctor"))
+    if count := count_unread_schedules(request):
+        raise Unreachable(f"the daemon has not read {count} of the schedules yet", next=advise("schedule ls"))
     return await asyncio.to_thread(lambda: schedule_list_json(select_schedules(request)))
 
 
