@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 GENESIS_HASH = "0" * 64
+APPROVAL_STEP, DECISION_STEP = "approval", "decision"  # their actor need not be the requester
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +45,15 @@ def build_intent_record(act: AuditedAct) -> dict[str, Any]:
 def format_actor(actor: str, login: str) -> str:
     """Name the actor of a record, with their login if they used the console."""
     return f"{actor} (console, {login})" if login else actor
+
+
+def find_requester(acts: Iterable[tuple[str, str]]) -> str:
+    """Find who asked for an operation, from the step and the actor of each act, oldest first; "" if unknown.
+
+    Steps run in the requester's name. If none has run, the first approval is the requester's confirmation.
+    """
+    approvals_last = sorted(acts, key=lambda act: act[0] == APPROVAL_STEP)
+    return next((actor for step, actor in approvals_last if actor and step != DECISION_STEP), "")
 
 
 def canonical_json(record: Mapping[str, Any]) -> str:

@@ -40,6 +40,12 @@ class Signer:
     name: str
     key: str
 
+    @property
+    def has_passkey(self) -> bool:
+        """A security key for SSH has the same type, but is bound to `ssh:` and not to a host."""
+        is_same_type = self.key.startswith(f"{PASSKEY_TYPE} ")
+        return is_same_type and not unpack_strings(decode_public_key(self.key))[-1].startswith(b"ssh:")
+
 
 @dataclass(frozen=True, slots=True)
 class BrowserData:

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from temporalio import activity
 
 from activities.engine.audited import OpenJournal
-from quorate.audit import AuditedAct
+from quorate.audit import DECISION_STEP, AuditedAct
 from quorate.converge import ActRun
 from quorate.engine.approval import format_expiry
-from quorate.engine.decisions import DECISION_STEP, Decision
+from quorate.engine.decisions import Decision
 from quorate.errors import Failed, Unreachable
 
 

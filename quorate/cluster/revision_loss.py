@@ -41,4 +41,4 @@ def describe_lost_revisions(seen: ClusterState, cluster_id: str, revision: int) 
     if not lost:
         return ""
     told = f": the highest was {known}, the restored one is {revision}" if known - revision == lost else ""
-    return f"at least {lost} revisions{told}"
+    return f"at least {lost} revision{'' if lost == 1 else 's'}{told}"

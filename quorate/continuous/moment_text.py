@@ -7,6 +7,8 @@ from quorate.text.times import format_utc_time, format_zoned_time
 
 def describe_moment(moment: Moment) -> str:
     """Name the revision and its time, in the zone of this process and in UTC."""
+    if not moment.chain_hash:  # a backup does not tell how old its last write is
+        return f"revision {moment.revision}, written by {format_zoned_time(moment.not_after)}"
     return f"revision {moment.revision}, written {describe_interval(moment.not_before, moment.not_after)}"
 
 

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from quorate.engine.operation import Hold
 from quorate.engine.plan import HoldChoice
 
-DECISION_STEP = "decision"  # in the audit trail
 # `describe_cancel` has the effect for the runbooks that change nodes.
 CANCEL_EFFECT_BY_KIND = {
     "prove": "everything is removed from the sandbox",

@@ -5,10 +5,9 @@ from dataclasses import replace
 from itertools import pairwise
 
 from quorate.advice import advise
-from quorate.audit import GENESIS_HASH, format_actor
+from quorate.audit import DECISION_STEP, GENESIS_HASH, format_actor
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.moment_text import describe_moment_in_utc
-from quorate.engine.decisions import DECISION_STEP
 from quorate.engine.recovery_times import (
     TIME_DEFINITIONS,
     Check,

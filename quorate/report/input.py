@@ -9,9 +9,8 @@ from typing import Any, TypeVar
 from pydantic import TypeAdapter, ValidationError
 
 from quorate.advice import advise
-from quorate.audit import find_broken_records, is_chain_sealed
+from quorate.audit import APPROVAL_STEP, DECISION_STEP, find_broken_records, find_requester, is_chain_sealed
 from quorate.backup.catalogue import Manifest
-from quorate.engine.decisions import DECISION_STEP
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_times import RecoveryTimes
@@ -117,9 +116,7 @@ class ReportInput:
 
     @property
     def actor(self) -> str:
-        # Steps run in the requester's name. If none has run, the first approval is the requester's confirmation.
-        acts = sorted(self.acts, key=lambda act: act.step == "approval")
-        return next((act.actor for act in acts if act.actor and act.step != DECISION_STEP), "")
+        return find_requester((act.step, act.actor) for act in self.acts)
 
     @cached_property
     def drill(self) -> DrillResult | None:
@@ -191,7 +188,7 @@ def find_start_time(told: ReportInput) -> float | None:
     """Return the start from the result, else from the audit trail."""
     if told.stepped and (own := [step.started for step in told.stepped.steps if step.started]):
         return min(own)
-    return min((act.at for act in told.acts if act.step not in {"approval", DECISION_STEP}), default=None)
+    return min((act.at for act in told.acts if act.step not in {APPROVAL_STEP, DECISION_STEP}), default=None)
 
 
 def find_first_write(done: Iterable[RecordedAct]) -> float | None:

@@ -10,6 +10,7 @@ from quorate.continuous.changes import Change, Moment, Transaction
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey, survey_moment
+from quorate.continuous.moment_text import describe_moment
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.plan import Plan
@@ -165,3 +166,7 @@ def test_log_of_an_earlier_history_is_not_offered_beside_a_newer_backup() -> Non
     seen = replace(QUORUM_LOST, latest_moment=earlier)
     ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
     assert [way.id for way in ways] == ["from-member", "backup"]
+
+
+def test_time_of_a_backup_is_not_given_as_that_of_its_last_write() -> None:
+    assert describe_moment(Moment("demo/backup", "", 4, "", 100.0, 100.1)).startswith("revision 4, written by ")

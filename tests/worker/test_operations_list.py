@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.audit import canonical_json
+from quorate.audit import canonical_json, find_requester
 from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress, StepRecord
 from quorate.engine.plan import HoldChoice
 from quorate.operation_ids import format_operation_id
 from quorate.ssh_signatures import Signer
+from tests.support.console import make_public_passkey
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.operations_list import format_operation_cells
 from worker.runtime.operation_status import ActivityStatus
@@ -162,3 +163,24 @@ def test_latest_operation_is_newest_finished_one(tmp_path: Path) -> None:
 def test_watch_without_name_follows_most_important_operation(kinds: tuple[str, ...], watched: str) -> None:
     open_now = [running(operation(kind, after_s)).run for after_s, kind in enumerate(kinds)]
     assert choose_main_operation(open_now).partition("-")[0] == watched
+
+
+@pytest.mark.parametrize(
+    "acts",
+    [
+        [("approval", "ann"), ("approval", "kim"), ("decision", "lee")],
+        [("approval", "kim"), ("stage", "ann")],
+    ],
+)
+def test_requester_is_named_whoever_has_approved_or_cancelled(acts) -> None:
+    assert find_requester(acts) == "ann"
+
+
+def test_approver_with_only_a_passkey_is_sent_to_the_console() -> None:
+    signers = Signer("ann", "ssh-ed25519 AAAA"), Signer("kim", make_public_passkey())
+    restore, awaiting = operation("restore"), AwaitedApproval(DIGEST, 2, ("ann",), BEGAN, ("ann", "kim"), signers)
+    (text,) = format_waiting(running(restore, awaiting=awaiting), str, "https://localhost")
+    assert text.endswith(f"kim, with a passkey\n  in the console: https://localhost/operations/{restore}")
+    (text,) = format_waiting(running(restore, awaiting=replace(awaiting, approved_by=())), str)
+    assert "with a passkey or an SSH key" in text
+    assert text.endswith("--key FILE")

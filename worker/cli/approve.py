@@ -93,7 +93,8 @@ def show_awaited_approval(cli: CliContext, operation: str, digest: str, output: 
             pending.check_digest(digest)
         if output is OutputForm.TABLE:
             print_text(render_record(find_record(cli.build_wiring(), operation), cli.style))
-            print_text(f"{operation} {format_approval(pending.awaiting, operation, cli.format_advice)}")
+            waiting = format_approval(pending.awaiting, operation, cli.format_advice, cli.console_url)
+            print_text(f"{operation} {waiting}")
         advice = advise_approval(pending.awaiting, operation)
         if dry_run:
             return end_dry_run(cli, output, fields, fields["approval"], advice=advice)

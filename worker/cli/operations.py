@@ -53,7 +53,7 @@ def ls(
     if output is OutputForm.JSON:
         print_json(operation_list_json(operations, cli.format_advice))
     else:
-        print_text("\n".join(format_operation_list(operations, cli.format_advice)))
+        print_text("\n".join(format_operation_list(operations, cli.format_advice, cli.console_url)))
     return 0
 
 
@@ -75,6 +75,6 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
         print_json(operation_json(record, status, cli.format_advice))
     else:
         print_text(render_record(record, cli.style))
-        for line in format_waiting(status, cli.format_advice) if status else ():
+        for line in format_waiting(status, cli.format_advice, cli.console_url) if status else ():
             print_text(line)
     return 0

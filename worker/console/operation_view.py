@@ -8,6 +8,7 @@ from quorate.advice import NO_ADVICE, Advice, decode_advice
 from quorate.diagnosis.option_comparison import OptionComparison, compare_recovery_options
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
+from quorate.engine.runbook import Outcome
 from quorate.errors import QuorateError
 from quorate.report.html_elements import JUDGEMENT_SIGNS
 from quorate.report.input import get_operation_title
@@ -58,6 +59,12 @@ class OperationPageView:
         if self.detail.status and (hold := self.detail.status.hold):
             return next((row for row in self.steps if row.key == hold.step), None)
         return next((row for row in reversed(self.steps) if row.state == "running"), None)
+
+    @property
+    def cancelled_by(self) -> str:
+        """Who has cancelled the operation, while it is still open."""
+        status = self.detail.status
+        return status.progress.cancelled_by if status and status.progress else ""
 
     @property
     def step_count(self) -> int:
@@ -121,6 +128,8 @@ def build_ending_view(kind: str, outcome: dict[str, Any]) -> EndingView:
     facts = list_result_facts(result) if result else list(list_outcome_fields(outcome))
     findings = (*getattr(result, "findings", ()), *getattr(result, "worse", ()))
     tone, sentence = get_outcome_tone(kind, word, findings), explain_outcome(kind, word)
+    if word == Outcome.REFUSED and error.startswith("cancelled by "):
+        word, sentence = "cancelled", f"It was {error} before its first step. Its outcome on record is {word}."
     return EndingView(word, tone, sentence, result, group_facts(facts), error, advice)
 
 

@@ -320,7 +320,7 @@ class ClusterObservations:
         if not self.store_error and (problem := self._describe_missing_catalogue(now, limits)):
             yield problem
         if self.is_restoring:
-            yield f"{NODES} are not inspected while a restore runs"
+            yield f"{NODES} are not inspected while a restore is being planned or carried out"
         elif self.survey_error:
             yield f"{NODES} could not be inspected: {self.survey_error}"
         elif self.needs_survey:

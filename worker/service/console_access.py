@@ -73,6 +73,10 @@ class ConsolePeople:
         identity = name, None if login == PROXY else fingerprint
         return Person(name, login, can_operate=identity in self._operators) if identity in self._viewers else None
 
+    def get_listed_right(self, name: str) -> str:
+        """Return the highest `may` that the inventory has for a name, and `view` for a new name."""
+        return "operate" if (name, None) in self._operators else "view"
+
 
 def list_identities(keys: Iterable[tuple[str, str | None]]) -> set[tuple[str, str | None]]:
     """List each name alone, as a proxy sends it, and with the fingerprint of its key."""

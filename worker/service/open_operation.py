@@ -2,6 +2,7 @@
 
 import re
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -9,6 +10,7 @@ from quorate.advice import NO_ADVICE, Advice, advise
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval
+    from quorate.ssh_signatures import Signer
     from worker.runtime.operation_status import ActivityStatus
     from worker.runtime.operations_client import OperationStatus
 
@@ -40,6 +42,10 @@ def get_awaited_answer(status: "OperationStatus") -> str:
 def advise_approval(awaiting: "AwaitedApproval", operation: str) -> Advice:
     """Return the command without `--as`: the approver would otherwise use another person's name."""
     return advise("approve", operation, "--digest", awaiting.digest, *(("--key", "FILE") if awaiting.signers else ()))
+
+
+def describe_signing_keys(signers: "Iterable[Signer]") -> str:
+    return " or ".join(sorted({"a passkey" if each.has_passkey else "an SSH key" for each in signers}))
 
 
 def advise_hold_choices(status: "OperationStatus") -> Advice:

@@ -115,7 +115,8 @@ def build_operation_detail(
     """Return None if there is neither a record nor a status. Without `plan`, that of the record is used."""
     requested_at, recorded_at, actor = read_time_span(record) if record else (0.0, 0.0, None)
     if status:
-        cluster, actor, requested_at = status.run.cluster, status.run.actor or actor, status.run.started_at
+        cluster, actor = status.run.cluster, status.run.actor or actor
+        requested_at = parse_start_time(operation) or status.run.started_at  # as in its record and its report
     elif record:
         cluster = get_record_cluster(record)
     else:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from quorate.audit import find_requester
 from quorate.errors import NoDaemon, QuorateError
 from worker.service.changed_members import complete_member_change
 from worker.service.record_lookup import find_last_ended, read_local_record
@@ -19,8 +20,6 @@ if TYPE_CHECKING:
     from quorate.engine.runbook import RunbookResult
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
-
-OTHERS_STEPS = ("approval", "decision")  # in the audit trail, their actor need not be the requester
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,13 +125,10 @@ def read_time_span(record: OperationRecord) -> tuple[float, float, str | None]:
     actor_entries = [
         parse_audit_entry(line) for lines in record.chains.values() for line in lines if '"actor":"' in line
     ]
-    actors = sorted(
-        (entry["time"], entry["actor"])
-        for entry in actor_entries
-        if entry.get("actor") and "time" in entry and entry.get("step") not in OTHERS_STEPS
-    )
+    oldest_first = sorted((entry for entry in actor_entries if "time" in entry), key=lambda entry: entry["time"])
+    requester = find_requester((entry.get("step", ""), entry.get("actor", "")) for entry in oldest_first)
     ended_at = max((parse_time_or_zero(entry.get("time")) for entry in last_entries), default=0.0)
-    return parse_start_time(record.operation), ended_at, actors[0][1] if actors else None
+    return parse_start_time(record.operation), ended_at, requester or None
 
 
 def parse_audit_entry(line: str) -> dict[str, Any]:

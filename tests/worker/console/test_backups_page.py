@@ -167,3 +167,9 @@ def test_bad_parameters_are_refused(console):
     queries = ("at=soon", "at=2999-01-01T00:00", "until=nan", "period=2y", "show=x", "store=x", "page=0", "backup=x")
     assert {each: console.get(f"{PATH}?{each}").status for each in queries} == dict.fromkeys(queries, 400)
     assert "has no backup of this cluster" in console.get(f"{PATH}?until=1970-01-01T00:01&period=30d").text
+
+
+def test_age_of_the_log_stands_beside_what_a_restore_loses(console, day):
+    text = console.get(PATH).text
+    assert "The log has no write since." in text
+    assert "A restore loses 9 min 50 s to 10 min" in text

@@ -117,3 +117,10 @@ async def test_hostile_names_are_text(tmp_path, browser):
         await page.goto('/?q="><img src=x>&label="><img>')
         await expect(page.get_by_label("Name")).to_have_value('"><img src=x>')
         await expect(page.locator("img")).to_have_count(0)
+
+
+def test_warning_at_the_end_of_long_evidence_is_shown(console):
+    health, evidence = build_health("demo", QUORUM_LOST), "a: no answer; " * 30 + "Do NOT restore yet"
+    findings = tuple(replace(each, evidence=evidence) for each in health.findings)
+    console.backend.fleet_source.set_fleet(build_fleet(replace(health, findings=findings)))
+    assert evidence in console.get("/").text

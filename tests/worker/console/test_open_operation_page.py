@@ -1,6 +1,7 @@
 """The page of an operation that is open on a real Temporal server."""
 
 import asyncio
+import re
 import time
 from dataclasses import replace
 
@@ -14,13 +15,14 @@ from quorate.engine.plan import Gate, HoldChoice
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.site_move import SiteMachine, SiteMove
 from quorate.errors import DidNotConverge
+from quorate.inventory.machines import Kubernetes
 from tests.support.browser import PHONE, check_appearance
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.console import run_fleet_console
 from tests.support.daemon_workers import wait_for_answer
 from tests.support.demo_plans import plan_without_c, snapshot_ref
 from tests.support.recorded_restore import RecordedRestore, make_operation_id
-from tests.support.restore_on_fakes import approve, resolve_hold, wait_for_approval_request
+from tests.support.restore_on_fakes import approve, resolve_hold, wait_for_approval_request, wait_for_phase
 from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health
 from worker.console.operation_cache import DETAIL_AGE_S
 
@@ -129,6 +131,9 @@ async def test_plan_of_another_daemon_comes_from_the_workflow_and_not_from_the_s
 
 async def test_approver_reads_what_fits_the_situation_of_the_restore(restore):
     await wait_for_approval_request(await restore.start())
+    kubernetes = Kubernetes(kubeconfig="file:/etc/kubeconfig", api_urls=("https://127.0.0.1:6443",))
+    cluster = restore.console.settings.get_cluster("demo").model_copy(update={"kubernetes": kubernetes})
+    restore.console.edit_inventory(clusters={"demo": cluster})
     repair = RecoveryOption("replace-member", "replace b", "nothing", "quorate replace-member demo b")
     newer = replace(FROM_MEMBER, what="restore from c, which answers at revision 2357")
     for remarks, texts in (
@@ -189,3 +194,42 @@ async def test_200_pages_share_their_queries_to_temporal(restore, client):
     pages = await asyncio.gather(*(read_page(restore) for _ in range(200)))
     assert all(LOSS in each for each in pages)
     assert 1 <= len(queries) <= 1 + (time.monotonic() - started_at) / DETAIL_AGE_S
+
+
+async def test_cancel_before_the_first_step_keeps_the_time_of_the_request(restore):
+    handle = await restore.start()
+    await wait_for_approval_request(handle)
+    request = re.search("requested by ann( at .*?</time>)", await read_page(restore))[1]
+    await asyncio.to_thread(restore.console.post, f"/operations/{restore.operation}/cancel")
+    await handle.result()
+    restore.console.backend.cache.clear()
+    text = await read_page(restore)
+    assert "Restore of demo: cancelled" in text
+    assert "It was cancelled by kim before its first step" in text
+    assert request in text
+
+
+@pytest.mark.parametrize(("cancelled_by", "expected"), [("", "Its steps take"), ("kim", "Cancelling")])
+async def test_time_before_the_first_step_is_not_counted_as_running(restore, client, cancelled_by, expected):
+    class Planning(OutboundInterceptor):
+        async def query_workflow(self, query):
+            progress = await super().query_workflow(query)
+            return replace(progress, phase="planning", steps=(), cancelled_by=cancelled_by)
+
+    class Intercepting(Interceptor):
+        intercept_client = Planning
+
+    restore.console.backend.operations.client = Client(**client.config() | {"interceptors": [Intercepting()]})
+    restore.people = 1
+    await wait_for_phase(await restore.start(), "running")
+    text = await read_page(restore)
+    assert expected in text
+    assert "Running for" not in text
+
+
+async def test_undelete_is_not_suggested_without_kubernetes(restore):
+    restore.remarks |= {"had_quorum": True, "ways": ()}
+    await wait_for_approval_request(await restore.start())
+    text = await read_page(restore)
+    assert "keeps its writes without a restore" in text
+    assert "/runbooks/undelete" not in text

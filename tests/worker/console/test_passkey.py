@@ -76,12 +76,14 @@ def test_page_without_a_console_url_says_what_is_missing(console):
 
 
 async def test_printed_line_lets_a_person_with_any_name_log_in(console, browser):
-    name = 'Zoë "<b>", may: operate}'
+    name = 'Zoë "<b>", may: view}'
+    assert 'data-may="view"' in console.get("/passkey", cookie=console.make_cookie(name)).text
+    console.edit_console(people=(ConsolePerson(name=name, may="operate"),))
     page = await browser.open_page(console, "/passkey", cookie=console.make_cookie(name))
     await add_authenticator(page)
     await page.get_by_role("button", name="Make a passkey").click()
     (fields,) = yaml.safe_load(await page.locator("#person-line code:visible").inner_text())
-    assert (fields["name"], fields["may"]) == (name, "view")
+    assert (fields["name"], fields["may"]) == (name, "operate")
     await check_appearance(page, "passkey")
     console.edit_console(people=(ConsolePerson(**fields),))
     await page.get_by_role("button", name="Log out").click()

@@ -69,9 +69,14 @@ class CliContext:
         return advice.format_line(config=str(self.config.resolve()) if self.config else "", timeout_s=self.timeout_s)
 
     @property
+    def console_url(self) -> str:
+        console = self.settings.inventory.console if self.settings else None
+        return console.link_base if console else ""
+
+    @property
     def style(self) -> ViewStyle:
         """How views write for this command's terminal."""
-        return ViewStyle(self.format_advice, get_colours(), get_columns())
+        return ViewStyle(self.format_advice, get_colours(), get_columns(), self.console_url)
 
     def rebuild_command(self, *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
         """Return the typed command followed by `add`. Options that a person has to decide on are never added."""

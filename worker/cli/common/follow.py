@@ -45,9 +45,13 @@ class LineDisplay:
 
     def show_status(self, status: "OperationStatus") -> None:
         if self.output is OutputForm.JSON:
-            self.print_new_lines((status.note, *format_notes(status, self.cli.format_advice)), print_warning)
+            self.print_new_lines(
+                (status.note, *format_notes(status, self.cli.format_advice, self.cli.console_url)), print_warning
+            )
         else:
-            self.print_new_lines(format_progress_lines(status, self.cli.format_advice), print_text)
+            self.print_new_lines(
+                format_progress_lines(status, self.cli.format_advice, self.cli.console_url), print_text
+            )
 
     def print_new_lines(self, lines: Iterable[str], print_line: Callable[[str], None]) -> None:
         for line in lines:
@@ -90,7 +94,7 @@ class TreeDisplay:
             progress=status.progress,
             activities=self.rates.measure_activities(status),
             expected=status.expected_s,
-            note="\n".join([*format_notes(status, format_advice), status.note or footer]),
+            note="\n".join([*format_notes(status, format_advice, self.cli.console_url), status.note or footer]),
             elapsed_s=now - run.started_at,
             now=now,
         )

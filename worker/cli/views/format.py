@@ -36,6 +36,7 @@ class ViewStyle:
     format_advice: AdviceFormat = str
     paint: TextColours = field(default_factory=TextColours)
     columns: int = 0
+    console_url: str = ""
 
     def emphasize_advice(self, advice: Advice) -> str:
         return self.paint(self.format_advice(advice), "bold")

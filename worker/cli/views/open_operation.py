@@ -10,6 +10,7 @@ from worker.cli.views.terminal import join_lines
 from worker.service.open_operation import (
     advise_approval,
     advise_hold_choices,
+    describe_signing_keys,
     find_running_step,
     list_retried_activities,
     list_slow_steps,
@@ -21,50 +22,61 @@ if TYPE_CHECKING:
     from worker.runtime.operations_client import OperationStatus
 
 
-def format_waiting(status: "OperationStatus", format_advice: AdviceFormat) -> Iterator[str]:
+def format_waiting(status: "OperationStatus", format_advice: AdviceFormat, console_url: str = "") -> Iterator[str]:
     """Yield everything that the operation waits for."""
     if status.is_closed:
         return
     if hold := status.hold:
         choices = format_advice(advise_hold_choices(status))
         yield join_lines((f"is held at step {hold.step}: {hold.reason}", f"  {choices}"))
-    yield from format_notes(status, format_advice)
+    yield from format_notes(status, format_advice, console_url)
 
 
-def format_progress_lines(status: "OperationStatus", format_advice: AdviceFormat) -> Iterator[str]:
+def format_progress_lines(
+    status: "OperationStatus", format_advice: AdviceFormat, console_url: str = ""
+) -> Iterator[str]:
     """Yield a line for each step, and the notes."""
     if progress := status.progress:
         yield from (format_step_line(progress, key) for key in dict.fromkeys(step.id for step in progress.steps))
-    yield from format_notes(status, format_advice)
+    yield from format_notes(status, format_advice, console_url)
     if status.note:
         yield status.note
 
 
-def format_notes(status: "OperationStatus", format_advice: AdviceFormat) -> Iterator[str]:
+def format_notes(status: "OperationStatus", format_advice: AdviceFormat, console_url: str = "") -> Iterator[str]:
     """Yield the notes to show while following. A held child of a drill does not end the following."""
     if status.awaiting:
-        yield format_approval(status.awaiting, status.run.operation, format_advice)
+        yield format_approval(status.awaiting, status.run.operation, format_advice, console_url)
     yield from format_failing_steps(status)
     yield from format_slow_steps(status, format_advice)
     if child := status.child:
-        yield from (f"{child.run.operation} {line}" for line in format_waiting(child, format_advice))
+        yield from (f"{child.run.operation} {line}" for line in format_waiting(child, format_advice, console_url))
 
 
-def format_approval(awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat) -> str:
-    """Show who has approved, who may, the deadline, the reason, and the command to approve."""
+def format_approval(
+    awaiting: "AwaitedApproval", operation: str, format_advice: AdviceFormat, console_url: str = ""
+) -> str:
+    """Show who has approved, who may, the deadline, the reason, and how to approve."""
     from quorate.engine.approval import UNPROVED_APPROVAL, format_expiry  # it would delay the start of an operation
 
     approvers = ", ".join(awaiting.approved_by) or "none"
     candidates = ", ".join(awaiting.remaining_approvers) or (
         "no other person" if awaiting.approvers else "any other person"
     )
-    proof = ", with an SSH key" if awaiting.signers else f" ({UNPROVED_APPROVAL}: the inventory lists no SSH keys)"
+    signers = [each for each in awaiting.signers if each.name not in awaiting.approved_by] or awaiting.signers
+    ways = []
+    if any(each.has_passkey for each in signers):
+        ways.append(f"  in the console: {console_url}/operations/{operation}")
+    if not (signers and all(each.has_passkey for each in signers)):
+        ways.append(f"  {format_advice(advise_approval(awaiting, operation))}")
+    keys = describe_signing_keys(signers)
+    proof = f", with {keys}" if keys else f" ({UNPROVED_APPROVAL}: the inventory lists no SSH keys)"
     count = f"{len(awaiting.approved_by)} of {awaiting.people} approved ({approvers})"
     return join_lines(
         (
             f"waits for approval until {format_expiry(awaiting.until)}: {count}; can approve: {candidates}{proof}",
             *([f"  reason: {awaiting.reason}"] if awaiting.reason else []),
-            f"  {format_advice(advise_approval(awaiting, operation))}",
+            *ways,
         )
     )
 

@@ -18,14 +18,18 @@ HEADING = ("OPERATION", "CLUSTER", "STATE", "WHEN", "WHO", "TOOK")
 WAITING_STATES = {APPROVAL: "waits for approval", CHOICE: "held"}  # in JSON, `state` is the word that Temporal uses
 
 
-def format_operation_list(operations: OperationList, format_advice: AdviceFormat) -> Iterator[str]:
+def format_operation_list(
+    operations: OperationList, format_advice: AdviceFormat, console_url: str = ""
+) -> Iterator[str]:
     """Yield the table, what each open operation waits for, and what the list leaves out."""
     rows = operation_rows_json(operations.records, operations.runs, operations.statuses, format_advice)
     yield format_table([HEADING, *map(format_operation_cells, rows)]) if rows else "no operation is on record"
     if operations.older_count:
         yield f"{operations.older_count} older operations are not shown: add --all, or --kind KIND"
     for status in operations.statuses:
-        yield from (f"\n{status.run.operation}: {line}" for line in format_waiting(status, format_advice))
+        yield from (
+            f"\n{status.run.operation}: {line}" for line in format_waiting(status, format_advice, console_url)
+        )
     if operations.server_error:
         yield f"{operations.server_error}: running operations are unknown"
 

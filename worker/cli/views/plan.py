@@ -8,6 +8,7 @@ from quorate.text.control_characters import show_on_one_line
 from quorate.text.step_titles import reword_step_title
 from worker.cli.views.findings import format_page_hint, render_recovery_options
 from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.service.open_operation import describe_signing_keys
 from worker.service.plans import get_replaced_member, list_step_hosts
 from worker.service.text.plan import (
     PlanSection,
@@ -160,8 +161,9 @@ def format_approval_need(plan: Plan, colour: TextColours) -> list[str]:
     reason = [f"reason: {show_on_one_line(plan.reason)}"] if plan.reason else []
     if plan.chosen.people < 2:
         return reason
-    approver = f"one of {', '.join(plan.chosen.approvers)}" if plan.chosen.approvers else "any other person"
-    proof = ", with an SSH key" if plan.chosen.signers else " (not proved: the inventory lists no SSH keys)"
+    approver = " or ".join(plan.chosen.approvers) or "any other person"
+    keys = describe_signing_keys(plan.chosen.signers)
+    proof = f", with {keys}" if keys else " (not proved: the inventory lists no SSH keys)"
     return [*reason, f"approval: by the person who starts it, and {approver}{proof}"]
 
 

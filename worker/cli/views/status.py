@@ -37,7 +37,7 @@ def render_overview(overview: Overview, style: ViewStyle, *, show_all: bool = Fa
         f"{cluster}: {status.run.operation} {line}"
         for cluster, status in overview.server.statuses.items()
         if cluster in names or not overview.hidden_count
-        for line in format_waiting(status, style.format_advice)
+        for line in format_waiting(status, style.format_advice, style.console_url)
     ]
     return "\n\n".join(filter(None, parts))
 

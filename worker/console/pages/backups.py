@@ -91,6 +91,7 @@ async def show_backups(request: ConsoleRequest) -> Response:
         backups=backups,
         newest=backups.find_last_before(math.inf),
         log=log,
+        summary=request.fleet.clusters.get(reader.cluster),
         search=search,
         why_unknown="" if search else search_answer,
         picture=picture,

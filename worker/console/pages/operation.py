@@ -40,12 +40,14 @@ REPORT_TYPES = {"html": "text/html", "md": "text/markdown", "json": "application
 async def show_operation(request: ConsoleRequest) -> Response:
     view = await read_page_view(request, request.path["operation"])
     detail, cluster = view.detail, request.fleet.clusters.get(view.detail.cluster)
+    settings = request.settings.inventory.clusters.get(detail.cluster)
     return request.render(
         "operation.html",
         of=(cluster.name if cluster else "") if view.ending else detail.operation,
         view=view,
         detail=detail,
         cluster=cluster,
+        has_kubernetes=bool(settings and settings.kubernetes),
         **build_steering_values(request, detail),
     )
 

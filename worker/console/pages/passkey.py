@@ -25,7 +25,8 @@ def read_assertion(request: ConsoleRequest) -> PasskeyAssertion:
 
 
 async def show_passkey(request: ConsoleRequest) -> Response:
-    return request.render("passkey.html", origin=get_passkey_origin(request))
+    right = request.backend.people.get_listed_right(request.person.name)
+    return request.render("passkey.html", origin=get_passkey_origin(request), right=right)
 
 
 async def issue_challenge(request: ConsoleRequest) -> Response:

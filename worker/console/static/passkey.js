@@ -35,7 +35,7 @@ function formatSshKey(publicKeyInfo) {
 }
 
 async function makePasskey(form) {
-  const { name } = form.dataset;
+  const { name, may } = form.dataset;
   const { response } = await navigator.credentials.create({
     publicKey: {
       challenge: drawRandomBytes(),
@@ -47,7 +47,7 @@ async function makePasskey(form) {
   });
   const key = formatSshKey(response.getPublicKey()), result = document.getElementById("new-passkey");
   result.querySelector("#approver-line code").textContent = `- {name: ${JSON.stringify(name)}, ssh_key: "${key}"}`;
-  result.querySelector("#person-line code").textContent = `- {name: ${JSON.stringify(name)}, may: view, key: "${key}"}`;
+  result.querySelector("#person-line code").textContent = `- {name: ${JSON.stringify(name)}, may: ${may}, key: "${key}"}`;
   [form.hidden, result.hidden] = [true, false];
   result.focus();
 }
