@@ -7,11 +7,11 @@ from pathlib import Path
 
 import hypothesis
 import pytest
-from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
 import worker.__main__  # noqa: F401 - the environment that a command has, before anybody loads grpc
 from deploy.lab.binaries import TEMPORAL, make_recipe
+from worker.runtime.temporal_connection import DATA_CONVERTER
 
 # A failed assertion in a helper shows its values, too. By module: a plugin has already imported the package itself.
 HELPERS = Path(__file__).with_name("support").glob("[!_]*")
@@ -46,7 +46,7 @@ def temporal_binary() -> Path:
 @pytest.fixture(scope="session")
 async def temporal(temporal_binary: Path) -> AsyncIterator[WorkflowEnvironment]:
     environment = await WorkflowEnvironment.start_local(
-        dev_server_existing_path=str(temporal_binary), data_converter=pydantic_data_converter
+        dev_server_existing_path=str(temporal_binary), data_converter=DATA_CONVERTER
     )
     async with environment:
         yield environment

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
 from quorate.engine.operation import OperationRequest
@@ -21,6 +20,7 @@ from quorate.errors import Busy, DidNotConverge, Held
 from tests.support.demo_cluster import inventory
 from tests.support.operations_on_fakes import OperationsOnFakes
 from worker.inventory_file import Settings
+from worker.runtime.temporal_connection import DATA_CONVERTER
 from worker.runtime.wiring import CLI_CHAIN, Wiring
 from worker.service.json.plans import plan_json
 from worker.service.operations import plan_operation, run_planned_operation
@@ -86,7 +86,7 @@ async def wait_for_poller(settings: Settings) -> None:
 
 async def main(temporal_binary: str, directory: str) -> None:
     server = await WorkflowEnvironment.start_local(
-        dev_server_existing_path=temporal_binary, data_converter=pydantic_data_converter
+        dev_server_existing_path=temporal_binary, data_converter=DATA_CONVERTER
     )
     async with server:
         fakes = OperationsOnFakes(server.client, Path(directory))

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 from temporalio.client import WorkflowHistory
-from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Replayer
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
 from tests.support.released import HISTORIES, VERSIONS, read_json, sample
 from worker.daemon.registry import WORKFLOWS
+from worker.runtime.temporal_connection import DATA_CONVERTER
 from workflows.admission import AdmissionInterceptor
 
 pytestmark = pytest.mark.slow
@@ -23,7 +23,7 @@ STRICT = SandboxedWorkflowRunner()  # the daemon's lets the workflows' own files
 def build_replayer() -> Replayer:
     return Replayer(
         workflows=WORKFLOWS,
-        data_converter=pydantic_data_converter,
+        data_converter=DATA_CONVERTER,
         workflow_runner=STRICT,
         interceptors=[AdmissionInterceptor()],
     )

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 import structlog
 from temporalio.api.enums.v1 import EventType
 from temporalio.client import WorkflowHistory
-from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.service import RPCError
 from temporalio.worker import Replayer
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner, SandboxRestrictions
@@ -24,7 +23,7 @@ from worker.runtime.operations_client import (
     get_silent_runtime,
     get_version,
 )
-from worker.runtime.temporal_connection import build_refused_error
+from worker.runtime.temporal_connection import DATA_CONVERTER, build_refused_error
 from workflows.admission import AdmissionInterceptor
 
 
@@ -73,7 +72,7 @@ async def find_replay_difference(workflows: tuple[type, ...], history: WorkflowH
         return ""
     replayer = Replayer(
         workflows=workflows,
-        data_converter=pydantic_data_converter,
+        data_converter=DATA_CONVERTER,
         workflow_runner=WORKFLOW_SANDBOX,
         interceptors=[AdmissionInterceptor()],
         runtime=get_silent_runtime(),

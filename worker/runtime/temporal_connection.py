@@ -53,6 +53,9 @@ class SharedPayloadConverter(CompositePayloadConverter):
         super().__init__(*self.shared_converters)
 
 
+DATA_CONVERTER = DataConverter(payload_converter_class=SharedPayloadConverter)
+
+
 async def connect_temporal(settings: Settings, address: str, runtime: Runtime | None = None) -> Client:
     """Try once to connect. Denied for a permanent error, Unreachable for one that may pass."""
     connecting = Client.connect(
@@ -61,7 +64,7 @@ async def connect_temporal(settings: Settings, address: str, runtime: Runtime | 
         tls=build_tls_config(settings),
         api_key=read_api_key(settings),
         http_connect_proxy_config=get_socket_proxy(settings),
-        data_converter=DataConverter(payload_converter_class=SharedPayloadConverter),
+        data_converter=DATA_CONVERTER,
         connect_timeout=RPC_TIMEOUT,
         runtime=runtime,
     )
