@@ -221,8 +221,8 @@ def test_survey_finds_own_address_behind_jump_host(surveyed: SurveyedCluster) ->
     plain = whole.clusters["demo"]
     surveyor = surveyed.surveyor()
     jumping = plain.model_copy(update={"ssh": plain.ssh.model_copy(update={"jump": Jump(host="10.0.0.8")})})
-    found = {each: surveyor.survey("demo", each, whole.stores["here"]).us for each in (plain, jumping)}
-    assert (found[plain], "127.0.0.1" in found[jumping]) == (frozenset(), True)
+    direct, by_jump = (surveyor.survey("demo", each, whole.stores["here"]).us for each in (plain, jumping))
+    assert (direct, "127.0.0.1" in by_jump) == (frozenset(), True)
 
 
 def test_survey_records_why_member_serves_no_read(surveyed: SurveyedCluster) -> None:

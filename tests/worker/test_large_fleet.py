@@ -221,8 +221,8 @@ async def test_only_changed_schedules_and_a_few_others_are_asked_for(site, clien
 
     async def reads_few():
         before = dict(watch.read_at)
-        assert (await watch.read_round()).keys() >= created.keys()
-        return len(watch.read_at.items() - before.items()) == UNCHANGED_AT_ONCE
+        has_all = (await watch.read_round()).keys() >= created.keys()  # the server's list is a moment late
+        return has_all and len(watch.read_at.items() - before.items()) == UNCHANGED_AT_ONCE
 
     await wait_for_answer(reads_few)
     paused_id, edited_id = (watch.operations.names.schedule(name) for name in ("c1", "c2"))

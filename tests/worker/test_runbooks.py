@@ -72,6 +72,7 @@ def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
         "rolling-operation",
         "timeouts",
         "uncancellable",
+        "decision-log",
         "child-operations",
         "drill-stages",
         "scheduled-backup",

@@ -1,5 +1,6 @@
 """The command tree. Each command imports its heavy modules itself, so that `--help` answers at once."""
 
+import os
 from collections.abc import Sequence
 from importlib import import_module
 from pathlib import Path
@@ -53,7 +54,8 @@ def select_commands(words: Sequence[str]) -> Sequence[str]:
     match words:
         case ["--config" | "-c", _, name, *_] | [name, *_] if name in COMMANDS and name != "help":
             return (name,)
-    return ("status",) if is_overview(words) else COMMANDS
+    is_completing = "_QUORATE_COMPLETE" in os.environ  # the shell passes its words in variables
+    return ("status",) if is_overview(words) and not is_completing else COMMANDS
 
 
 def is_overview(words: Sequence[str]) -> bool:
