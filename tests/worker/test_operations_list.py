@@ -13,6 +13,9 @@ from quorate.engine.plan import HoldChoice
 from quorate.operation_ids import format_operation_id
 from quorate.ssh_signatures import Signer
 from tests.support.console import make_public_passkey
+from tests.support.sample_fleet import build_open_operation
+from worker.cli.common.follow import TreeDisplay
+from worker.cli.views.format import ViewStyle
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.operations_list import format_operation_cells
 from worker.runtime.operation_status import ActivityStatus
@@ -174,6 +177,12 @@ def test_watch_without_name_follows_most_important_operation(kinds: tuple[str, .
 )
 def test_requester_is_named_whoever_has_approved_or_cancelled(acts) -> None:
     assert find_requester(acts) == "ann"
+
+
+def test_display_on_a_terminal_names_the_operation_and_how_to_stop_it() -> None:
+    status = build_open_operation("demo", progress=OperationProgress("", "running", "Stop etcd"))
+    text = TreeDisplay(ViewStyle()).render_status(status)
+    assert "RESTORE demo" in text and f"quorate cancel {status.run.operation}" in text
 
 
 def test_approver_with_only_a_passkey_is_sent_to_the_console() -> None:

@@ -68,7 +68,6 @@ class TreeDisplay:
     """The display on a terminal: the step tree, redrawn in place. It takes the terminal at the first status."""
 
     style: ViewStyle
-    console_url: str
     live: "Live | None" = None
     rates: ByteRates = field(default_factory=ByteRates)
 
@@ -95,7 +94,7 @@ class TreeDisplay:
             progress=status.progress,
             activities=self.rates.measure_activities(status),
             expected=status.expected_s,
-            note="\n".join([*format_notes(status, format_advice, self.console_url), status.note or footer]),
+            note="\n".join([*format_notes(status, format_advice, self.style.console_url), status.note or footer]),
             elapsed_s=now - run.started_at,
             now=now,
         )
@@ -129,7 +128,7 @@ class OperationFollower:
         """Run a service that waits for the operation. After Ctrl-C, Detached says how to follow it again."""
         is_script = self.output is OutputForm.JSON
         is_tree = not is_script and sys.stdout.isatty()
-        display = TreeDisplay(self.cli.style, self.cli.console_url) if is_tree else LineDisplay(self.cli, self.output)
+        display = TreeDisplay(self.cli.style) if is_tree else LineDisplay(self.cli, self.output)
         last_status = None
 
         def show_status(status: "OperationStatus") -> None:
