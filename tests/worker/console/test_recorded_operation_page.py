@@ -42,7 +42,11 @@ def test_every_ending_of_every_runbook_shows_its_plan_and_result(console):
         directory = console.settings.operations / outcome["operation"]
         directory.mkdir()
         (directory / "outcome.json").write_text(json.dumps(outcome))
-        expected = [f": {outcome['outcome']} · Quorate", *outcome.get("findings", ())]
+        is_cancelled = outcome["outcome"] == "refused" and "cancelled by ann" in outcome.get("decisions", ())
+        expected = [
+            f": {'cancelled' if is_cancelled else outcome['outcome']} · Quorate",
+            *outcome.get("findings", ()),
+        ]
         if plan:
             (directory / "plan.json").write_text(encode_plan(plan))
             expected += [plan.chosen.digest()[12:], *plan.losses, *plan.changes, *plan.quorum, *plan.afterwards]
