@@ -47,11 +47,16 @@ class Settings:
     def operations(self) -> Path:
         return self.state / "operations"
 
+    @property
+    def console_url(self) -> str:
+        """The address with which links to the console begin; "" without a console."""
+        return self.inventory.console.link_base if self.inventory.console else ""
+
     def get_cluster(self, name: str) -> Cluster:
         """Return a cluster. BadInput lists the existing ones, the most similar first."""
         if name not in self.inventory.clusters:
-            known = sorted(self.inventory.clusters)
-            names = join_some(list(dict.fromkeys([*get_close_matches(name, known, 1), *known])))
+            existing = sorted(self.inventory.clusters)
+            names = join_some(list(dict.fromkeys([*get_close_matches(name, existing, 1), *existing])))
             raise BadInput(f"there is no cluster {name!r} in {self.path}; clusters: {names}")
         return self.inventory.clusters[name]
 

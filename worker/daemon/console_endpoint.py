@@ -26,7 +26,7 @@ if TYPE_CHECKING:  # a daemon without a console does not load its libraries
     from worker.console.request import ConsoleBackend
 
 FOLLOW_S = 1.0
-NOT_WATCHED = "this daemon is not the active one, so it does not watch the cluster"
+STANDBY_REASON = "this daemon is not the active one, so it does not watch the cluster"
 log = structlog.get_logger("quorate.console")
 
 
@@ -48,7 +48,7 @@ class UnwatchedFleet:
         )
         return replace(
             fleet,
-            clusters={each.name: replace(each, unknown_reasons=(NOT_WATCHED,)) for each in summaries},
+            clusters={each.name: replace(each, unknown_reasons=(STANDBY_REASON,)) for each in summaries},
             open_operations=(),
             temporal_silent_since=time.time() - silent_s if is_silent else None,
         )

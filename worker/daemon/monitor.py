@@ -222,7 +222,7 @@ class DaemonMonitor:
                 self.outbox,
                 self.list_notifications,
                 self.is_resolved,
-                self.wiring.get_link_base,
+                lambda: self.wiring.settings.console_url,
             )
             for each in dict.fromkeys(inventory.notify.webhooks)
         )

@@ -81,7 +81,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         # Around every operation.
         *(wiring.plan_activities.make_activity(runbook) for runbook in list_runbooks() if runbook.changes_nodes),
         PreflightActivities(order_search_attributes).situation,  # its other activity has a queue of its own
-        ApprovalActivities(services, wiring.get_link_base),
+        ApprovalActivities(services, lambda: wiring.settings.console_url),
         DecisionActivities(services.journals),
         ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificate_reader)),
         wiring.record_writer,

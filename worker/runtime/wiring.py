@@ -184,11 +184,6 @@ class Wiring:
         """The signing key, which the first daemon creates."""
         return load_signing_key(self.settings.state / SIGNING_KEY_FILE)
 
-    def get_link_base(self) -> str:
-        """Return the address of the console, or ""."""
-        console = self.settings.inventory.console
-        return console.link_base if console else ""
-
     def read_own_key(self) -> str:
         """Return the public key of this machine; "" if there is none. Reading a store creates no key."""
         try:

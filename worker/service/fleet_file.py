@@ -19,7 +19,7 @@ from worker.service.overview import Overview, build_fleet_overview, build_server
 
 FLEET_FILE = "fleet.json"  # relative to the state directory
 STALE_S = 30.0
-NOT_WATCHED = "the daemon does not watch this cluster yet"
+NOT_WATCHED_REASON = "the daemon does not watch this cluster yet"
 
 
 class FleetFile(BaseModel):
@@ -72,11 +72,11 @@ def read_published_overview(settings: Settings, fleet_filter: FleetFilter) -> Ov
         return None
     if contents.pid != read_daemon_record(settings).get("pid") or abs(time.time() - contents.published_at) > STALE_S:
         return None
-    known = {each.name: each for each in contents.clusters}
+    summaries = {each.name: each for each in contents.clusters}
     fleet = Fleet(
         {
-            name: known.get(name)
-            or ClusterSummary(name, each.environment, each.labels, unknown_reasons=(NOT_WATCHED,))
+            name: summaries.get(name)
+            or ClusterSummary(name, each.environment, each.labels, unknown_reasons=(NOT_WATCHED_REASON,))
             for name, each in settings.inventory.clusters.items()
         },
         machine_findings=find_machine_findings(settings),

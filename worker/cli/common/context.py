@@ -70,8 +70,7 @@ class CliContext:
 
     @property
     def console_url(self) -> str:
-        console = self.settings.inventory.console if self.settings else None
-        return console.link_base if console else ""
+        return self.settings.console_url if self.settings else ""
 
     @property
     def style(self) -> ViewStyle:
