@@ -37,15 +37,12 @@ class AzureStore:
     settings: Azure
 
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
-        known_bytes = sum(map(len, chunks)) if isinstance(chunks, tuple) else BLOCK_BYTES
-        buffer = bytearray(min(known_bytes, BLOCK_BYTES))  # to clear a whole block costs more than a small put
         reader, mark = PartReader(iter(chunks)), secrets.token_hex(8)
-        size_bytes = reader.fill(buffer)
-        if size_bytes == BLOCK_BYTES:
+        buffer = reader.read_part(BLOCK_BYTES)
+        if len(buffer) == BLOCK_BYTES:
             return StoredObject(key, self._put_blocks(key, mark, buffer, reader, tick))
-        data = bytes(memoryview(buffer)[:size_bytes])
-        self._create_object(key, mark, self._open_blob(key).upload_blob, data, validate_content=True)
-        return StoredObject(key, size_bytes)
+        self._create_object(key, mark, self._open_blob(key).upload_blob, bytes(buffer), validate_content=True)
+        return StoredObject(key, len(buffer))
 
     def _put_blocks(self, key: str, mark: str, buffer: bytearray, reader: PartReader, tick: Heartbeat) -> int:
         what = f"put {self._format_url(key)}"

@@ -25,6 +25,7 @@ DISK_METRICS = (
     "etcd_disk_defrag_inflight",
     "etcd_server_quota_backend_bytes",
 )
+DISK_SAMPLE = re.compile(rf"\n({'|'.join(DISK_METRICS)}) (.+)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,11 +74,7 @@ class EtcdMetrics:
 
 def parse_disk(text: str, what: str) -> DiskStats:
     """Parse the disk metrics. Denied if they are not etcd's. Version 3.4 does not report a defragmentation."""
-    found = {}
-    for line in text.splitlines():
-        name, _, value = line.partition(" ")
-        if name in DISK_METRICS:
-            found[name] = float(value)
+    found = {name: float(value) for name, value in DISK_SAMPLE.findall(f"\n{text}")}
     try:
         fsyncs, fsyncs_s = int(found[DISK_METRICS[0]]), found[DISK_METRICS[1]]
     except KeyError as error:

@@ -289,15 +289,13 @@ class S3Store:
         self._try_abilities(key)
         if not self.abilities.create_only and self._mark_of(key) is not None:
             raise AlreadyThere(f"put {self._url(key)}: the object already exists")
-        known_bytes = sum(map(len, chunks)) if isinstance(chunks, tuple) else self.part_bytes
-        first = bytearray(min(known_bytes, self.part_bytes))  # to clear a whole part costs more than a small put
         cutter, mark = PartReader(iter(chunks)), secrets.token_hex(8)
-        size_bytes = cutter.fill(first)
-        if size_bytes == self.part_bytes:
+        first = cutter.read_part(self.part_bytes)
+        if (size_bytes := len(first)) == self.part_bytes:
             size_bytes = self._put_parts(key, mark, first, cutter, tick)
         else:
             with self._first(key, mark):
-                self._put_whole(key, mark, bytes(first[:size_bytes]))
+                self._put_whole(key, mark, bytes(first))
         return StoredObject(key, size_bytes, unchecked=() if self.abilities.create_only else (CREATE_ONLY,))
 
     def _put_whole(self, key: str, mark: str, data: bytes) -> None:

@@ -9,6 +9,7 @@ import ssl
 import struct
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import cache
 from typing import cast
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -24,7 +25,7 @@ class UnexplainedError(Exception):
     """The peer has accepted the connection, but has not answered with a message."""
 
 
-class UnaryConnection(asyncio.Protocol):
+class UnaryConnection(asyncio.BufferedProtocol):
     """One connection, for one caller at a time. asyncio's own TLS would take 256 KiB for its buffer."""
 
     def __init__(self, *, authority: str, hostname: str, context: ssl.SSLContext | None) -> None:
@@ -79,8 +80,14 @@ class UnaryConnection(asyncio.Protocol):
     def connection_lost(self, _error: Exception | None) -> None:
         self.close()
 
-    def data_received(self, data: bytes) -> None:
-        is_in_call = bool(self.open_streams)
+    def get_buffer(self, _size_hint: int) -> bytearray:
+        """Lend a buffer for one read. asyncio's own is so large that the kernel would map memory for each read."""
+        self.read_buffer = bytearray(FRAME_MAX_BYTES)
+        return self.read_buffer
+
+    def buffer_updated(self, size_bytes: int) -> None:
+        data, is_in_call = bytes(self.read_buffer[:size_bytes]), bool(self.open_streams)
+        del self.read_buffer
         try:
             self.unparsed += self._decrypt(data)
             self._parse_frames()
@@ -92,7 +99,7 @@ class UnaryConnection(asyncio.Protocol):
 
     def _open_stream(self, path: str, message: bytes, token: str) -> None:
         stream, self.next_stream = self.next_stream, self.next_stream + 2
-        headers = encode_headers({":path": path}) + self.common_headers
+        headers = encode_path(path) + self.common_headers
         if token:
             headers += encode_headers({"token": token})
         self.unsent += encode_frame(HEADERS, headers, flags=END_HEADERS, stream=stream)
@@ -160,6 +167,11 @@ def encode_frame(kind: int, payload: bytes = b"", *, flags: int = 0, stream: int
 def encode_headers(headers: Mapping[str, str]) -> bytes:
     """Encode each header as a literal without indexing (RFC 7541, 6.2.2), which needs no table."""
     return b"".join(b"\0" + encode_string(name) + encode_string(value) for name, value in headers.items())
+
+
+@cache
+def encode_path(path: str) -> bytes:
+    return encode_headers({":path": path})
 
 
 def encode_string(text: str) -> bytes:

@@ -78,15 +78,14 @@ class VerifyActivities:
         request = task.request
         store = self.services.stores.at(request.store, ticket)
         left = set(self._due(store, request).snapshots) if ticket.attempt > 1 else set(task.due.snapshots)
-        known = {
-            each.id: each for each in self.services.read_backup_index(store, request.store, request.cluster).manifests
-        }
+        index = self.services.read_backup_index(store, request.store, request.cluster)
+        manifests = {each.id: each for each in index.manifests}
         sound: list[Manifest] = []
         broken: dict[str, str] = {}
         unread: dict[str, str] = {}
         bundles: dict[str, str] = {}
         for id_ in task.due.snapshots:
-            if (manifest := known.get(id_)) is None:
+            if (manifest := manifests.get(id_)) is None:
                 continue  # removed by retention meanwhile
             tick(f"verifying {id_}")
             try:
@@ -99,7 +98,8 @@ class VerifyActivities:
                 broken[id_] = str(error)
             except QuorateError as error:
                 unread[id_] = str(error)
-        index = self.services.read_backup_index(store, request.store, request.cluster)
+        if task.due.snapshots:  # they have new marks
+            index = self.services.read_backup_index(store, request.store, request.cluster)
         good = get_newest_counting_id(index, self._doubted(index.manifests, request))
         result = build_verify_result(task, sound, broken, unread, good, bundles)
         if not request.proves_log:

@@ -1,12 +1,13 @@
 """Serve `/metrics` with the last published samples. A scrape measures nothing."""
 
-import gzip
 import json
 import threading
+import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cache
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"
+GZIP_FORMAT = 16 + zlib.MAX_WBITS
 LABEL_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
 FAMILIES = {"gauge": GaugeMetricFamily, "counter": CounterMetricFamily}
 
@@ -92,13 +94,14 @@ def build_metrics_app(board: MetricBoard) -> "WSGIApplication":
         is_plain_scrape = request["REQUEST_METHOD"] == "GET" and not request.get("QUERY_STRING")
         if len(board.cluster_boards) <= LARGE_FLEET_ABOVE or not is_plain_scrape:
             return library_app(request, start_response)
-        body = b"".join((generate_latest(process_registry), *board.format_text()))
+        parts: Iterable[bytes] = chain([generate_latest(process_registry)], board.format_text())
         headers = [("Content-Type", TEXT_FORMAT)]
         if gzip_accepted(request.get("HTTP_ACCEPT_ENCODING", "")):
-            body = gzip.compress(body, compresslevel=1)
+            compressor = zlib.compressobj(1, wbits=GZIP_FORMAT)
+            parts = [*map(compressor.compress, parts), compressor.flush()]
             headers.append(("Content-Encoding", "gzip"))
         start_response("200 OK", headers)
-        return [body]
+        return [b"".join(parts)]
 
     return serve_request
 

@@ -1,5 +1,6 @@
 """Stretch the intervals of background work, so that its cost stops growing with the number of clusters."""
 
+import ctypes
 import gc
 
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
@@ -28,5 +29,6 @@ def collect_garbage() -> None:
     """Make a full collection, and put off those of Python. The answers of polls would cause one every few seconds."""
     gc.set_threshold(*gc.get_threshold()[:2], YOUNG_COLLECTIONS)
     gc.collect()
+    ctypes.CDLL(None).malloc_trim(0)  # the buffers of past backups lie between objects that stay
     if not gc.get_freeze_count():
         gc.freeze()  # later collections skip the modules and the first inventory

@@ -7,6 +7,7 @@ This module is also the child's program, and imports little. The child ends when
 """
 
 import asyncio
+import gc
 import itertools
 import os
 import pickle
@@ -28,6 +29,7 @@ BATCH_S = 0.02
 RESTART_S = 1.0
 SILENT_S = 30.0  # a child that sends nothing for so long is replaced
 LENGTH_BYTES = 4
+GC_OBJECTS = 20_000  # more than the polls of a group allocate, so that only real garbage starts a collection
 
 
 class ChildEndedError(UnexplainedError):
@@ -166,4 +168,5 @@ async def serve_probes(connection: socket.socket) -> None:
 if __name__ == "__main__":
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    gc.set_threshold(GC_OBJECTS)
     asyncio.run(serve_probes(socket.socket(fileno=sys.stdin.fileno())))
