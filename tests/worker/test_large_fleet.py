@@ -47,7 +47,7 @@ from worker.runtime.first_backup_status import read_first_backups
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
-from worker.service.schedule_status import read_schedule_status
+from worker.service.schedule_status import list_schedule_ids, read_schedule_status
 from worker.service.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.scheduled_backup import ScheduledBackup
@@ -237,6 +237,22 @@ async def test_only_changed_schedules_and_a_few_others_are_asked_for(site, clien
         settings, ["c2"], schedule=settings.get_cluster("c2").backup.schedule, every=20 * 86400.0
     )
     assert await reconcile_schedules(edited, client, digests) == {edited_id: "changed"}
+
+
+@pytest.mark.server
+async def test_schedule_that_was_seen_missing_is_read_before_unread_ones(site, client, monkeypatch):
+    monkeypatch.setattr("worker.daemon.schedule_watch.CHANGED_AT_ONCE", 1)
+    settings = build_scheduled_fleet(site, UNCHANGED_AT_ONCE + 3)
+    watch = ScheduleWatch(OperationsClient(settings, client))
+    watch.follow_settings(settings)
+    (schedule_id,) = await watch.read_cluster("c1")
+    await reconcile_schedules(settings, client)
+
+    async def lists_all():
+        return set(await list_schedule_ids(client, watch.operations.names)) >= watch.wanted.keys()
+
+    await wait_for_answer(lists_all)
+    assert (await watch.read_round())[schedule_id][1] is not None
 
 
 @pytest.mark.server

@@ -43,6 +43,7 @@ class ScheduleWatch:
         self.statuses = {each: self.statuses[each] for each in ids if each in self.statuses}
         if is_large_fleet(self.operations.settings):
             changed = [each for each in ids if self._may_have_changed(each, pauses, now)]
+            changed.sort(key=lambda each: each not in self.statuses)  # an outdated state is worse than none
             ids = list({*changed[:CHANGED_AT_ONCE], *ids[:UNCHANGED_AT_ONCE]})
         return await self._read_schedules(ids)
 
