@@ -74,6 +74,8 @@ def check_benefit(case: RollingContext) -> str:
         f"{name} uses {format_size(each.db_in_use_bytes)} of {format_size(each.db_bytes)}"
         for name, each in case.up.items()
     )
+    if not sizes:
+        return "no member answers, so the space that could be freed is unknown"
     return f"there is little to free: {sizes}; what old revisions take of that is unknown"
 
 
