@@ -2,8 +2,9 @@
 
 import time
 from datetime import UTC, datetime
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
+from typing import Literal
 
 import jinja2
 from markupsafe import Markup
@@ -50,6 +51,18 @@ def format_whole_seconds(seconds: float) -> str:
     return format_seconds(seconds) if seconds >= 10 else f"{max(0, int(seconds))} s"
 
 
+def render_live_duration(form: Literal["ago", "left"], moment: datetime | float) -> Markup:
+    """Render the time since a moment, or until it. A macro would take a quarter of the time of the fleet page."""
+    timestamp = moment.timestamp() if isinstance(moment, datetime) else moment
+    text = format_whole_seconds(time.time() - timestamp if form == "ago" else timestamp - time.time())
+    return Markup(f'<time datetime="{format_iso_second(int(timestamp))}" data-{form}>{text}</time>')  # noqa: S704
+
+
+@lru_cache(1024)
+def format_iso_second(moment: datetime | float) -> str:
+    return f"{convert_to_utc(moment):%Y-%m-%dT%H:%M:%SZ}"
+
+
 def format_page_time(moment: datetime | float) -> str:
     """Format a time, with its date unless it is today's."""
     moment = convert_to_utc(moment)
@@ -69,9 +82,9 @@ def build_environment() -> jinja2.Environment:
         auto_reload=False,
     )
     environment.filters.update(
-        iso=lambda moment: f"{convert_to_utc(moment):%Y-%m-%dT%H:%M:%SZ}",
-        ago=lambda moment: format_whole_seconds(time.time() - convert_to_utc(moment).timestamp()),
-        left=lambda moment: format_whole_seconds(convert_to_utc(moment).timestamp() - time.time()),
+        iso=format_iso_second,
+        ago=partial(render_live_duration, "ago"),
+        left=partial(render_live_duration, "left"),
         clock=format_page_time,
         duration=format_seconds,
         size=format_size,

@@ -80,7 +80,7 @@ class ClusterSummary:
     @property
     def state(self) -> str:
         """One of STATES. Something unknown may be a failure, so it hides a warning."""
-        if any(each.level == "FAIL" for each in self.findings):
+        if self.findings and any(each.level == "FAIL" for each in self.findings):
             return "FAIL"
         return UNKNOWN if self.unknown_reasons else "WARN" if self.findings else "OK"
 
