@@ -50,6 +50,7 @@ def main() -> None:
             sys.stdout.flush()
             sys.stderr.flush()
         os._exit(code)
+    gc.freeze()  # the cleanup would search all objects for garbage
     sys.exit(code)
 
 

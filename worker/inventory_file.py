@@ -113,7 +113,7 @@ def read_main_bytes(path: Path) -> bytes:
 
 
 def salvage_settings(path: Path) -> Settings | None:
-    """Read only `state_dir` from an invalid inventory, to find its daemon. None unless a daemon has run there."""
+    """Read only `state_dir` to find the daemon; the rest may be invalid. None unless a daemon has run there."""
     try:
         match = STATE_DIR_LINE.search(read_user_file(path).decode(errors="replace"))
     except OSError:

@@ -71,7 +71,7 @@ class TestFailures:
         with open_member(etcd.first.target, timeout_s=0.3) as member:
             await member.poll_status()
             etcd.first.process.send_signal(signal.SIGSTOP)
-            await asyncio.to_thread(os.waitpid, etcd.first.process.pid, os.WUNTRACED)  # until all threads have stopped
+            await asyncio.to_thread(os.waitpid, etcd.first.process.pid, os.WUNTRACED)  # until all threads stop
             answer = await member.poll_status()
             etcd.first.process.send_signal(signal.SIGCONT)
             assert answer.late

@@ -10,6 +10,7 @@ from contextlib import ExitStack, closing
 from dataclasses import replace
 
 import pytest
+import yaml
 
 from quorate.advice import advise
 from quorate.diagnosis.finding import Finding
@@ -31,11 +32,18 @@ from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
 from worker.daemon.fleet_publisher import FleetPublisher
 from worker.daemon.fleet_schedules import UNCHANGED_S, ScheduleFindings
+from worker.daemon.inventory_reload import InventoryInForce
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import lock_state_directory, write_status
+from worker.runtime.inventory_status import write_inventory_status
 from worker.service.cluster_summary import ClusterSummary
 from worker.service.fleet import NO_FILTER
-from worker.service.fleet_file import FLEET_FILE, read_published_overview, write_fleet_file
+from worker.service.fleet_file import (
+    FLEET_FILE,
+    read_overview_without_parsing,
+    read_published_overview,
+    write_fleet_file,
+)
 from worker.service.json.health import read_cluster_json
 from worker.service.json.overview import overview_json
 from worker.service.operation_history import FinishedOperation
@@ -146,6 +154,49 @@ def test_cluster_that_the_daemon_does_not_watch_is_unknown(cli, closed_port):
     code, out, _ = cli("--state", "unknown")
     assert code == 3
     assert "unknown: new: the daemon does not watch this cluster yet" in out
+
+
+def publish_inventory_status(settings):
+    inventory = InventoryInForce(settings)
+    inventory.reload("edit")
+    write_inventory_status(settings.state, inventory.status)
+
+
+@pytest.fixture
+def included_file(settings, watch):
+    """The file with the clusters of an inventory that is in force."""
+    main, path = json.loads(settings.path.read_text()), settings.path.with_name("clusters.yaml")
+    path.write_text(yaml.safe_dump({"clusters": main.pop("clusters")}))
+    settings.path.write_text(yaml.safe_dump(main | {"include": [path.name]}))
+    publish_inventory_status(settings)
+    watch.publish_fleet()
+    watch.exchange_files()
+    return path
+
+
+@pytest.mark.usefixtures("included_file")
+def test_inventory_in_force_gives_the_same_overview_without_parsing(cli, settings):
+    overview = read_overview_without_parsing(settings.path, NO_FILTER)
+    assert overview == replace(read_published_overview(settings, NO_FILTER), recalled_at=overview.recalled_at)
+    assert cli()[1].startswith("12 clusters: 1 FAIL, 1 WARN, 10 OK")
+
+
+@pytest.mark.parametrize("has_daemon_read_it", [False, True])
+def test_edit_of_an_included_file_shows_at_once(cli, settings, watch, included_file, has_daemon_read_it):
+    included_file.write_text(included_file.read_text().replace("environment:", "enviroment:"))
+    if has_daemon_read_it:
+        publish_inventory_status(settings)
+        watch.publish_fleet()
+        watch.exchange_files()
+    code, _, error = cli()
+    assert (code, "enviroment" in error) == (2, True)
+
+
+@pytest.mark.usefixtures("included_file")
+def test_fleet_from_before_the_last_reload_is_compared_with_the_inventory(settings, watch):
+    write_fleet_file(settings.state, replace(watch.get_fleet(), published_at=time.time() - 1))
+    publish_inventory_status(settings)
+    assert read_overview_without_parsing(settings.path, NO_FILTER) is None
 
 
 def test_file_gives_the_same_json_as_the_fleet_with_holds_and_approvals(tmp_path, closed_port):

@@ -20,7 +20,7 @@ RESTORERS = ("snapshots verify demo --restore", "upgrade demo 3.6.14 --dry-run",
 
 
 def complete_line(line: str, **cluster: Any) -> str:
-    advice = complete_advice(decode_advice(f"quorate {line}"), build_inventory(**cluster), NO_ADVICE)
+    advice = complete_advice(decode_advice(f"quorate {line}"), lambda: build_inventory(**cluster), NO_ADVICE)
     return str(advice).removeprefix("quorate ")
 
 
@@ -58,8 +58,12 @@ def test_second_command_of_an_advice_gets_the_option() -> None:
 
 def test_upgrade_without_a_rehearsal_is_advised_again_on_a_member() -> None:
     page, typed = advise("page", "no-rehearsal", comment="says what to do"), advise("upgrade", "demo", "3.6.14")
-    assert complete_advice(page, build_inventory(sandbox=None), typed).arguments == ("demo", "3.6.14", "--on-member")
-    assert complete_advice(page, build_inventory(sandbox="member"), typed) == page
+    assert complete_advice(page, lambda: build_inventory(sandbox=None), typed).arguments == (
+        "demo",
+        "3.6.14",
+        "--on-member",
+    )
+    assert complete_advice(page, lambda: build_inventory(sandbox="member"), typed) == page
 
 
 @pytest.mark.parametrize(

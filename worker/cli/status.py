@@ -75,11 +75,15 @@ def status(
 def load_overview(cli: CliContext, selection: "FleetFilter", *, fresh: bool) -> "Overview":
     """Use what the daemon knows about a large fleet. Otherwise load the adapters, and ask the nodes."""
     from worker.service.fleet import FEW_CLUSTERS
+    from worker.service.fleet_file import read_overview_without_parsing, read_published_overview
 
+    if not fresh and (overview := read_overview_without_parsing(cli.config, selection)):
+        cli.is_inventory_valid = True
+        if overview.server.statuses:  # an operation that waits is shown with the address of the console
+            cli.read_settings()
+        return overview
     settings = cli.open_settings()
     if len(settings.inventory.clusters) > FEW_CLUSTERS:
-        from worker.service.fleet_file import read_published_overview
-
         if not fresh:
             if overview := read_published_overview(settings, selection):
                 return overview

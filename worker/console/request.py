@@ -153,7 +153,7 @@ class ConsoleRequest:
     def format_advice(self, advice: Advice) -> str:
         """Format a command that works in any directory of the daemon's machine."""
         config = self.settings.source or self.settings.path
-        return complete_advice(advice, self.settings.inventory, NO_ADVICE).format_line(config=str(config))
+        return complete_advice(advice, lambda: self.settings.inventory, NO_ADVICE).format_line(config=str(config))
 
     async def read_cached(self, key: Hashable, max_age_s: float, read: Callable[[], Awaitable[T]]) -> T:
         """Share a read with all other requests. Every action empties the cache."""

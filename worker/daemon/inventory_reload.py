@@ -18,8 +18,8 @@ from quorate.admission.inventory_edits import (
     list_weakening_edits,
     merge_protections,
 )
-from worker.daemon.inventory_versions import FileVersions, WatchedFiles
 from worker.inventory_file import Settings, load_settings
+from worker.inventory_versions import FileVersions, WatchedFiles
 from worker.runtime.inventory_status import (
     APPLIED,
     BROKEN,

@@ -9,20 +9,23 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
-from worker.inventory_file import Settings
+from worker.inventory_file import Settings, find_inventory_path, salvage_settings
+from worker.inventory_versions import WatchedFiles
 from worker.runtime.daemon_status import is_daemon_running, is_standby, read_daemon_record
+from worker.runtime.inventory_status import STATUS_FILE, read_inventory_status
 from worker.runtime.operation_status import OperationStatus
 from worker.runtime.temporal_server import replace_file
 from worker.service.cluster_summary import ClusterSummary
-from worker.service.fleet import Fleet, FleetFilter
+from worker.service.fleet import FEW_CLUSTERS, Fleet, FleetFilter
 from worker.service.overview import Overview, build_fleet_overview, build_server_state, find_machine_findings
+from worker.state.state_directory import enter_state_directory
 
 FLEET_FILE = "fleet.json"  # relative to the state directory
 STALE_S = 30.0
 NOT_WATCHED_REASON = "the daemon does not watch this cluster yet"
 
 
-class FleetFile(BaseModel):
+class FleetFile(BaseModel, defer_build=True):
     format: Literal[1]
     pid: int
     published_at: float
@@ -68,17 +71,55 @@ def read_fleet_file(state: Path) -> FleetFile | None:
 
 def read_published_overview(settings: Settings, fleet_filter: FleetFilter) -> Overview | None:
     """Return what the running daemon knows about the clusters of this inventory; None if nothing recent is known."""
-    if not is_daemon_running(settings) or is_standby(settings) or not (contents := read_fleet_file(settings.state)):
-        return None
-    if contents.pid != read_daemon_record(settings).get("pid") or abs(time.time() - contents.published_at) > STALE_S:
+    if not (contents := read_current_file(settings)):
         return None
     summaries = {each.name: each for each in contents.clusters}
+    contents.clusters = tuple(
+        summaries.get(name)
+        or ClusterSummary(name, each.environment, each.labels, unknown_reasons=(NOT_WATCHED_REASON,))
+        for name, each in settings.inventory.clusters.items()
+    )
+    return build_published_overview(settings, contents, fleet_filter)
+
+
+def read_overview_without_parsing(config: Path | None, fleet_filter: FleetFilter) -> Overview | None:
+    """Return the overview of a large fleet if its daemon has parsed these very files; otherwise None.
+
+    To parse a thousand clusters takes longer than the rest of the command.
+    """
+    path = find_inventory_path(config)
+    if not os.path.isfile(path) or not (settings := salvage_settings(path)):  # noqa: PTH113 - Path's can raise
+        return None  # a pipe can be read only once
+    enter_state_directory(settings.state, settings.path)
+    contents = read_current_file(settings)
+    if contents and len(contents.clusters) > FEW_CLUSTERS and was_in_force(settings, contents.published_at):
+        return build_published_overview(settings, contents, fleet_filter)
+    return None
+
+
+def was_in_force(settings: Settings, at: float) -> bool:
+    """Tell whether the daemon worked by the present contents of the inventory's files at that time."""
+    if (status := read_inventory_status(settings.state)) is None or status.problem or not status.sha256:
+        return False
+    try:
+        applied_at = (settings.state / STATUS_FILE).stat().st_mtime
+    except OSError:
+        return False
+    return applied_at < at and status.sha256 == WatchedFiles(settings.path, ()).follow_include().hash_contents()
+
+
+def read_current_file(settings: Settings) -> FleetFile | None:
+    """Read the file if the active daemon of this machine has written it recently."""
+    if not is_daemon_running(settings) or is_standby(settings) or not (contents := read_fleet_file(settings.state)):
+        return None
+    is_recent = abs(time.time() - contents.published_at) <= STALE_S
+    return contents if is_recent and contents.pid == read_daemon_record(settings).get("pid") else None
+
+
+def build_published_overview(settings: Settings, contents: FleetFile, fleet_filter: FleetFilter) -> Overview | None:
+    """Return None if the file has the status of an operation that this version cannot read."""
     fleet = Fleet(
-        {
-            name: summaries.get(name)
-            or ClusterSummary(name, each.environment, each.labels, unknown_reasons=(NOT_WATCHED_REASON,))
-            for name, each in settings.inventory.clusters.items()
-        },
+        {each.name: each for each in contents.clusters},
         machine_findings=find_machine_findings(settings),
         temporal_silent_since=contents.temporal_silent_since,
     )

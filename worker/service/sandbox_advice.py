@@ -3,6 +3,7 @@
 A front end passes all advice through `complete_advice`, so no rule that advises a command has to think of it.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -18,23 +19,23 @@ REHEARSAL_GATE = "no-rehearsal"
 SANDBOX_PAGES = (advise("page", "prove"), advise("page", REHEARSAL_GATE))
 
 
-def complete_advice(advice: Advice, inventory: "Inventory", typed_command: Advice) -> Advice:
-    """Return advice that works with this inventory.
+def complete_advice(advice: Advice, load_inventory: Callable[[], "Inventory"], typed_command: Advice) -> Advice:
+    """Return advice that works with the inventory, which is loaded only for commands that use a sandbox.
 
     If `typed_command` has failed for lack of a sandbox, it takes the place of the page about the sandbox.
     """
-    if advice.with_comment("") in SANDBOX_PAGES and needs_member(typed_command, inventory):
+    if advice.with_comment("") in SANDBOX_PAGES and needs_member(typed_command, load_inventory):
         advice = typed_command.with_comment("uses the node of a follower as the sandbox")
     if advice.then:
-        advice = replace(advice, then=complete_advice(advice.then, inventory, typed_command))
-    if not needs_member(advice, inventory):
+        advice = replace(advice, then=complete_advice(advice.then, load_inventory, typed_command))
+    if not needs_member(advice, load_inventory):
         return advice
     words = advice.arguments
     end = words.index("--") if "--" in words else len(words)
     return replace(advice, arguments=(*words[:end], ON_MEMBER, *words[end:]))
 
 
-def needs_member(advice: Advice, inventory: "Inventory") -> bool:
+def needs_member(advice: Advice, load_inventory: Callable[[], "Inventory"]) -> bool:
     """Tell whether a command is refused for lack of a sandbox, and a member's node would take its place."""
     words = (*advice.command.split(), *advice.arguments)
     words = words[: words.index("--")] if "--" in words else words
@@ -42,15 +43,18 @@ def needs_member(advice: Advice, inventory: "Inventory") -> bool:
         return False
     match words[1:]:
         case ("undelete", target, *_) | ("snapshots", "extract" | "browse", target, *_):
+            inventory = load_inventory()
             return has_spare_member(inventory, target) and not can_read_objects(inventory, get_cluster_name(target))
         case ("snapshots", "verify", target, *options) if "--restore" in options:
             pass
         case ("upgrade", target, *options) if REHEARSAL_GATE not in options:
             pass
         case ("drill", "start", scenario, target, *_):
+            inventory = load_inventory()
             return has_spare_member(inventory, target) and is_drill_without_sandbox(inventory, target, scenario)
         case _:
             return False
+    inventory = load_inventory()
     return has_spare_member(inventory, target) and inventory.cluster(get_cluster_name(target)).sandbox is None
 
 

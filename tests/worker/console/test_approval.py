@@ -43,9 +43,7 @@ async def test_woken_person_approves_on_a_phone_and_an_auditor_checks_it_with_op
     await restore.start()
     awaiting = await wait_for_approval_request(restore.handle)
     notification = build_approval_notification("demo", "restore", restore.operation, 0, awaiting)
-    await page.goto(
-        build_webhook_body("json", notification, link_base=console.backend.settings.console_url)["link"]
-    )
+    await page.goto(build_webhook_body("json", notification, link_base=console.backend.settings.console_url)["link"])
     await page.get_by_role("button", name="Log in with your passkey").tap()
     await page.wait_for_url(restore.path)
     button = page.get_by_role("button", name="Approve with your passkey")

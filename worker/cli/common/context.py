@@ -31,6 +31,7 @@ class CliContext:
     context: typer.Context | None = None
     timeout_s: float = 0.0  # of `--timeout`
     settings: "Settings | None" = None  # once the command has read them
+    is_inventory_valid: bool = False  # although it is not read yet; advice reads it if that is needed
 
     def open_settings(self) -> "Settings":
         """The settings, for commands that use the state directory. Denied if another account owns it."""
@@ -64,8 +65,10 @@ class CliContext:
         if (revision := find_offered_revision(advice)) and self.context and "at" in self.context.params:
             typed = self.rebuild_command("--revision", revision, without=(*MOMENT_PARAMETERS, "confirm"))
             advice = typed.with_comment(advice.comment)
-        if self.settings and self.context:
-            advice = complete_advice(advice, self.settings.inventory, self.rebuild_command())
+        if (self.settings or self.is_inventory_valid) and self.context:
+            advice = complete_advice(
+                advice, lambda: (self.settings or self.read_settings()).inventory, self.rebuild_command()
+            )
         return advice.format_line(config=str(self.config.resolve()) if self.config else "", timeout_s=self.timeout_s)
 
     @property
