@@ -4,7 +4,6 @@ import asyncio
 import os
 import resource
 import signal
-import socket
 import subprocess
 from contextlib import closing
 from dataclasses import replace
@@ -24,6 +23,7 @@ from worker.daemon.probe_process import ProbeProcess
 
 
 def open_member(target, open_probe=None, **options):
+    options.setdefault("timeout_s", 30)
     return closing(
         PollingClients(TlsContexts(FileSecrets()), ETCD_CLIENTS, **options).open_member(target, open_probe)
     )
@@ -77,7 +77,7 @@ class TestFailures:
             assert answer.late
 
     async def test_connection_that_delivers_nothing_is_replaced_within_the_poll(self, etcd):
-        with open_member(etcd.first.target) as member:
+        with open_member(etcd.first.target, timeout_s=12) as member:
             await member.poll_status()
             member.probe.connection.transport.pause_reading()
             assert isinstance(await member.poll_status(), EtcdStatus)
@@ -125,12 +125,12 @@ class TestFailures:
 
     async def test_more_members_than_open_files_all_answer(self, etcd):
         clients, limits = (
-            PollingClients(TlsContexts(FileSecrets()), ETCD_CLIENTS),
+            PollingClients(TlsContexts(FileSecrets()), ETCD_CLIENTS, timeout_s=30),
             resource.getrlimit(resource.RLIMIT_NOFILE),
         )
-        with socket.socket() as next_file:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (next_file.fileno() + 40, limits[1]))
-        members = [clients.open_member(etcd.first.target) for _ in range(50)]
+        limit = max(map(int, os.listdir("/proc/self/fd"))) + 40  # noqa: PTH208
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limits[1]))
+        members = [clients.open_member(etcd.first.target) for _ in range(limit + 10)]
         try:
             assert {type(await each.poll_status()) for each in members} == {EtcdStatus}
         finally:

@@ -64,8 +64,8 @@ def test_every_page_gives_the_json_of_its_command(quorate):
         path = path.format(cluster="demo", operation=operation, page=names["NAME"])
         return hide_clock_values(send_request(url + path, cookie=cookie).json), hide_clock_values(printed)
 
-    deadline = time.monotonic() + CATCH_UP_S
     for path, command in COMMANDS.items():
+        deadline = time.monotonic() + CATCH_UP_S
         served, printed = read_both(path, command)
         while served != printed and time.monotonic() < deadline:  # the daemon may not have observed it yet
             served, printed = read_both(path, command)

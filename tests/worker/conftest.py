@@ -1,6 +1,7 @@
 """What several tests of the worker need of the real Temporal server."""
 
 from collections.abc import AsyncIterator, Awaitable
+from datetime import timedelta
 
 import pytest
 from temporalio.client import Client
@@ -25,3 +26,11 @@ async def unless_gone(ending: Awaitable[None]) -> None:
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
+
+
+@pytest.fixture
+def patient_queries(monkeypatch):
+    """Pages wait longer for Temporal, because the restore of a test shares their process."""
+    for module in ("worker.runtime.operations_client", "worker.service.operation_detail"):
+        monkeypatch.setattr(f"{module}.STATUS_TIMEOUT", timedelta(seconds=20))
+    monkeypatch.setattr("worker.console.operation_cache.TEMPORAL_S", 45)

@@ -204,10 +204,21 @@ def test_limit_of_open_files_is_raised_only_if_the_members_need_it(site):
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
 
+async def wait_until_listed(settings, client):
+    """The server's list is a moment late, and the clean-up deletes only the schedules that it has."""
+    names, wanted = OperationsClient(settings, client).names, list_wanted_schedules(settings)
+
+    async def lists_all():
+        return set(await list_schedule_ids(client, names)) >= wanted.keys()
+
+    await wait_for_answer(lists_all)
+
+
 @pytest.mark.server
 async def test_daemon_expects_a_backup_when_the_server_does(site, client):
     settings = build_scheduled_fleet(site, 1)
     await reconcile_schedules(settings, client)
+    await wait_until_listed(settings, client)
     (wanted,) = list_wanted_schedules(settings).values()
     assert (await read_schedule_status(client, wanted.id)).next_run_at == round(wanted.find_backup_after(time.time()))
 
@@ -215,13 +226,13 @@ async def test_daemon_expects_a_backup_when_the_server_does(site, client):
 @pytest.mark.server
 async def test_only_changed_schedules_and_a_few_others_are_asked_for(site, client):
     settings, digests = build_scheduled_fleet(site, UNCHANGED_AT_ONCE + 3), {}
-    created = await reconcile_schedules(settings, client, digests)
+    await reconcile_schedules(settings, client, digests)
     watch = ScheduleWatch(OperationsClient(settings, client))
     watch.follow_settings(settings)
 
     async def reads_few():
         before = dict(watch.read_at)
-        has_all = (await watch.read_round()).keys() >= created.keys()  # the server's list is a moment late
+        has_all = (await watch.read_round()).keys() >= watch.wanted.keys()  # the server's list is a moment late
         return has_all and len(watch.read_at.items() - before.items()) == UNCHANGED_AT_ONCE
 
     await wait_for_answer(reads_few)
@@ -247,11 +258,7 @@ async def test_schedule_that_was_seen_missing_is_read_before_unread_ones(site, c
     watch.follow_settings(settings)
     (schedule_id,) = await watch.read_cluster("c1")
     await reconcile_schedules(settings, client)
-
-    async def lists_all():
-        return set(await list_schedule_ids(client, watch.operations.names)) >= watch.wanted.keys()
-
-    await wait_for_answer(lists_all)
+    await wait_until_listed(settings, client)
     assert (await watch.read_round())[schedule_id][1] is not None
 
 

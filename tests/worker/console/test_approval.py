@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.server, pytest.mark.slow]
 
 
 @pytest.fixture
-async def restore(temporal, tmp_path):
+async def restore(temporal, tmp_path, patient_queries):
     async with steer_restore(temporal.client, tmp_path) as restore:
         yield restore
 

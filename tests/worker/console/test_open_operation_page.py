@@ -43,7 +43,7 @@ REMARKS = {
 
 
 @pytest.fixture
-async def restore(client, tmp_path):
+async def restore(client, tmp_path, patient_queries):
     fleet = build_fleet(build_health("demo", QUORUM_LOST, environment="production"))
     with run_fleet_console(fleet, tmp_path, client=client) as console:
         restore = RecordedRestore(client, tmp_path, console=console, remarks=dict(REMARKS))
