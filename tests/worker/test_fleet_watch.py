@@ -112,8 +112,9 @@ def test_invalid_filter_is_refused(cli, words):
     assert any(word in error for word in words.split()[:2])
 
 
-@pytest.mark.usefixtures("watch")
-def test_overview_from_the_daemon_loads_no_adapter_and_no_runbook(settings):
+@pytest.mark.parametrize("fixture", ["watch", "included_file"])
+def test_overview_from_the_daemon_loads_no_adapter_and_no_runbook(settings, request, fixture):
+    request.getfixturevalue(fixture)
     command = [sys.executable, "-X", "importtime", "-m", "worker", "--config", str(settings.path)]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert result.stdout.startswith("12 clusters: 1 FAIL, 1 WARN, 10 OK\nas the daemon knows them: members asked")
@@ -223,7 +224,8 @@ def test_large_fleet_fits_one_screen_with_the_worst_first():
     assert render_overview(overview, ViewStyle(), show_all=True).count("\ncluster-") == 200
 
 
-def test_json_of_a_cluster_waits_for_a_survey_and_has_the_fields_of_inspect(cli, watch):
+def test_json_of_a_cluster_waits_for_a_survey_and_has_the_fields_of_inspect(cli, watch, monkeypatch):
+    monkeypatch.setattr("worker.service.json.health.SURVEY_WAIT_S", 60)
     watch.follow_inventory()
     shown = asyncio.run(read_cluster_json(watch, "c11", str))
     _, inspected = cli.json("inspect", "c11")

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import typer
 
 from quorate.admission.requests import admit_request
 from quorate.advice import NO_ADVICE, advise, decode_advice
@@ -12,6 +13,8 @@ from quorate.drill.authorization import build_drill_request
 from tests.support.edited_inventory import build_inventory
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.rolling_states import entry
+from worker.cli.app import build_app
+from worker.cli.common.context import CliContext
 from worker.scenarios import find_scenario
 from worker.service.sandbox_advice import complete_advice
 
@@ -85,6 +88,14 @@ def test_refusal_advises_the_typed_command_on_a_member(
     code, _, errors = cli(*shlex.split(typed))
     assert code in {2, 4}
     assert f"next: quorate --config {cli.config} {advised}  # " in errors
+
+
+def test_overview_that_has_not_parsed_the_inventory_reads_it_only_for_such_advice(tmp_path, capsys):
+    context = typer.Context(typer.main.get_command(build_app(())), info_name="quorate")
+    cli = CliContext(InProcessCli(tmp_path, capsys).config, context, is_inventory_valid=True)
+    assert cli.format_advice(advise("inspect", "demo")).endswith("inspect demo")
+    assert cli.settings is None
+    assert cli.format_advice(advise("snapshots verify", "demo", "--restore")).endswith("--restore --on-member")
 
 
 def test_daemon_admits_a_drill_on_a_member() -> None:

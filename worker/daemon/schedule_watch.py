@@ -43,7 +43,8 @@ class ScheduleWatch:
         self.statuses = {each: self.statuses[each] for each in ids if each in self.statuses}
         if is_large_fleet(self.operations.settings):
             changed = [each for each in ids if self._may_have_changed(each, pauses, now)]
-            changed.sort(key=lambda each: each not in self.statuses)  # an outdated state is worse than none
+            seen_missing = {each for each, status in self.statuses.items() if status is None}
+            changed.sort(key=lambda each: each not in seen_missing)  # they have a finding until they are read again
             ids = list({*changed[:CHANGED_AT_ONCE], *ids[:UNCHANGED_AT_ONCE]})
         return await self._read_schedules(ids)
 

@@ -105,7 +105,9 @@ def was_in_force(settings: Settings, at: float) -> bool:
         applied_at = (settings.state / STATUS_FILE).stat().st_mtime
     except OSError:
         return False
-    return applied_at < at and status.sha256 == WatchedFiles(settings.path, ()).follow_include().hash_contents()
+    files = WatchedFiles(settings.path, ())
+    is_same = status.sha256 == files.hash_contents()  # to look for `include` would parse a large single file
+    return applied_at < at and (is_same or status.sha256 == files.follow_include().hash_contents())
 
 
 def read_current_file(settings: Settings) -> FleetFile | None:

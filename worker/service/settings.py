@@ -43,8 +43,8 @@ def read_settings(config: Path | None) -> "Settings":
 @contextmanager
 def gc_disabled() -> Iterator[None]:
     """Switch garbage collection off for a short command: it finds no garbage and takes a tenth of the time."""
-    was_enabled = gc.isenabled()
-    gc.disable()
+    if was_enabled := gc.isenabled():
+        gc.disable()
     try:
         yield
     finally:
