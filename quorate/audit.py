@@ -13,7 +13,7 @@ APPROVAL_STEP, DECISION_STEP = "approval", "decision"  # their actor need not be
 
 @dataclass(frozen=True, slots=True)
 class SignedApproval:
-    """What `ssh-keygen -Y verify` needs to check an approval, also after its key has left the inventory."""
+    """The input of `ssh-keygen -Y verify` for an approval, also after its key has left the inventory."""
 
     principal: str  # the approver's name, as `allowed_signers` has it
     allowed_signers: str  # one line of such a file

@@ -49,7 +49,7 @@ class Signer:
 
 @dataclass(frozen=True, slots=True)
 class BrowserData:
-    """What a browser adds to the signature of a passkey."""
+    """The data that a browser adds to the signature of a passkey."""
 
     origin: bytes  # as the client data spells it
     client_data: bytes  # JSON that names the challenge and the origin; the passkey signs it in place of the data

@@ -36,7 +36,7 @@ class Settings:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """What is valid but probably not meant, each as `FILE:LINE: field: what`."""
+        """The settings that are valid but probably not meant, each as `FILE:LINE: field: what`."""
         return self.list_warnings()
 
     @property

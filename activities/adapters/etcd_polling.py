@@ -33,7 +33,7 @@ class MemberProbe(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class PollingClients:
-    """What the polls of all members share. `etcds` passes tunnels, and explains failures."""
+    """The clients that the polls of all members share. `etcds` passes tunnels, and explains failures."""
 
     contexts: TlsContexts
     etcds: EtcdClients

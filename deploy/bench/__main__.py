@@ -172,7 +172,7 @@ def print_figures(figures: Figures) -> None:
 
 
 def show_rows(title: str, measured: Iterable[Row]) -> None:
-    """What is no comparison with the script. After a failure, the rows that were measured are still shown."""
+    """Measure the parts that have no script to compare with. After a failure, the measured rows are still shown."""
     lines: list[tuple[str, ...]] = []
     try:
         lines.extend(row.cells for row in measured)

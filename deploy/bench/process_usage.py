@@ -1,4 +1,4 @@
-"""What processes have used, by the kernel's own counts."""
+"""Read the resource use of processes from the kernel's own counts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a person waits for with a thousand clusters: `quorate`, the fleet page, and the news of a lost quorum."""
+"""Time `quorate`, the fleet page, and the news of a lost quorum with a thousand clusters."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ COMMAND_S, PAGE_MS, LOST_QUORUM_S = 2.0, 50.0, 15.0
 KNOWN_S, SHOWN_S = 900, 120
 PAGES_PER_ROUND, PAGE_EVERY_S = 6, 1.1
 POLL_PERIOD_S = 10  # of the daemon; the rounds are spread over it
-# With what the page has to say. A majority whose nodes are silent may serve behind a partition, so it is not LOST.
+# Each fault has the text that the page has to show. A silent majority may serve behind a partition, and is not LOST.
 FAULTS = {"killed": (MemberProcess.kill, "LOST"), "frozen": (MemberProcess.freeze, "1 of 3 answer")}
 
 

@@ -1,4 +1,4 @@
-"""What the status of the members shows without a login to their nodes: the quorum, and who is silent.
+"""Diagnose members by their status, without a login to their nodes: the quorum, and who is silent.
 
 The daemon reports this until a survey has found the cause. So the next command is always to inspect the cluster.
 """

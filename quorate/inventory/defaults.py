@@ -6,7 +6,7 @@ from quorate.inventory.backup_policy import BACKUP_PRESETS, expand_switch
 from quorate.inventory.drill_policy import expand_drills_allowed
 from quorate.inventory.remedy_policy import expand_mode
 
-# By section and field: the defaults of that section that do not apply if the cluster sets the field.
+# If a cluster sets one of these fields, the listed defaults of the same section do not apply.
 REPLACED_FIELDS: dict[str, dict[str, tuple[str, ...]]] = {
     "etcd": {"unit": ("manifest",), "manifest": ("unit",)},
     "ssh": {"identity": ("certificate",)},

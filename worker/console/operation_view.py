@@ -1,4 +1,4 @@
-"""What the page of an operation shows. It is the same for every person, so that open pages can share it."""
+"""The content of an operation's page. It is the same for every person, so that open pages can share it."""
 
 import time
 from dataclasses import dataclass, field

@@ -1,4 +1,4 @@
-"""What the handler of a page or an action gets: a request that has passed the guards, and the daemon's services."""
+"""The input of a handler: a request that has passed the guards, and the daemon's services."""
 
 import re
 import time
@@ -38,7 +38,7 @@ log = structlog.get_logger("quorate.console")
 
 
 class ConsoleBackend:
-    """What all requests share. The daemon replaces `fleet_source` when it becomes active or stands by."""
+    """The services of all requests. The daemon replaces `fleet_source` when it becomes active or stands by."""
 
     def __init__(self, wiring: Wiring, operations: OperationsClient, fleet_source: FleetSource) -> None:
         self.wiring, self.operations, self.fleet_source = wiring, operations, fleet_source

@@ -1,4 +1,4 @@
-"""What the daemon has observed of one cluster, and the summary that follows from it.
+"""The daemon's observations of one cluster, and the summary that follows from them.
 
 Polls of the members and of the store are cheap and frequent. A survey also logs in to the nodes, and is rare. Its
 findings about members count only while the polls show the members as the survey saw them.

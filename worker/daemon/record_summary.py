@@ -18,7 +18,7 @@ from worker.state.removed_records import RunCounts, read_removed_counts
 
 @dataclass(frozen=True, slots=True)
 class ClusterRecords:
-    """What the records say about one cluster."""
+    """The summary of the records of one cluster."""
 
     runs: tuple[RunOutcome, ...] = ()  # the oldest first
     samples: tuple[MetricSample, ...] = ()

@@ -37,7 +37,7 @@ class OfferedChoice:
 
 @dataclass(frozen=True, slots=True)
 class SteeringOffer:
-    """What one person may answer to one operation now. The page and the check of an answer both read it."""
+    """The answers that a person may give to an operation now. The page and the check of an answer both read them."""
 
     detail: OperationDetail
     person: Person

@@ -1,4 +1,4 @@
-"""What an open page loads: its style, its script, and the events that keep it up to date."""
+"""The resources of an open page: its style, its script, and the events that keep it up to date."""
 
 import hashlib
 import time
