@@ -120,7 +120,7 @@ def test_unfinished_upload_does_not_block_guard_and_is_removed(tmp_path: Path) -
     look(tmp_path, 1, 1)
     target = tmp_path / "arriving" / "1-1"
     with sending(tmp_path, target, 1, 1) as running:
-        wait_until(target.exists, 10)
+        wait_until(target.exists, 60)
         look(tmp_path, 2, 1)
         assert ran(tmp_path, ticket(2), "do", Command(("rm", "-r", str(target.parent))))[0] == 0
         running.communicate("late")

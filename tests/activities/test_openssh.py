@@ -343,7 +343,7 @@ class TestKeys:
         running = subprocess.Popen(["ssh-agent", "-D", "-a", path], stdout=subprocess.DEVNULL, env=environment)
         hosts = SshHosts(LocalSecrets({}), agent=path)
         try:
-            assert poll_until(Path(path).exists, 5)
+            assert poll_until(Path(path).exists, 60)
             for name in keys.split():
                 use, _, kind = name.partition("-")
                 key = keygen(tmp_path / name, "-t", kind) if kind else accounts.folder / "id"

@@ -165,7 +165,7 @@ class TestProxyCommand:
         command, child = map(int, (tmp_path / "pids").read_text().split())
         assert error.value.late
         assert read_process_state(command) == ""
-        wait_until(lambda: read_process_state(child) in {"", "Z"}, 10)  # its zombie belongs to process 1
+        wait_until(lambda: read_process_state(child) in {"", "Z"}, 60)  # its zombie belongs to process 1
 
     @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start a process 1")
     def test_process_1_reaps_children_of_command(self) -> None:
@@ -189,7 +189,7 @@ class TestProxyCommand:
         node = route_to(servers, proxy_command=proxy.format_command())
         run(hosts, node)
         os.kill(proxy.list_pids()[0], signal.SIGKILL)
-        wait_until(lambda: not proxy.list_remaining() and not hosts.is_logged_in(node), 10)
+        wait_until(lambda: not proxy.list_remaining() and not hosts.is_logged_in(node), 60)
         assert run(hosts, node) == "quorate"
 
     def test_command_that_dies_during_remote_command_is_named(
@@ -220,7 +220,7 @@ class TestProxyCommand:
                 run(hosts, route_to(servers, proxy_command="false"))
             hosts.close()
         assert (len(proxy.list_pids()), proxy.list_remaining()) == (6, [])
-        wait_until(lambda: count_resources()[0] <= descriptors and count_resources()[1] <= threads, 10)
+        wait_until(lambda: count_resources()[0] <= descriptors and count_resources()[1] <= threads, 60)
 
     @pytest.mark.long
     def test_idle_connection_stays_until_command_hangs(

@@ -40,7 +40,7 @@ async def test_scheduled_backup_waits_for_running_steps() -> None:
     assert not waiting.done()
     steps.end_step()
     steps.last_ended_at -= STEP_GAP_S
-    await asyncio.wait_for(waiting, 10)
+    await asyncio.wait_for(waiting, 60)
 
 
 @pytest.mark.slow

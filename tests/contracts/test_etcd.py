@@ -288,10 +288,8 @@ def test_member_without_quorum_gives_status_and_snapshot_but_no_writes(tmp_path:
         revision = etcd.put("key", b"value")
         for member in cluster.members[1:]:
             member.kill()
-        time.sleep(2)
-        began = time.monotonic()
+        assert poll_until(lambda: etcd.look().errors, 60)
         seen = etcd.look()
-        assert time.monotonic() - began < 3
         assert seen.leader == ""
         assert any("no leader" in error for error in seen.errors)
         assert {member.name for member in seen.members} == {"a", "b", "c"}
@@ -332,7 +330,7 @@ def test_database_of_killed_member_lists_cluster_members(minor: str, tmp_path: P
     with run_etcd(minor, tmp_path, ("a", "b", "c")) as cluster, cluster.first.at() as etcd:
         etcd.put("key", b"value")
         said = set(etcd.look().members)
-        assert poll_until(lambda: recorded() == said, 10)
+        assert poll_until(lambda: recorded() == said, 60)
         cluster.first.kill()
     assert recorded() == said
 

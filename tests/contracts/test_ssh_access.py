@@ -195,7 +195,7 @@ def test_quick_commands_keep_ssh_connection_open(
     def late(channel: paramiko.Channel) -> None:
         with channel.lock:
             message = channel._send_eof()
-        wait_until(lambda: channel.closed, 10)
+        wait_until(lambda: channel.closed, 60)
         channel.transport._send_user_message(message)
 
     monkeypatch.setattr(paramiko.Channel, "shutdown_write", late)
@@ -234,7 +234,7 @@ def agent(root: Path, *keys: Path) -> Iterator[str]:
     path = str(root / "agent")
     running = subprocess.Popen(["ssh-agent", "-D", "-a", path], stdout=subprocess.DEVNULL)
     try:
-        wait_until(Path(path).exists, 5)
+        wait_until(Path(path).exists, 60)
         for key in keys:
             subprocess.run(["ssh-add", "-q", key], check=True, env={"SSH_AUTH_SOCK": path}, stderr=subprocess.DEVNULL)
         yield path

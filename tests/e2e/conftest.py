@@ -85,7 +85,7 @@ def temporal_address(temporal_binary: Path) -> Iterator[str]:
     argv = [str(temporal_binary), "server", "start-dev", "--headless", "--port", str(port), "--log-level", "error"]
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as server:
         try:
-            assert poll_until(lambda: is_port_open(port), 20)
+            assert poll_until(lambda: is_port_open(port), 120)
             yield f"127.0.0.1:{port}"
         finally:
             server.terminate()

@@ -11,7 +11,7 @@ from tests.support.waiting import wait_until
 
 __all__ = ["s3_cluster"]
 pytestmark = pytest.mark.server
-LOCK_S = 40  # longer than two backups and a prune take on a busy machine
+LOCK_S = 40  # longer than a backup takes on a busy machine
 
 
 def test_backups_are_copied_verified_and_pruned_in_both_stores(s3_cluster: ClusterWithBucket) -> None:
@@ -36,20 +36,26 @@ def test_backups_are_copied_verified_and_pruned_in_both_stores(s3_cluster: Clust
     assert s3_cluster.json("audit", "verify", pruned["operation"])
 
 
-def test_locked_backup_stays_until_lock_ends(s3_cluster: ClusterWithBucket) -> None:
-    s3_cluster.policy(lock={"keep": f"{LOCK_S}s", "mode": "compliance"}, copies=[])
-    first, taken = s3_cluster.backup(), time.monotonic()
+def test_locked_backup_can_be_neither_deleted_nor_pruned(s3_cluster: ClusterWithBucket) -> None:
+    s3_cluster.policy(lock={"keep": "1h", "mode": "compliance"}, copies=[])
+    first = s3_cluster.backup()
     locked = s3_cluster.versions(first["snapshot"])
     for key, version in locked:
         with pytest.raises(ClientError, match="AccessDenied|locked|Locked"):
             s3_cluster.bucket.delete_object(Bucket=s3_cluster.server.bucket, Key=key, VersionId=version)
     back_up_in_next_second(s3_cluster)
     pruned = s3_cluster.json("snapshots", "prune", "demo", "--confirm", "demo")
-    assert (pruned["removed"], time.monotonic() - taken < LOCK_S) == ([], True)
+    assert pruned["removed"] == []
     assert "locked until" in pruned["notes"][0]
     assert sorted(s3_cluster.versions(first["snapshot"])) == sorted(locked)
     checks = s3_cluster.product.run("doctor", "demo").stdout
     assert any(" lock " in line and "could not be removed" in line for line in checks.splitlines())
+
+
+def test_backup_is_pruned_after_its_lock_ends(s3_cluster: ClusterWithBucket) -> None:
+    s3_cluster.policy(lock={"keep": f"{LOCK_S}s", "mode": "compliance"}, copies=[])
+    first, taken = s3_cluster.backup(), time.monotonic()
+    back_up_in_next_second(s3_cluster)
     wait_until(lambda: time.monotonic() - taken > LOCK_S + 2, LOCK_S + 5, 0.5)
     assert s3_cluster.json("snapshots", "prune", "demo", "--confirm", "demo")["removed"] == [first["snapshot"]]
     assert s3_cluster.versions(first["snapshot"]) == []

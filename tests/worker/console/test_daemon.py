@@ -10,7 +10,7 @@ from tests.support.console import send_request
 from tests.support.demo_cluster import INVENTORY
 from tests.support.fast_command import run_quorate
 from tests.support.waiting import wait_until
-from worker.runtime.temporal_server import is_port_open
+from worker.runtime.temporal_server import find_free_port, is_port_open
 
 pytestmark = pytest.mark.server
 
@@ -43,8 +43,8 @@ def installation(tmp_path):
 
 
 def test_console_listens_only_while_the_inventory_has_it(installation):
-    with socket.create_server(("127.0.0.1", 0)) as other_program:
-        port = other_program.getsockname()[1]
+    port = find_free_port()
+    with socket.create_server(("127.0.0.1", port)):
         installation.write_inventory(f"console: {{listen: '127.0.0.1:{port}'}}\n")
         assert "no daemon runs" in installation.run("console", code=6)
         installation.run("up", "--detach")
