@@ -4,9 +4,11 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
-from quorate.inventory.fields import AbsolutePath, Period, Reference, StrictModel, check_listen_address
+from quorate.inventory.fields import AbsolutePath, Period, Reference, StrictModel, check_listen_address, is_unset
 
 KEEP_ROUTINE_MIN_S = 3600.0
+KEEP_HISTORY_MIN_S = 86400.0  # the limit on remedies counts the workflows of the last day
+KEEP_HISTORY_MAX_S = 3650 * 86400.0
 
 
 class TemporalTls(StrictModel):
@@ -21,6 +23,12 @@ class TemporalTls(StrictModel):
         return self
 
 
+def check_keep_history(value_s: float) -> float:
+    if not KEEP_HISTORY_MIN_S <= value_s <= KEEP_HISTORY_MAX_S:
+        raise ValueError("expected 1d to 3650d; m means minutes, and a plain number seconds")
+    return value_s
+
+
 class Temporal(StrictModel):
     """Without an address `quorate up` starts a server of its own, on loopback."""
 
@@ -29,11 +37,16 @@ class Temporal(StrictModel):
     tls: TemporalTls | None = None
     api_key: Reference | None = None  # needs TLS, even without `tls`
     binary: AbsolutePath | None = None
+    keep_history: Annotated[Period, AfterValidator(check_keep_history)] | None = Field(
+        default=None, exclude_if=is_unset
+    )
 
     @model_validator(mode="after")
-    def check_key(self) -> Self:
+    def check_server_fields(self) -> Self:
         if self.api_key and not self.address:
             raise ValueError("api_key needs address: it is for the server there")
+        if self.keep_history and self.address:
+            raise ValueError("keep_history is for the embedded server; on yours, set the retention of the namespace")
         return self
 
 

@@ -4,15 +4,18 @@ import os
 import subprocess
 import sys
 import tomllib
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
 
 from quorate.backup.recovery_kit import TEMPORAL_PACKAGE
-from quorate.errors import NoDaemon
+from quorate.errors import BadInput, NoDaemon
 from tests.support.demo_cluster import INVENTORY
 from tests.support.repository import ROOT
+from worker.daemon.server_connection import connect_to_server
 from worker.inventory_file import Settings, load_settings
+from worker.runtime.temporal_connection import read_retention_s
 from worker.runtime.temporal_server import SERVER_PACKAGE, find_binary, find_database
 
 
@@ -62,3 +65,30 @@ def test_newest_temporal_database_is_opened(tmp_path: Path, last: str) -> None:
 
 def test_new_temporal_database_is_named_after_server_version(tmp_path: Path) -> None:
     assert find_database(tmp_path, "1.5.1") == tmp_path / "temporal-1.5.1.db"
+
+
+def add_temporal_section(settings, fields):
+    settings.path.write_text(f"{settings.path.read_text()}temporal: {{{fields}}}\n")
+    return load_settings(settings.path)
+
+
+@pytest.mark.server
+@pytest.mark.parametrize(("fields", "days"), [("", 90), ("keep_history: 1d", 1), ("keep_history: 3650d", 3650)])
+async def test_embedded_server_keeps_closed_workflows_as_the_inventory_says(settings, fields, days):
+    settings = add_temporal_section(settings, fields)
+    settings.state.mkdir(mode=0o700)
+    async with AsyncExitStack() as stack:
+        assert await read_retention_s(settings, await connect_to_server(settings, stack)) == days * 86400
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ("keep_history: 3m", "1d to 3650d"),
+        ("keep_history: 999999d", "1d to 3650d"),
+        ("keep_history: 3d, address: 'a:1'", "for the embedded server"),
+    ],
+)
+def test_time_of_histories_that_cannot_apply_is_refused(settings, fields, message):
+    with pytest.raises(BadInput, match=message):
+        add_temporal_section(settings, fields)

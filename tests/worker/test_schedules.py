@@ -238,6 +238,10 @@ class TestFindings:
         last = replace(LAST, result=DueResult("demo", "skipped", reason="restore-1 has claimed the cluster"))
         assert self.found(tmp_path, replace(NOW, last_run=last)) == []
 
+    def test_run_older_than_the_retention_is_no_finding(self, tmp_path: Path) -> None:
+        last = replace(LAST, state="forgotten", result=None)
+        assert self.found(tmp_path, replace(NOW, last_run=last)) == []
+
     def test_timed_out_scheduled_run_is_a_finding(self, tmp_path: Path) -> None:
         last = replace(LAST, state="timed_out", result=None)
         assert self.found(tmp_path, replace(NOW, last_run=last)) == [

@@ -28,7 +28,7 @@ async def connect_to_server(settings: Settings, stack: AsyncExitStack) -> Client
     keep_alive_task = asyncio.create_task(keep_server_alive(settings))
     stack.callback(stop_own_server, settings, keep_alive_task)
     client = await wait_for_connection(settings, server.address)
-    await extend_retention(client)
+    await set_retention(client, settings.inventory.temporal.keep_history or RETENTION_S)
     return client
 
 
@@ -69,10 +69,10 @@ async def wait_for_connection(settings: Settings, address: str) -> Client:
             await asyncio.sleep(0.5)
 
 
-async def extend_retention(client: Client) -> None:
-    """Keep closed runs for as long as auditors need them; the dev server's default is one day."""
+async def set_retention(client: Client, retention_s: float) -> None:
+    """Set how long the embedded server keeps closed runs; the dev server's default is one day."""
     request = UpdateNamespaceRequest(namespace=client.namespace)
-    request.config.workflow_execution_retention_ttl.FromSeconds(RETENTION_S)
+    request.config.workflow_execution_retention_ttl.FromSeconds(int(retention_s))
     await client.workflow_service.update_namespace(request)
 
 

@@ -36,6 +36,7 @@ from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT
 from worker.service.wanted_schedules import CATCHUP_MAX, WantedSchedule, list_wanted_schedules
 
 GOOD_OUTCOMES = {"verified", "running", "passed", "maintained"}
+FORGOTTEN = "forgotten"  # the state of a run that is older than the server's retention
 # The last code is the server's answer before the deadline if its own worker has not polled recently.
 TIMEOUT_CODES = (RPCStatusCode.DEADLINE_EXCEEDED, RPCStatusCode.CANCELLED, RPCStatusCode.FAILED_PRECONDITION)
 FIRST_TRY_TIMEOUT = timedelta(seconds=1)
@@ -210,7 +211,7 @@ def needs_attention(schedule_id: str, run: ScheduleRun) -> bool:
         return task not in {BACKUP_TASK, MAINTAIN_TASK}
     if task == MAINTAIN_TASK and run.has_unfinished_operation:
         return False
-    return run.outcome not in GOOD_OUTCOMES
+    return run.outcome not in {*GOOD_OUTCOMES, FORGOTTEN}
 
 
 async def survey_schedules(
@@ -266,7 +267,7 @@ async def read_schedule_run(client: Client, run: Any, started_at: datetime) -> S
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
-        return ScheduleRun(run.workflow_id, run.first_execution_run_id, started_at.timestamp(), "forgotten")
+        return ScheduleRun(run.workflow_id, run.first_execution_run_id, started_at.timestamp(), FORGOTTEN)
     operation = result.operation if result else str(await description.memo_value("operation", default=""))
     is_waiting = (
         state == "running"
