@@ -121,7 +121,8 @@ class StoreMonitor:
     def _publish_catalogue(self) -> None:
         self.index = index = self.cached_index.compare_with_store(self.object_store)
         doubts = self.cached_index.find_distrust_reasons(index, self.cluster.trust, self._find_signature_problem)
-        self.newest_backup = find_newest_backup(index.sound(doubts), ())
+        if (newest := find_newest_backup(index.sound(doubts), ())) != self.newest_backup:
+            self.newest_backup = newest  # an equal one would be a second copy beside `measured_backup`
         self.last_attempt_at = max((each.created_at.timestamp() for each in index.manifests), default=0.0)
         samples = tuple(self._build_samples(index, doubts))
         self.board.publish(f"catalogue of {self.label}", samples)

@@ -154,8 +154,9 @@ class SavedCatalogueSamples:
         with self.lock, suppress(OSError):  # a full disk has its own finding
             if self.has_changes:
                 self.has_changes = False
-                entries = ", ".join(f"{json.dumps(name)}: {each}" for name, each in self.entries.copy().items())
-                temporal_server.replace_file(self.path, f"{{{entries}}}")
+                entries = self.entries.copy().items()
+                parts = [part for name, entry in entries for part in (", ", json.dumps(name), ": ", entry)]
+                temporal_server.replace_file(self.path, "{", *parts[1:], "}")  # joined, they would take megabytes
 
     def load(self, label: str) -> tuple[Manifest | None, tuple[MetricSample, ...]]:
         """Return the newest backup and the samples that were saved. Samples of another version are left out."""

@@ -303,8 +303,9 @@ def find_free_port() -> int:
     raise Unreachable(f"no port of 127.0.0.1 between {OWN_PORTS.start} and {OWN_PORTS.stop} is free")
 
 
-def replace_file(path: Path, text: str) -> None:
+def replace_file(path: Path, *parts: str) -> None:
     """Write the file by a rename, so that no reader finds half of it."""
     temporary = path.with_suffix(".part")
-    temporary.write_text(text)
+    with temporary.open("w") as file:
+        file.writelines(parts)
     temporary.rename(path)
