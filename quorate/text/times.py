@@ -98,6 +98,6 @@ def format_zoned_time(seconds: float, zone: tzinfo | None = None) -> str:
     return f"{local:%Y-%m-%d %H:%M:%S %Z} ({in_utc})" if local.utcoffset() else in_utc
 
 
-def format_command_time(seconds: float) -> str:
+def format_iso_time(seconds: float) -> str:
     """Format a time as `2026-03-01T13:03:11Z`, which is one word of a command and means the same in every zone."""
     return format_utc_time(seconds).replace(" ", "T")

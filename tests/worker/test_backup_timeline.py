@@ -6,7 +6,7 @@ import pytest
 
 from quorate.continuous import search_budget
 from quorate.continuous.search_budget import limit_search
-from quorate.text.times import format_command_time
+from quorate.text.times import format_iso_time
 from tests.support.in_process_cli import InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE
 from tests.support.sample_history import store_backup, store_day
@@ -39,7 +39,7 @@ def search_day(cli, day):
 
 def test_time_in_the_log_is_restored_with_at(cli, day):
     point = find_restore_point(*read_store(cli, "here"), day.get_time(0.25))
-    assert str(point.advice) == f"quorate restore demo --at {format_command_time(day.get_time(0.25))} --store here"
+    assert str(point.advice) == f"quorate restore demo --at {format_iso_time(day.get_time(0.25))} --store here"
     assert (point.backup.id, point.moment.revision) == (day.backups[0], 42)
 
 

@@ -11,7 +11,7 @@ import pytest
 from playwright.async_api import expect
 
 from quorate.inventory.stores import Store
-from quorate.text.times import format_command_time
+from quorate.text.times import format_iso_time
 from tests.support.browser import PHONE, check_appearance
 from tests.support.console import run_console
 from tests.support.in_process_cli import InProcessCli
@@ -58,12 +58,12 @@ async def test_taps_and_form_give_commands_on_a_phone_without_script(browser, co
     page = await browser.open_page(console, PATH, viewport=PHONE, script=False, has_touch=True)
     (restore,) = await tap_lane(page, 15.5, y=105)
     assert restore[:3] == ["restore", "demo", "--at"]
-    assert format_command_time(day.get_time(15)) < restore[3] < format_command_time(day.get_time(16))
+    assert format_iso_time(day.get_time(15)) < restore[3] < format_iso_time(day.get_time(16))
     assert (await tap_lane(page, 10, y=105))[0] == ["restore", "demo", "--snapshot", day.backups[9]]
     assert await tap_lane(page, 2, y=41) == [["restore", "demo", "--snapshot", day.backups[2]]]
     undelete, _ = await tap_lane(page, 17.85, y=169)
     assert undelete[:6] == ["undelete", "demo", "--namespace", "shop", "--revision", str(day.namespace_revision - 1)]
-    minute = format_command_time(day.get_time(1.5))[:16]
+    minute = format_iso_time(day.get_time(1.5))[:16]
     await page.get_by_label("enter a time").fill(minute)
     async with page.expect_navigation():
         await page.get_by_role("button", name="Show the command").click()
@@ -85,7 +85,7 @@ async def test_burst_shows_names_but_no_value_and_its_command_lists_it(browser, 
 @pytest.mark.long
 async def test_hostile_keys_and_reasons_stay_text(browser, console, cli):
     day = store_day(cli.root / "store", HOSTILE_TEXT)
-    page = await browser.open_page(console, f"{PATH}?show=findings&at={format_command_time(day.get_time(10.5))}")
+    page = await browser.open_page(console, f"{PATH}?show=findings&at={format_iso_time(day.get_time(10.5))}")
     for part in ("#moment", "#in-words", "#backup-list"):
         await expect(page.locator(part)).to_contain_text("<img src=x onerror=alert(1)> {{ 7*7 }}")
     await check_appearance(page, "backups-gap")
@@ -121,7 +121,7 @@ def test_store_that_hangs_is_unknown(console, monkeypatch):
 
 
 def test_without_temporal_or_the_right_there_is_a_command_and_no_button(console, day):
-    path, source = f"{PATH}?at={format_command_time(day.get_time(20))}", console.backend.fleet_source
+    path, source = f"{PATH}?at={format_iso_time(day.get_time(20))}", console.backend.fleet_source
     assert "Back up now" in console.get(path).text
     as_viewer = console.get(path, cookie=console.make_cookie("auditor", may="view")).text
     source.set_fleet(replace(source.fleet, temporal_silent_since=time.time()))
@@ -139,7 +139,7 @@ def test_part_that_was_not_searched_is_named(console, cli, monkeypatch):
 
 def test_old_time_without_a_log_moves_the_picture_and_gives_a_backup(console, cli):
     ids = [store_backup(cli.root / "store", 1_790_000_000 + 3600 * hour, 41 + hour) for hour in range(30)]
-    text = console.get(f"{PATH}?at={format_command_time(1_790_005_400)}&period=6h&page=2").text
+    text = console.get(f"{PATH}?at={format_iso_time(1_790_005_400)}&period=6h&page=2").text
     assert f"--snapshot {ids[1]}" in text
     assert (text.count("backup, verified"), text.count('role="rowheader"')) == (5, 5)
 
@@ -159,7 +159,7 @@ def test_json_is_that_of_the_command_and_takes_the_filters(console, cli, day):
     served = console.get(f"{PATH}.json").json
     cli.capture.readouterr()
     assert served | {"compared_at": None} == cli.json("snapshots", "ls", "demo")[1] | {"compared_at": None}
-    filtered = console.get(f"{PATH}.json?show=findings&before={format_command_time(day.get_time(7))}").json
+    filtered = console.get(f"{PATH}.json?show=findings&before={format_iso_time(day.get_time(7))}").json
     assert [each["snapshot"] for each in filtered["snapshots"]] == [day.backups[5]]
 
 

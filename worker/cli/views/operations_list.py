@@ -1,15 +1,14 @@
 """The table of `quorate operations ls`."""
 
-import calendar
 import time
 from collections.abc import Iterator
+from datetime import datetime
 from typing import Any
 
 from quorate.advice import AdviceFormat
 from quorate.text.quantities import format_seconds
 from worker.cli.views.format import format_table
 from worker.cli.views.open_operation import format_waiting
-from worker.service.json.open_operation import UTC_TIME
 from worker.service.json.operations import operation_rows_json
 from worker.service.open_operation import APPROVAL, CHOICE
 from worker.service.operations_list import OperationList
@@ -36,7 +35,7 @@ def format_operation_list(
 
 def format_operation_cells(row: dict[str, Any]) -> list[str]:
     """Format a row for people: start in the local time zone, and the duration, also of a running operation."""
-    started_at = calendar.timegm(time.strptime(row["began"], UTC_TIME)) if row.get("began") else 0
+    started_at = datetime.fromisoformat(row["began"]).timestamp() if row.get("began") else 0
     if row["state"] == "running" and started_at:
         duration = f"{format_seconds(time.time() - started_at)} so far"
     else:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from quorate.advice import AdviceFormat
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.format import TextColours, ViewStyle, format_table
-from worker.service.json.schedules import format_iso_time
+from worker.service.json.schedules import format_optional_time
 from worker.service.schedule_status import ScheduleRun
 from worker.service.schedules import ScheduleEntry, TriggeredRun
 
@@ -28,8 +28,8 @@ def list_schedule_cells(entry: ScheduleEntry, paint: TextColours) -> list[str]:
     outcome = "-" if run is None else "waiting" if run.outcome == "running" and run.reason else run.outcome
     return [
         *cells,
-        paint("paused", "yellow") if status.is_paused else format_iso_time(status.next_run_at) or "-",
-        format_iso_time(run.started_at if run else None) or "-",
+        paint("paused", "yellow") if status.is_paused else format_optional_time(status.next_run_at) or "-",
+        format_optional_time(run.started_at if run else None) or "-",
         paint.colour_state(outcome),
         str(status.missed_count),
         str(status.skipped_count),
@@ -56,11 +56,11 @@ def render_triggered_run(trigger: TriggeredRun, format_advice: AdviceFormat) -> 
 
 def render_schedule_runs(runs: Sequence[ScheduleRun], paint: TextColours) -> str:
     if not runs:
-        return "no run is on record"
+        return "Temporal has no run of this schedule: none has begun yet, or all are older than its retention"
     rows = [["AT", "OUTCOME", "OPERATION", "SNAPSHOT", ""]]
     for run in runs:
         snapshot, findings = (run.result.snapshot, run.result.findings) if run.result else ("", ())
         reason = "; ".join(filter(None, (run.reason, *findings)))
-        started_at = format_iso_time(run.started_at) or "-"
+        started_at = format_optional_time(run.started_at) or "-"
         rows.append([started_at, paint.colour_state(run.outcome), run.operation or "-", snapshot or "-", reason])
     return format_table(rows)

@@ -7,7 +7,7 @@ from quorate.backup.catalogue import Manifest, find_backup
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
-from quorate.text.times import format_command_time
+from quorate.text.times import format_iso_time
 from worker.runtime.wiring import Wiring
 from worker.service.backups.timeline import LogCoverage, StoredBackups
 
@@ -34,7 +34,7 @@ def find_restore_point(wiring: Wiring, backups: StoredBackups, log: LogCoverage,
     except BadInput as error:
         nearest = backups.add_store_option(error.advice) if log.ranges else NO_ADVICE
         return replace(choose_backup_before(backups, at, f"{error}."), nearest=nearest)
-    advice = backups.add_store_option(advise("restore", backups.cluster, "--at", format_command_time(at)))
+    advice = backups.add_store_option(advise("restore", backups.cluster, "--at", format_iso_time(at)))
     return RestorePoint(at, advice, found.manifest, found.moment, found.notes)
 
 

@@ -12,7 +12,7 @@ from quorate.continuous.burst_text import describe_burst, describe_keys
 from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.log_index import Gap, LogIndex, RestorableRange
 from quorate.continuous.search_budget import SearchSpan
-from quorate.text.times import format_command_time
+from quorate.text.times import format_iso_time
 from worker.runtime.wiring import Wiring
 from worker.service.backups.listing import BackupList, BackupReader, ReadMode
 from worker.service.changes import ChangesQuery, read_changes
@@ -158,6 +158,6 @@ def search_deletions(wiring: Wiring, backups: StoredBackups, log: LogCoverage, s
 
 def advise_changes(cluster: str, burst: Burst, now: float) -> Advice:
     """Advise the command that lists the writes around a burst. That command refuses a time in the future."""
-    advice = advise("changes", cluster, "--since", format_command_time(burst.not_before - BURST_MARGIN_S))
+    advice = advise("changes", cluster, "--since", format_iso_time(burst.not_before - BURST_MARGIN_S))
     until = burst.ended_at + BURST_MARGIN_S
-    return advice.with_arguments("--until", format_command_time(until)) if until < now else advice
+    return advice.with_arguments("--until", format_iso_time(until)) if until < now else advice

@@ -1,10 +1,10 @@
 """The JSON of an open operation: what it waits for, its steps and their attempts."""
 
-import time
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat
 from quorate.runbooks import get_runbook
+from quorate.text.times import format_iso_time
 from worker.service.json.values import to_json_value
 from worker.service.open_operation import advise_approval, find_running_step, get_awaited_answer
 
@@ -12,7 +12,6 @@ if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval
     from worker.runtime.operations_client import OperationStatus
 
-UTC_TIME = "%Y-%m-%dT%H:%M:%SZ"
 NO_ATTEMPT = dict.fromkeys(("attempt", "last_error", "next_attempt"))
 
 
@@ -68,11 +67,7 @@ def attempts_json(status: "OperationStatus") -> list[dict[str, Any]]:
             "host": each.place,
             "attempt": each.attempt,
             "last_error": each.failure or None,
-            "next_attempt": format_utc_time(each.next_attempt_at) if each.next_attempt_at else None,
+            "next_attempt": format_iso_time(each.next_attempt_at) if each.next_attempt_at else None,
         }
         for each in status.activities
     ]
-
-
-def format_utc_time(timestamp: float) -> str:
-    return time.strftime(UTC_TIME, time.gmtime(timestamp))

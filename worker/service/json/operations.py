@@ -5,7 +5,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat
-from worker.service.json.open_operation import format_utc_time, open_operation_json
+from quorate.text.times import format_iso_time
+from worker.service.json.open_operation import open_operation_json
 from worker.service.operations_list import OperationList, read_time_span
 from worker.service.record_lookup import compute_plan_digest
 from worker.service.results import get_operation_kind
@@ -72,7 +73,7 @@ def record_row_json(record: OperationRecord) -> dict[str, Any]:
         "state": outcome.get("outcome", "no outcome on record"),
         "snapshot": snapshot,
         "duration_s": duration_s,
-        "began": format_utc_time(started_at) if started_at else None,
+        "began": format_iso_time(started_at) if started_at else None,
         "actor": actor,
     }
 
@@ -85,6 +86,6 @@ def add_run_fields(row: dict[str, Any], run: "OperationRun") -> dict[str, Any]:
         "cluster": run.cluster,
         "kind": run.kind,
         "actor": run.actor or row.get("actor"),
-        "began": format_utc_time(run.started_at),
+        "began": format_iso_time(run.started_at),
     }
     return {"snapshot": None, "duration_s": None, **row, **run_fields, "state": state}

@@ -1,11 +1,11 @@
 """The JSON of `quorate schedule`."""
 
 from collections.abc import Iterable
-from datetime import UTC, datetime
 from typing import Any
 
 from quorate.advice import AdviceFormat
 from quorate.diagnosis.finding import Finding
+from quorate.text.times import format_iso_time
 from worker.service.schedule_status import ScheduleRun
 from worker.service.schedules import ScheduleEntry, TriggeredRun
 
@@ -26,7 +26,7 @@ def schedule_json(entry: ScheduleEntry) -> dict[str, Any]:
         "cluster": entry.cluster,
         "schedule": entry.id,
         "timing": entry.timing,
-        "next": format_iso_time(status.next_run_at) if status else None,
+        "next": format_optional_time(status.next_run_at) if status else None,
         "last": schedule_run_json(status.last_run) if status and status.last_run else None,
         "paused": bool(status and status.is_paused),
         "note": (status.note if status else "") or None,
@@ -64,7 +64,7 @@ def schedule_history_json(cluster: str, schedule_id: str, runs: Iterable[Schedul
 
 def schedule_run_json(run: ScheduleRun) -> dict[str, Any]:
     return {
-        "at": format_iso_time(run.started_at),
+        "at": format_optional_time(run.started_at),
         "outcome": run.outcome,
         "operation": run.operation or None,
         "snapshot": (run.result.snapshot if run.result else "") or None,
@@ -73,6 +73,6 @@ def schedule_run_json(run: ScheduleRun) -> dict[str, Any]:
     }
 
 
-def format_iso_time(timestamp: float | None) -> str | None:
+def format_optional_time(timestamp: float | None) -> str | None:
     """Format a time in ISO 8601, in UTC."""
-    return f"{datetime.fromtimestamp(timestamp, UTC):%Y-%m-%dT%H:%M:%SZ}" if timestamp else None
+    return format_iso_time(timestamp) if timestamp else None
