@@ -356,9 +356,9 @@ def load_client_block(task: NodeStepInput, seen: NodeState) -> tuple[Command, ..
 
 
 def close_peers_first(task: NodeStepInput, seen: NodeState, starts: RemainingActs[Command]) -> RemainingActs[Command]:
-    """Close the peer ports before the commands that start a distribution's unit, until `open_peers`."""
+    """Close the peer ports before the commands that start a unit, until `open_peers`."""
     etcd, peers = task.share.etcd, task.share.peers
-    if isinstance(starts, Wait) or not (starts and peers and etcd.runs_control_plane and etcd.seen(seen).gone):
+    if isinstance(starts, Wait) or etcd.is_run_by_kubelet or not (starts and peers and etcd.seen(seen).gone):
         return starts
     return peers.close(), *starts
 

@@ -1,10 +1,11 @@
 """Firewall rule that closes the peer port of a starting member until the member answers on it.
 
-etcd listens before it loads its data, and answers only after its initial corruption check, which kubeadm, K3s and
-RKE2 switch on. That check asks each peer, and waits 7 s or more for one that listens and does not answer. So members
-that start together wait for each other. A peer that refuses the connection is passed over at once.
+etcd listens before it loads its data, and answers only after its initial corruption check, which kubeadm,
+kubespray, K3s and RKE2 switch on. That check asks each peer, and waits 7 s or more for one that listens and does not
+answer. So members that start together wait for each other. A peer that refuses the connection is passed over at once.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from quorate.node.client_firewall import NFT_PATH, PEER_TABLE, build_table_removal
@@ -15,6 +16,13 @@ from quorate.remote.command import Command
 
 EXPIRY_S = 30  # then the kernel opens the port by itself, whatever has become of Quorate
 DISTRIBUTION_EXPIRY_S = 90  # a distribution copies the database and reads its keys before it starts etcd
+UNIT_EXPIRY_S = 3  # the start of a unit may wait for a quorum, so only the kernel can open its port
+
+
+def has_initial_corruption_check(flags: Mapping[str, str]) -> bool:
+    gates = flags.get("feature-gates", "").lower().replace(" ", "").split(",")
+    flag = flags.get("experimental-initial-corrupt-check", "").lower()
+    return "initialcorruptcheck=true" in gates or flag in {"true", "t", "1"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +30,7 @@ class PeerFirewall:
     """The peer ports of one member. etcd opens `metrics_port` right after it has begun to answer its peers."""
 
     ports: tuple[int, ...]
-    metrics_port: int
+    metrics_port: int  # 0 if the ports stay closed until the rule expires
     expiry_s: int = EXPIRY_S
 
     def close(self) -> Command:
@@ -39,4 +47,6 @@ class PeerFirewall:
     def open(self, seen: NodeState) -> tuple[Command, ...]:
         """Open the ports of a started member as soon as it answers, or after START_WAIT_S."""
         removal = build_table_removal(seen, PEER_TABLE)
-        return (build_listener_wait((self.metrics_port,), START_WAIT_S), *removal) if removal else ()
+        if removal and self.metrics_port:
+            return build_listener_wait((self.metrics_port,), START_WAIT_S), *removal
+        return removal

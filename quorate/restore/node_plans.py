@@ -15,7 +15,12 @@ from quorate.node.client_firewall import NFT_PATH, ClientFirewall
 from quorate.node.controller_leases import list_leader_elections
 from quorate.node.directory_swap import DirectoryOwnership
 from quorate.node.etcd_servers_flag import find_listed_urls
-from quorate.node.peer_firewall import DISTRIBUTION_EXPIRY_S, PeerFirewall
+from quorate.node.peer_firewall import (
+    DISTRIBUTION_EXPIRY_S,
+    UNIT_EXPIRY_S,
+    PeerFirewall,
+    has_initial_corruption_check,
+)
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.node.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, get_etcd_image
@@ -179,8 +184,11 @@ def list_join_ports(settings: Cluster, member: Member, seen: ClusterState) -> tu
 
 
 def build_peer_firewall(settings: Cluster, member: Member, unit: UnitState) -> PeerFirewall | None:
-    """Build the firewall of the peer ports, for a static pod or a distribution whose port shows when etcd answers."""
+    """Build the firewall of the peer ports. A static pod or a distribution needs a port for metrics."""
     peer_ports, etcd = list_url_ports(member.peer_urls), get_etcd_process(settings)
+    if not (etcd.runs_control_plane or etcd.is_run_by_kubelet):
+        is_needed = peer_ports and has_initial_corruption_check(unit.flags)
+        return PeerFirewall(peer_ports, 0, UNIT_EXPIRY_S) if is_needed else None
     listed = unit.flags.get("listen-metrics-urls", etcd.distribution.metrics_url if etcd.distribution else "")
     metrics_urls = tuple(url.strip() for url in listed.split(","))
     try:
@@ -191,7 +199,7 @@ def build_peer_firewall(settings: Cluster, member: Member, unit: UnitState) -> P
         return None
     if etcd.runs_control_plane:
         return PeerFirewall(peer_ports, metrics_ports[0], DISTRIBUTION_EXPIRY_S)
-    return PeerFirewall(peer_ports, metrics_ports[0]) if etcd.is_run_by_kubelet else None
+    return PeerFirewall(peer_ports, metrics_ports[0])
 
 
 def list_verifier_addresses(member: Member, whole: ClusterState, seen: NodeState) -> tuple[str, ...]:

@@ -19,9 +19,16 @@ METRICS = {"listen-metrics-urls": "http://127.0.0.1:2381"}
 
 @pytest.mark.parametrize(
     ("etcd", "flags", "firewall"),
-    [(POD, METRICS, PeerFirewall((2380,), 2381)), (POD, {}, None), (UNIT, METRICS, None)],
+    [
+        (POD, METRICS, PeerFirewall((2380,), 2381)),
+        (POD, {}, None),
+        (UNIT, METRICS, None),
+        (UNIT, {"experimental-initial-corrupt-check": "True"}, PeerFirewall((2380,), 0, 3)),
+        (UNIT, {"feature-gates": "A=false,InitialCorruptCheck=true"}, PeerFirewall((2380,), 0, 3)),
+        (UNIT, {"experimental-initial-corrupt-check": "false"}, None),
+    ],
 )
-def test_only_static_pod_with_metrics_port_gets_peer_firewall(
+def test_pod_with_metrics_port_and_unit_with_corruption_check_get_peer_firewall(
     tmp_path: Path, etcd: EtcdSettings, flags: dict[str, str], firewall: PeerFirewall | None
 ) -> None:
     settings = inventory(tmp_path).clusters["demo"].model_copy(update={"etcd": etcd})
