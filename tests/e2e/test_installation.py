@@ -17,12 +17,13 @@ from tests.support.etcd_processes import EtcdCluster
 from tests.support.repository import ROOT
 
 PYTHON = ".venv/bin/python"
-TEST_LIBRARIES = ("pytest", "pytest-asyncio", "hypothesis", "testcontainers")
+TEST_LIBRARIES = ("pytest", "pytest-asyncio", "hypothesis", "testcontainers", "playwright")
 ADAPTER_TESTS = (
     "tests/contracts",
     "tests/activities/test_certificate_rotation.py",
     "tests/activities/test_openssh.py",
     "tests/quorate/test_inventory_mistakes.py",
+    "tests/worker/console/test_guards.py",
     "tests/worker/test_completion.py",
     "tests/worker/test_metrics.py",
     "tests/worker/test_tables.py",
@@ -111,7 +112,7 @@ def test_lowest_versions_of_all_dependencies_work(clone: Path, tmp_path: Path, e
     output = type_in(
         home,
         "python3.11 -m venv .venv",
-        f"{PYTHON} -m pip install --quiet '{clone}[server]' {lowest} {' '.join(TEST_LIBRARIES)}",
+        f"{PYTHON} -m pip install --quiet '{clone}[server,azure]' {lowest} {' '.join(TEST_LIBRARIES)}",
         ".venv/bin/quorate --version",
         ".venv/bin/quorate up --detach",
         "trap '.venv/bin/quorate down' EXIT",
