@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from quorate.advice import NO_ADVICE, PROGRAM, Advice, advise
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.bundle import is_bundle_path
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, find_newest_backup
 from quorate.cluster.state import ClusterState
@@ -212,7 +212,7 @@ def advise_after_lay(plan: Plan) -> Advice:
     if not plan.afterwards:
         return NO_ADVICE
     if not plan.had_quorum:
-        return Advice(PROGRAM)
+        return advise("status")
     return advise("replace-member", plan.chosen.cluster, plan.chosen.shares[0].member)
 
 

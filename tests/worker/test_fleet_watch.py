@@ -34,8 +34,8 @@ from worker.daemon.fleet_publisher import FleetPublisher
 from worker.daemon.fleet_schedules import UNCHANGED_S, ScheduleFindings
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.inventory_file import load_settings
-from worker.runtime.daemon_status import lock_state_directory, write_status
-from worker.runtime.inventory_status import write_inventory_status
+from worker.runtime.daemon_status import RESTART_ADVICE, lock_state_directory, write_status
+from worker.runtime.inventory_status import InventoryStatus, write_inventory_status
 from worker.service.cluster_summary import ClusterSummary
 from worker.service.fleet import NO_FILTER
 from worker.service.fleet_file import (
@@ -44,10 +44,11 @@ from worker.service.fleet_file import (
     read_published_overview,
     write_fleet_file,
 )
+from worker.service.fresh_overview import build_overview
 from worker.service.json.health import read_cluster_json
 from worker.service.json.overview import overview_json
 from worker.service.operation_history import FinishedOperation
-from worker.service.overview import build_fleet_overview
+from worker.service.overview import ServerState, build_fleet_overview
 from worker.service.schedule_status import ScheduleStatus
 
 NAMES = [f"c{number:02}" for number in range(12)]
@@ -210,6 +211,20 @@ def test_file_gives_the_same_json_as_the_fleet_with_holds_and_approvals(tmp_path
     clusters = overview_json(overview, str)["clusters"]
     assert clusters == overview_json(expected, str)["clusters"]
     assert [each["now"]["waits_for"] for each in clusters if each["now"]] == ["approval", "choice"]
+
+
+def test_overview_leads_to_the_restore_that_waits_and_not_to_a_second_one():
+    overview = build_fleet_overview(build_mixed_fleet())
+    restore = overview.server.runs["prod-eu"]
+    assert f"that waits for a person:\n  next: quorate watch {restore}" in render_overview(overview, ViewStyle())
+
+
+@pytest.mark.usefixtures("watch")
+def test_schedule_that_differs_until_a_restart_leads_to_the_restart(settings):
+    write_inventory_status(settings.state, InventoryStatus("", "unchanged", needs_restart=("temporal",)))
+    differs = Finding("schedule-differs", "WARN", "it differs", "", advise("reload"))
+    overview = build_overview(settings, [build_health("demo")], ServerState({}, {"demo": (differs,)}))
+    assert [each.advice for each in overview.cluster_findings] == [RESTART_ADVICE]
 
 
 def test_large_fleet_fits_one_screen_with_the_worst_first():

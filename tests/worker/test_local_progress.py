@@ -60,13 +60,15 @@ def test_pull_prints_only_the_object_for_json(cli: InProcessCli) -> None:
     assert (code, json.loads(out)["ok"], err) == (0, True, "")
 
 
-def test_pull_draws_the_step_tree_on_a_terminal(cli: InProcessCli, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("terminal", "is_tree"), [("xterm", True), ("dumb", False)])
+def test_pull_draws_the_step_tree_only_on_a_terminal_that_can_redraw(cli, monkeypatch, terminal, is_tree):
+    monkeypatch.setenv("TERM", terminal)
     snapshot = store_snapshot(cli)
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     monkeypatch.setenv("NO_COLOR", "1")
     _, out, _ = cli("snapshots", "pull", snapshot, str(cli.root / "pulled.db"))
-    assert "✓  1 Fetch and verify the snapshot" in out
-    assert "running  Fetch" not in out
+    assert ("✓  1 Fetch and verify the snapshot" in out) == is_tree
+    assert ("running  Fetch" in out) != is_tree
 
 
 def test_pull_to_an_existing_file_writes_no_bundle_and_starts_no_step(cli: InProcessCli) -> None:

@@ -21,6 +21,7 @@ from worker.cli.views.operations_list import format_operation_cells
 from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
 from worker.service.json.operations import operation_rows_json
+from worker.service.open_operation import advise_while_unapproved
 from worker.service.operations_list import choose_main_operation, choose_operations
 from worker.service.record_lookup import find_last_ended
 from worker.state.operation_record import OperationRecord
@@ -190,6 +191,7 @@ def test_approver_with_only_a_passkey_is_sent_to_the_console() -> None:
     restore, awaiting = operation("restore"), AwaitedApproval(DIGEST, 2, ("ann",), BEGAN, ("ann", "kim"), signers)
     (text,) = format_waiting(running(restore, awaiting=awaiting), str, "https://localhost")
     assert text.endswith(f"kim, with a passkey\n  in the console: https://localhost/operations/{restore}")
+    assert advise_while_unapproved(awaiting, restore).format_command() == f"quorate watch {restore}"
     (text,) = format_waiting(running(restore, awaiting=replace(awaiting, approved_by=())), str)
     assert "with a passkey or an SSH key" in text
     assert text.endswith("--key FILE")

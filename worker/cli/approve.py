@@ -15,7 +15,7 @@ from worker.cli.views.open_operation import format_approval
 from worker.service.inputs import get_actor
 from worker.service.json.open_operation import approval_json
 from worker.service.json.steering import approval_message_json
-from worker.service.open_operation import advise_approval
+from worker.service.open_operation import advise_while_unapproved, needs_passkey
 
 if TYPE_CHECKING:
     from worker.service.steering import OperationControl
@@ -92,12 +92,14 @@ def show_awaited_approval(cli: CliContext, operation: str, digest: str, output: 
         if digest:
             pending.check_digest(digest)
         if output is OutputForm.TABLE:
-            print_text(render_record(find_record(cli.build_wiring(), operation), cli.style))
+            print_text(render_record(find_record(cli.build_wiring(), operation), cli.style, is_open=True))
             waiting = format_approval(pending.awaiting, operation, cli.format_advice, cli.console_url)
             print_text(f"{operation} {waiting}")
-        advice = advise_approval(pending.awaiting, operation)
+        advice = advise_while_unapproved(pending.awaiting, operation)
         if dry_run:
             return end_dry_run(cli, output, fields, fields["approval"], advice=advice)
+        if needs_passkey(pending.awaiting):
+            raise BadInput("nothing was approved: a passkey approves only in the console", next=advice)
         raise BadInput(
             "nothing was approved: add --digest with the digest of the plan that you have read", next=advice
         )

@@ -1,7 +1,6 @@
 """`quorate inspect`: the state of a cluster on one screen or as one JSON object, once or repeatedly."""
 
 import signal
-import sys
 import time
 from types import FrameType
 from typing import TYPE_CHECKING, Annotated
@@ -11,7 +10,7 @@ import typer
 from quorate.errors import BadInput
 from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.options import ClusterName, OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
 from worker.cli.views.terminal import CLEAR_SCREEN
 from worker.service.exit_codes import FINDINGS
 
@@ -107,6 +106,6 @@ def separate_screens(text: str, separator: str | None) -> str:
     """Clear the screen on a terminal; elsewhere print a line between two surveys."""
     if separator is None:
         return text
-    if sys.stdout.isatty():
+    if can_redraw():
         return CLEAR_SCREEN + text
     return f"{separator}\n{text}" if separator else text

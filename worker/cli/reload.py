@@ -17,6 +17,7 @@ def reload(ctx: typer.Context, *, actor_option: ActorOption = "", output: Output
     a recipient or lowers the approval.
     """
     from worker.cli.views.daemon import render_reload
+    from worker.runtime.daemon_status import RESTART_ADVICE
     from worker.service.daemon_reload import check_reload_succeeded, request_reload
     from worker.service.json.daemon import reload_json
 
@@ -29,4 +30,6 @@ def reload(ctx: typer.Context, *, actor_option: ActorOption = "", output: Output
         print_json(success_json(fields))
     else:
         print_text(render_reload(status))
+        if status.needs_restart:
+            print_text(f"next: {cli.format_advice(RESTART_ADVICE)}")
     return FINDINGS if status.problem else 0

@@ -1,7 +1,7 @@
 """Build the overview afresh: ask the nodes, the stores and the Temporal server."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -16,6 +16,7 @@ from worker.inventory_file import Settings
 from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.daemon_status import is_daemon_running
 from worker.runtime.health_file import read_daemon_obstacles
+from worker.runtime.inventory_status import find_inventory_findings
 from worker.runtime.survey_wiring import open_survey_wiring
 from worker.runtime.wiring import Wiring
 from worker.service.cluster_health import (
@@ -91,8 +92,10 @@ def build_overview(
     summaries = (
         summarize_health(mark_running_claim(each, server.get_running_operation(each.name))) for each in healths
     )
+    causes = find_inventory_findings(settings)
     clusters = fleet_filter.select_clusters(
-        add_daemon_findings(each, server.schedule_findings.get(each.name, ()), obstacles) for each in summaries
+        add_daemon_findings(each, explain_differences(server.schedule_findings.get(each.name, ()), causes), obstacles)
+        for each in summaries
     )
     return Overview(
         clusters,
@@ -101,6 +104,15 @@ def build_overview(
         has_daemon=server.error is None or is_daemon_running(settings),
         hidden_count=len(settings.inventory.clusters) - len(clusters),
     )
+
+
+def explain_differences(schedule_findings: Iterable[Finding], causes: Sequence[Finding]) -> Iterator[Finding]:
+    """Give a schedule that differs the cause and the advice of the inventory that is not in force."""
+    for each in schedule_findings:
+        if causes and each.id == "schedule-differs":
+            yield replace(each, evidence=causes[0].evidence, advice=causes[0].advice)
+        else:
+            yield each
 
 
 async def read_server_state(settings: Settings, names: Sequence[str], warn: Callable[[str], None]) -> ServerState:

@@ -39,9 +39,24 @@ def get_awaited_answer(status: "OperationStatus") -> str:
     return get_awaited_answer(status.child) if status.child else ""
 
 
+def list_remaining_signers(awaiting: "AwaitedApproval") -> "tuple[Signer, ...]":
+    return tuple(each for each in awaiting.signers if each.name not in awaiting.approved_by) or awaiting.signers
+
+
+def needs_passkey(awaiting: "AwaitedApproval") -> bool:
+    """Tell whether nobody who may still approve has a key for the terminal."""
+    return bool(awaiting.signers) and all(each.has_passkey for each in list_remaining_signers(awaiting))
+
+
 def advise_approval(awaiting: "AwaitedApproval", operation: str) -> Advice:
     """Return the command without `--as`: the approver would otherwise use another person's name."""
     return advise("approve", operation, "--digest", awaiting.digest, *(("--key", "FILE") if awaiting.signers else ()))
+
+
+def advise_while_unapproved(awaiting: "AwaitedApproval", operation: str) -> Advice:
+    if needs_passkey(awaiting):
+        return advise("watch", operation, comment="shows the page where a passkey approves, and waits")
+    return advise_approval(awaiting, operation)
 
 
 def describe_signing_keys(signers: "Iterable[Signer]") -> str:

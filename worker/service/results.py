@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any, TypeGuard
 
-from quorate.advice import PROGRAM, Advice, advise, decode_advice
+from quorate.advice import Advice, advise, decode_advice
 from quorate.errors import BadInput, Failed, NotApproved, QuorateError, list_error_kinds
 from quorate.runbooks import get_exit_code
 
@@ -46,7 +46,7 @@ def advise_after_failure(result: "OperationResult") -> Advice:
         return advise("audit show", result.operation, comment="the commands that ran; then by hand", then=page)
     if result.error and result.error.kind == NotApproved.kind and cluster:
         return advise("plan restore", cluster)
-    return advise("inspect", cluster) if "/" in result.snapshot else Advice(PROGRAM)
+    return advise("inspect", cluster) if "/" in result.snapshot else advise("status")
 
 
 def is_done_by_command(outcome: dict[str, Any]) -> bool:

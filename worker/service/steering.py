@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorate.advice import PROGRAM, Advice, advise
+from quorate.advice import advise
 from quorate.engine.operation import Hold, HoldResolution, find_resolution_refusal
 from quorate.engine.plan import HoldChoice
 from quorate.errors import BadInput, Failed, Refusal, StillRunning
@@ -87,7 +87,7 @@ def accept_regressions(settings: "Settings", operation: str) -> list[str]:
     """End the findings about what the operation has made worse, and return their messages."""
     records = RegressionRecords(settings.operations, settings.state)
     if "/" in operation or not (open_records := records.list_open_of_operation(operation)):
-        raise BadInput(f"nothing is known to be worse since {operation}", next=Advice(PROGRAM))
+        raise BadInput(f"nothing is known to be worse since {operation}", next=advise("status"))
     try:
         records.close(open_records)
     except OSError as error:

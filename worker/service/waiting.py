@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.errors import Held, StillRunning
 from worker.service.changed_members import complete_member_change
-from worker.service.open_operation import advise_approval, advise_hold_choices
+from worker.service.open_operation import advise_hold_choices, advise_while_unapproved
 from worker.service.server_query import ignore, open_operations
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ async def wait_for_result(client: "OperationsClient", run: "OperationRun", waiti
         return await client.read_result(run)
     except StillRunning as error:
         if status and status.awaiting:
-            error.advice = advise_approval(status.awaiting, run.operation)
+            error.advice = advise_while_unapproved(status.awaiting, run.operation)
         raise
     finally:
         waiting.on_end()

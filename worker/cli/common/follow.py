@@ -1,7 +1,6 @@
 """Follow an operation: show progress until it is closed or held, and its result. Ctrl-C ends only the display."""
 
 import asyncio
-import sys
 import time
 from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
@@ -10,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from quorate.advice import advise
 from quorate.errors import Detached, Held, StillRunning
 from worker.cli.common.context import CliContext
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.open_operation import format_notes, format_progress_lines
 from worker.cli.views.results import render_result
@@ -127,7 +126,7 @@ class OperationFollower:
     def run_waiting_service(self, operation: str, service: Callable[[Waiting], Coroutine[Any, Any, T]]) -> T:
         """Run a service that waits for the operation. After Ctrl-C, Detached says how to follow it again."""
         is_script = self.output is OutputForm.JSON
-        is_tree = not is_script and sys.stdout.isatty()
+        is_tree = not is_script and can_redraw()
         display = TreeDisplay(self.cli.style) if is_tree else LineDisplay(self.cli, self.output)
         last_status = None
 

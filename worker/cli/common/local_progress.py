@@ -1,6 +1,5 @@
 """Show the progress of work that a command does itself, in the same form as the progress of an operation."""
 
-import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -9,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from quorate.engine.operation import OperationProgress, StepRecord
-from worker.cli.common.output import OutputForm, get_colours, print_text, print_warning
+from worker.cli.common.output import OutputForm, can_redraw, get_colours, print_text, print_warning
 from worker.cli.views.format import TextColours
 from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import prepare_for_terminal
@@ -153,7 +152,7 @@ def open_local_progress(
     """Choose the display as an operation does: none for JSON, lines without a terminal, and else the tree."""
     if output is OutputForm.JSON:
         yield LocalProgress(heading, titles, place)
-    elif not sys.stdout.isatty():
+    elif not can_redraw():
         yield LineProgress(heading, titles, place)
     else:
         from rich.console import Console

@@ -16,9 +16,14 @@ class OutputForm(StrEnum):
     JSON = "json"
 
 
+def can_redraw() -> bool:
+    """Tell whether the output is a terminal that understands escape sequences."""
+    return sys.stdout.isatty() and os.environ.get("TERM") not in {"dumb", "unknown"}
+
+
 def get_colours() -> TextColours:
     """Use colours on a terminal, unless NO_COLOR is set."""
-    return TextColours(sys.stdout.isatty() and "NO_COLOR" not in os.environ and os.environ.get("TERM") != "dumb")
+    return TextColours(can_redraw() and "NO_COLOR" not in os.environ)
 
 
 def get_columns() -> int:

@@ -12,8 +12,10 @@ from worker.service.open_operation import (
     advise_hold_choices,
     describe_signing_keys,
     find_running_step,
+    list_remaining_signers,
     list_retried_activities,
     list_slow_steps,
+    needs_passkey,
 )
 from worker.service.text.steps import describe_slow_step, get_step_title
 
@@ -63,11 +65,11 @@ def format_approval(
     candidates = ", ".join(awaiting.remaining_approvers) or (
         "no other person" if awaiting.approvers else "any other person"
     )
-    signers = [each for each in awaiting.signers if each.name not in awaiting.approved_by] or awaiting.signers
+    signers = list_remaining_signers(awaiting)
     ways = []
     if any(each.has_passkey for each in signers):
         ways.append(f"  in the console: {console_url}/operations/{operation}")
-    if not (signers and all(each.has_passkey for each in signers)):
+    if not needs_passkey(awaiting):
         ways.append(f"  {format_advice(advise_approval(awaiting, operation))}")
     keys = describe_signing_keys(signers)
     proof = f", with {keys}" if keys else f" ({UNPROVED_APPROVAL}: the inventory lists no SSH keys)"

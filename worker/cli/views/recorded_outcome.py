@@ -21,7 +21,7 @@ from worker.service.text.results import list_outcome_fields
 from worker.state.operation_record import OperationRecord, read_plan
 
 
-def render_record(record: OperationRecord, style: ViewStyle) -> str:
+def render_record(record: OperationRecord, style: ViewStyle, *, is_open: bool = False) -> str:
     lines = [f"{style.paint(record.operation, 'bold')}  {record.location}"]
     plan, stored_plan, outcome = read_plan(record), record.plan or {}, record.outcome
     if plan and not outcome:  # a person who is asked for approval has to read all of it
@@ -33,7 +33,7 @@ def render_record(record: OperationRecord, style: ViewStyle) -> str:
         lines += [f"  lost: {show_on_one_line(each)}" for each in stored_plan.get("losses", [])]
     if outcome:
         lines += format_outcome(outcome, plan, style)
-    else:
+    elif not is_open:
         watch_command = style.format_advice(advise("watch", record.operation))
         lines.append(f"no outcome is on record: it still runs, or was lost; {watch_command}")
     count = sum(map(len, record.chains.values()))

@@ -12,7 +12,7 @@ from worker.service.schedules import ScheduleEntry, TriggeredRun
 
 def render_schedules(entries: Sequence[ScheduleEntry], style: ViewStyle) -> str:
     if not entries:
-        return "nothing is scheduled: no backup, drill or maintenance in the inventory has a schedule"
+        return "nothing is scheduled: for backups, write `schedule: on` under `backup` in the inventory"
     heading = ["CLUSTER", "WHAT", "WHEN", "NEXT", "LAST", "", "MISSED", "OVERLAPS"]
     table = format_table([heading, *(list_schedule_cells(each, style.paint) for each in entries)])
     return "\n".join(

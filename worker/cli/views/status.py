@@ -12,6 +12,7 @@ from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.tables import format_terminal_table
 from worker.service.cluster_summary import UNKNOWN, ClusterSummary, count_states, format_time_ago, sort_worst_first
 from worker.service.fleet import FEW_CLUSTERS
+from worker.service.open_operation import get_awaited_answer
 from worker.service.overview import Overview, ServerState
 
 HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING")
@@ -104,9 +105,14 @@ def render_next_command(overview: Overview, style: ViewStyle, *, is_short: bool)
     if error and not isinstance(error, StillRunning):
         return f"{error}: no backup and no restore can start\n  next: {style.format_advice(error.advice)}"
     text = str(error or "")
-    if not is_short and overview.cluster_findings:
+    worst = next(iter(sort_worst_first(overview.clusters)), None)
+    status = overview.server.statuses.get(worst.name) if worst and worst.state != "OK" else None
+    if status and get_awaited_answer(status):  # it would refuse the command of a finding
+        watch = style.emphasize_advice(advise("watch", status.run.operation))
+        text += f"\n\nstart with the operation on {status.run.cluster} that waits for a person:\n  next: {watch}"
+    elif not is_short and overview.cluster_findings:
         text += render_first_command(overview.cluster_findings, style)
-    elif overview.clusters and (worst := sort_worst_first(overview.clusters)[0]).state != "OK":
+    elif worst and worst.state != "OK":
         advice = advise("status", "--name", worst.name) if worst.state == "WARN" else advise("inspect", worst.name)
         text += f"\n\nstart with {worst.name}:\n  next: {style.emphasize_advice(advice)}"
     return text.lstrip("\n")
