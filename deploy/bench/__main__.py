@@ -124,7 +124,7 @@ def list_fleet_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, M
     daemon = partial(thousand_daemon.measure_daemon, size=size, samples_path=asked.samples)
     views = partial(thousand_views.measure_views, size=size, times=asked.times or ROUNDS)
     return {
-        "thousand-views": (title, partial(views, views=thousand_views.ALL_VIEWS)),
+        "thousand-views": (title, partial(views, views=thousand_views.VIEWS.values())),
         **{f"thousand-{name}": (title, partial(views, views=[view])) for name, view in thousand_views.VIEWS.items()},
         "thousand-daemon": (title, partial(daemon, minutes=asked.minutes or SHORT_MINUTES)),
         "thousand-hours": (title, partial(daemon, minutes=asked.minutes or thousand_daemon.JUDGED_MINUTES)),

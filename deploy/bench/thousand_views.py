@@ -8,7 +8,6 @@ import statistics
 import subprocess
 import time
 from collections import Counter
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from deploy.bench.command import PROGRAM, Quorate
@@ -100,12 +99,6 @@ def measure_lost_quorum(say: Say, fleet: SimulatedFleet, times: int) -> Iterator
             yield Row(what, LOST_QUORUM_S, " s", max(times_s), f"median {statistics.median(times_s):.1f} s")
 
 
-def repeat_command_and_page(say: Say, fleet: SimulatedFleet, times: int) -> Iterator[Row]:
-    """Measure both again, without a verdict. At first, the daemon still catches up on the backups of its start."""
-    for view in (measure_command, measure_page):
-        yield from (replace(row, what=f"at the end: {row.what}", limit=None) for row in view(say, fleet, times))
-
-
 def wait_for_quorum(page: OpenPage, cluster: SimulatedCluster) -> None:
     """Search for the cluster, because the first page may have no room for a healthy one."""
 
@@ -142,4 +135,3 @@ def format_spread(values: list[float], unit: str) -> str:
 
 
 VIEWS: dict[str, View] = {"command": measure_command, "page": measure_page, "quorum": measure_lost_quorum}
-ALL_VIEWS = (*VIEWS.values(), repeat_command_and_page)
