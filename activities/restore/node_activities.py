@@ -166,8 +166,8 @@ class NodeActivities:
 
         def resume(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             task.data_dir.check_pair(seen, restored=False)
-            if task.share.etcd.runs_control_plane:
-                return resume_distribution(task, seen, waited_s)
+            if task.share.etcd.runs_control_plane or closes_peers_for_unit(task):
+                return resume_with_closed_peers(task, seen, waited_s)
             return clients.admit(seen, waited_s) or units.resume(seen, waited_s)
 
         return self._durably(task, look, resume, units.folders)
@@ -355,15 +355,23 @@ def load_client_block(task: NodeStepInput, seen: NodeState) -> tuple[Command, ..
     return (*load, task.share.peers.close()) if load and task.share.peers else load
 
 
+def closes_peers_for_unit(task: NodeStepInput) -> bool:
+    """Tell whether the step starts etcd's unit behind closed peer ports."""
+    share = task.share
+    if share.peers is None or share.etcd.is_run_by_kubelet:
+        return False
+    return share.etcd.runs_control_plane or not task.control
+
+
 def close_peers_first(task: NodeStepInput, seen: NodeState, starts: RemainingActs[Command]) -> RemainingActs[Command]:
     """Close the peer ports before the commands that start a unit, until `open_peers`."""
     etcd, peers = task.share.etcd, task.share.peers
-    if isinstance(starts, Wait) or etcd.is_run_by_kubelet or not (starts and peers and etcd.seen(seen).gone):
+    if isinstance(starts, Wait) or not (starts and peers and closes_peers_for_unit(task) and etcd.seen(seen).gone):
         return starts
     return peers.close(), *starts
 
 
-def resume_distribution(task: NodeStepInput, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+def resume_with_closed_peers(task: NodeStepInput, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
     """Admit the clients and start the unit. Its peers get in as soon as etcd listens, since it needs a quorum."""
     etcd = task.share.etcd
     if admission := task.share.clients.admit(replace(seen, tables=seen.tables - {PEER_TABLE}), waited_s):

@@ -30,7 +30,7 @@ class PeerFirewall:
     """The peer ports of one member. etcd opens `metrics_port` right after it has begun to answer its peers."""
 
     ports: tuple[int, ...]
-    metrics_port: int  # 0 if the ports stay closed until the rule expires
+    metrics_port: int  # 0 if the ports stay closed until the rule expires or the unit is up
     expiry_s: int = EXPIRY_S
 
     def close(self) -> Command:
