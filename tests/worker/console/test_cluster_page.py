@@ -26,6 +26,13 @@ def console(tmp_path):
     with run_fleet_console(build_mixed_fleet(), tmp_path) as console:
         yield console
 
+# The button says "Copied" only for a moment, so the page itself reads it.
+CLICK_AND_READ_LABELS = """button => new Promise((resolve, reject) => {
+  new MutationObserver(() => resolve([button.textContent, button.ariaLabel])).observe(button, { childList: true });
+  setTimeout(() => reject(new Error("The button has not changed.")), 30_000);
+  button.click();
+})"""
+
 
 def read_page(console, fleet, **options):
     console.backend.fleet_source.set_fleet(fleet)
@@ -45,11 +52,13 @@ async def test_open_page_shows_a_lost_quorum_with_its_command_and_asks_for_one_s
     await expect(page.locator("#running")).to_contain_text("1 of 2 approvals")
     await expect(page.locator("#members")).to_contain_text("Revision unknown")
     await expect(page.locator(".findings .id").first).to_have_attribute("href", "/runbooks/findings/quorum-lost")
-    await page.locator(".findings .cmd button").first.click()
+    await check_appearance(page, "cluster")
+    text, label = await page.locator(".findings .cmd button").first.evaluate(CLICK_AND_READ_LABELS)
     finding = build_health("prod-eu", QUORUM_LOST).findings[0]
     command = finding.advice.format_command(config=str(console.settings.path))
-    assert (await page.evaluate("navigator.clipboard.readText()")).startswith(command)
-    await check_appearance(page, "cluster")
+    copied = await page.evaluate("navigator.clipboard.readText()")
+    assert copied.startswith(command)
+    assert (text, label) == ("Copied", f"Copied {copied}")
     assert source.requested_surveys == ["prod-eu"]
 
 

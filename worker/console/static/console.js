@@ -35,7 +35,8 @@ function replacePart(oldPart, newPart) {
   const FOCUSABLE = "a, button, summary, [tabindex]";
   const identify = element => [
     element.closest("[id]").id, element.getAttribute("href"), element.form?.getAttribute("action"),
-    element.closest("tr")?.querySelector("th")?.textContent, element.ariaLabel ?? element.textContent,
+    element.closest("tr")?.querySelector("th")?.textContent,
+    element.dataset.command ?? element.ariaLabel ?? element.textContent,
   ].join();
   const isSameSubject = oldPart.dataset.live === newPart.dataset.live;
   const wasOpen = new Map(findAll("summary", oldPart).map(each => [identify(each), each.parentNode.open]));
@@ -125,12 +126,15 @@ function applyFilter(event) {
 function addCopyButtons(root) {
   for (const command of findAll(".cmd:not(:has(button))", root)) {
     const code = command.firstElementChild, button = document.createElement("button");
-    Object.assign(button, { type: "button", textContent: "Copy", ariaLabel: `Copy ${code.textContent}` });
+    const setLabel = word => Object.assign(button, { textContent: word, ariaLabel: `${word} ${code.textContent}` });
+    button.type = "button";
+    button.dataset.command = code.textContent;
+    setLabel("Copy");
     button.addEventListener("click", async () => {
       try {
         await navigator.clipboard.writeText(code.textContent);
-        button.textContent = "Copied";
-        setTimeout(() => { button.textContent = "Copy"; }, 1500);
+        setLabel("Copied");
+        setTimeout(() => setLabel("Copy"), 1500);
       } catch {
         getSelection().selectAllChildren(code);
       }
