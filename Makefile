@@ -67,14 +67,14 @@ define test_on_labs
 	$(BIN)/pytest $(FAILED) -m $(2) $(3) $(4); }
 endef
 
-tools: setup
+tools: setup  ## install the programs that the tests need
 	@$(BIN)/python -m tests.support.machine_tools
 
 # The servers that tests start are Go programs with small heaps: they may use more memory, and collect less often.
 test test-long: export GOGC := 400
 
 # Tests wait much, so there are more workers than cores. Files on labs keep their order: the longest come early in it.
-test: setup tools  ## the tests, on the lab (about 30 minutes on two cores)
+test: setup tools  ## the tests, on the lab (about an hour on two cores)
 	@: >$(SECOND_RUNS)
 	@$(BIN)/pytest -n 5 --dist worksteal -m "not lab and not long" tests
 	$(call test_on_labs,-n 3 --dist loadfile --no-loadscope-reorder,"lab and not kubeadm and not long",,$(ON_LABS))
