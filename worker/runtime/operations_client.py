@@ -82,7 +82,6 @@ POLLER_AGE_S = 90  # one poll takes up to a minute
 
 
 @cache
-@cache
 def get_version() -> str:
     """Return the installed version of Quorate."""
     try:
