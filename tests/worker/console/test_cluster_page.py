@@ -26,6 +26,7 @@ def console(tmp_path):
     with run_fleet_console(build_mixed_fleet(), tmp_path) as console:
         yield console
 
+
 # The button says "Copied" only for a moment, so the page itself reads it.
 CLICK_AND_READ_LABELS = """button => new Promise((resolve, reject) => {
   new MutationObserver(() => resolve([button.textContent, button.ariaLabel])).observe(button, { childList: true });
