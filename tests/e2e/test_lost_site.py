@@ -10,18 +10,15 @@ from deploy.lab.lab import Lab, Node, node_exec, wreck
 from deploy.lab.lost_site import NEW
 from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import build_authority_entry, build_member_entry
-from deploy.lab.wreck import run_checked
 from tests.support.e2e.backup_policy import change_backup_policy, find_stored_objects
 from tests.support.e2e.etcd_keys import find_highest_revision, put_key
 from tests.support.e2e.labs import run_lab
-from tests.support.e2e.new_site import check_undo_of_failed_swap, init_at_new_site
+from tests.support.e2e.new_site import blank_spares, check_undo_of_failed_swap, init_at_new_site
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-UNITS = "/etc/systemd/system/etcd.service /etc/systemd/system/kube-*.service"
-BLANK = f"rm -rf /etc/etcd /etc/kubernetes /var/lib/etcd {UNITS} {UNITS.replace('/etc/', '/usr/lib/')}"
 LAID = "/etc/etcd /etc/kubernetes /var/lib/quorate/fence /etc/systemd/system/*/etcd.service"
 LIST_FILES = f"find {LAID} ! -type d ! -name '.*' 2>/dev/null"
 WAIT_S = 240
@@ -32,9 +29,8 @@ def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
     """A control plane, the number of its members, and the number of spares, which have only the programs."""
     control_plane, members, spares = request.param.rsplit("-", 2)
     for made in run_lab("ls", members=int(members), spares=int(spares), control_plane=control_plane):
-        for spare in made.spares if control_plane == "systemd" else ():
-            run_checked(made, spare, "sh", "-ec", f"{BLANK}; userdel etcd; rm /etc/tmpfiles.d/etcd.conf")
-            run_checked(made, spare, "systemctl", "daemon-reload")
+        if control_plane == "systemd":
+            blank_spares(made)
         yield made
 
 

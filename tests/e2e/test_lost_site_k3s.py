@@ -23,14 +23,18 @@ from tests.support.e2e.k3s_lab import (
     run_k3s_lab,
 )
 from tests.support.e2e.labs import run_daemon
-from tests.support.e2e.new_site import check_undo_of_failed_swap, init_at_new_site, list_spare_files
+from tests.support.e2e.new_site import (
+    check_undo_of_failed_swap,
+    count_controllers,
+    init_at_new_site,
+    list_spare_files,
+)
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.waiting import wait_until
 
 pytestmark = K3S_MARKS
 
 WAIT_S = 240
-CONTROLLER_PORTS = "ss -Hltn '( sport = :10257 or sport = :10259 )'"
 LIST_FILES = (
     "find /etc/rancher /var/lib/rancher/k3s/server /var/lib/quorate/fence /etc/systemd/system/k3s* "
     "/etc/systemd/system/*/k3s* ! -type d 2>/dev/null"
@@ -61,10 +65,6 @@ def back_up_old_site(lab: Lab) -> None:
 def list_nodes(lab: Lab) -> set[str]:
     nodes = Caller(lab.spares[0].api_url, api_identity(lab)).call("GET", "/api/v1/nodes")
     return {each["metadata"]["name"] for each in nodes["items"]}
-
-
-def count_controllers(lab: Lab, node: Node) -> int:
-    return len(node_exec(lab, node, ["sh", "-c", CONTROLLER_PORTS])[1].splitlines())
 
 
 def has_pod(lab: Lab, node: Node) -> bool:

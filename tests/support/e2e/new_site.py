@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from deploy.lab.age import OURS
-from deploy.lab.lab import Lab, node_exec
+from deploy.lab.lab import Lab, Node, node_exec
 from deploy.lab.lost_site import NEW, build_init_arguments
 from deploy.lab.wreck import run_checked
 from tests.support.e2e.quorate_cli import QuorateCli
@@ -14,6 +14,16 @@ from tests.support.fast_command import run_quorate
 
 INIT_S = 240
 FAILING_MV = "/usr/local/sbin/mv"
+CONTROLLER_PORTS = "ss -Hltn '( sport = :10257 or sport = :10259 )'"
+UNITS = "/etc/systemd/system/etcd.service /etc/systemd/system/kube-*.service"
+BLANK = f"rm -rf /etc/etcd /etc/kubernetes /var/lib/etcd {UNITS} {UNITS.replace('/etc/', '/usr/lib/')}"
+
+
+def blank_spares(lab: Lab) -> None:
+    """Leave only the programs on the spares of a lab with systemd units."""
+    for spare in lab.spares:
+        run_checked(lab, spare, "sh", "-ec", f"{BLANK}; userdel etcd; rm /etc/tmpfiles.d/etcd.conf")
+        run_checked(lab, spare, "systemctl", "daemon-reload")
 
 
 def init_at_new_site(lab: Lab, home: Path, monkeypatch: pytest.MonkeyPatch, *options: str) -> QuorateCli:
@@ -28,6 +38,11 @@ def init_at_new_site(lab: Lab, home: Path, monkeypatch: pytest.MonkeyPatch, *opt
     done = run_quorate(*arguments, f"--state-dir={home / 'state'}", *options, timeout_s=INIT_S)
     assert done.returncode == 0, done.stdout + done.stderr
     return QuorateCli(lab, config)
+
+
+def count_controllers(lab: Lab, node: Node) -> int:
+    """Count which of the controller manager and the scheduler listen on the node."""
+    return len(node_exec(lab, node, ["sh", "-c", CONTROLLER_PORTS])[1].splitlines())
 
 
 def list_spare_files(lab: Lab, find_command: str) -> str:

@@ -1,0 +1,87 @@
+"""A client of a lab's etcd that notes each acknowledged write, and later asks the members for them."""
+
+import itertools
+import threading
+import time
+from base64 import b64decode
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+
+from deploy.lab.https import NoAnswerError
+from deploy.lab.lab import Lab, Node
+from deploy.lab.load import encode_base64
+from deploy.lab.ready import connect_etcd
+from tests.support.waiting import wait_until
+
+PREFIX, PREFIX_END = b"/journal/", b"/journal0"
+VALUE_PREFIX = b"a value of the journal "
+PAUSE_S = 0.02
+WRITE_TIMEOUT_S = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Write:
+    key: bytes
+    value: bytes
+    revision: int
+    acknowledged_at: float  # by the monotonic clock
+
+
+@dataclass
+class WriteJournal:
+    """Each key is written once. So a write is kept exactly if a member has its value at its revision."""
+
+    lab: Lab
+    writes: list[Write] = field(default_factory=list)
+    numbers: Iterator[int] = field(default_factory=itertools.count)
+
+    @contextmanager
+    def keep_writing(self) -> Iterator[None]:
+        """Write through all members in turn until the block ends, whether they answer or not."""
+        stop = threading.Event()
+        writer = threading.Thread(target=self._write_until, args=(stop,))
+        writer.start()
+        try:
+            yield
+        finally:
+            stop.set()
+            writer.join()
+
+    def wait_for_writes(self, count: int = 20) -> Write:
+        """Wait until the running writer has made so many more writes, and return the last of them."""
+        wanted = len(self.writes) + count
+        wait_until(lambda: len(self.writes) >= wanted)
+        return self.writes[wanted - 1]
+
+    def write_keys(self) -> Write:
+        """Make some writes, and return the last."""
+        with self.keep_writing():
+            self.wait_for_writes()
+        return self.writes[-1]
+
+    def take_lost_writes(self, nodes: Sequence[Node] = ()) -> list[Write]:
+        """Return the writes that the members lack, and forget them. All members must lack the same."""
+        first, *others = (self._list_lost_writes(node) for node in nodes or self.lab.nodes)
+        assert all(each == first for each in others), "the members have different data"
+        lost = set(first)
+        self.writes[:] = [write for write in self.writes if write not in lost]
+        return first
+
+    def _list_lost_writes(self, node: Node) -> list[Write]:
+        request = {"key": encode_base64(PREFIX), "range_end": encode_base64(PREFIX_END)}
+        pairs = connect_etcd(self.lab, node.client_url).call("POST", "/v3/kv/range", request).get("kvs", ())
+        stored = {b64decode(each["key"]): (b64decode(each["value"]), int(each["mod_revision"])) for each in pairs}
+        changed = [each for each in self.writes if stored.get(each.key) not in {None, (each.value, each.revision)}]
+        assert changed == [], f"{node.name} has these keys with another value or revision"
+        return [write for write in self.writes if write.key not in stored]
+
+    def _write_until(self, stop: threading.Event) -> None:
+        members = itertools.cycle([connect_etcd(self.lab, url, WRITE_TIMEOUT_S) for url in self.lab.etcd.endpoints])
+        while not stop.wait(PAUSE_S):
+            number = b"%d" % next(self.numbers)
+            key, value = PREFIX + number, VALUE_PREFIX + number
+            request = {"key": encode_base64(key), "value": encode_base64(value)}
+            with suppress(NoAnswerError):
+                revision = int(next(members).call("POST", "/v3/kv/put", request)["header"]["revision"])
+                self.writes.append(Write(key, value, revision, time.monotonic()))
