@@ -16,6 +16,9 @@ FAULTS ?= 1
 WITH ?= none
 LOST ?=
 PART ?= 1/1
+FILES ?=
+RECORD ?=
+WITHIN_S ?= 3600
 ON ?= kubeadm
 SEQUENCE ?=
 NEXT_ETCD ?=
@@ -24,7 +27,7 @@ BIN := .venv/bin
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help setup tools check lint types fast test test-long demo bench robustness year soak lab-up lab-down screens picture runbooks clean
+.PHONY: help setup tools check lint types fast test test-long test-turn demo bench robustness year soak lab-up lab-down screens picture runbooks clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 14
@@ -54,38 +57,20 @@ types: setup  ## mypy
 fast: setup  ## the tests that need no server, no lab and no patience
 	@$(BIN)/pytest -q -n auto --dist worksteal -m "not lab and not server and not slow" tests
 
-# Where tests on labs are: every worker reads all that it is given.
-ON_LABS := tests/contracts tests/e2e tests/lab
-
-# A lab test that fails while others share the machine is noted and run once more by itself; the second run counts.
-# The arguments are the options of the first run, the markers, the options of both runs, and the folders.
-SECOND_RUNS := .venv/second-runs.txt
-FAILED := --last-failed --last-failed-no-failures none
-define test_on_labs
-@$(BIN)/pytest $(1) -m $(2) $(3) $(4) || { [ $$? = 1 ] && echo "make: once more, one by one, what has failed above" && \
-	$(BIN)/pytest --collect-only -q $(FAILED) -m $(2) $(3) $(4) >>$(SECOND_RUNS) && \
-	$(BIN)/pytest $(FAILED) -m $(2) $(3) $(4); }
-endef
-
 tools: setup  ## install the programs that the tests need
 	@$(BIN)/python -m tests.support.machine_tools
 
 # The servers that tests start are Go programs with small heaps: they may use more memory, and collect less often.
-test test-long: export GOGC := 400
+test test-long test-turn: export GOGC := 400
 
-# Tests wait much, so there are more workers than cores. Files on labs keep their order: the longest come early in it.
-test: setup tools  ## the tests, on the lab (about an hour on two cores)
-	@: >$(SECOND_RUNS)
-	@$(BIN)/pytest -n 5 --dist worksteal -m "not lab and not long" tests
-	$(call test_on_labs,-n 3 --dist loadfile --no-loadscope-reorder,"lab and not kubeadm and not long",,$(ON_LABS))
-	$(call test_on_labs,,"kubeadm and not long",,$(ON_LABS))
-	@$(BIN)/python -m tests.support.second_runs $(SECOND_RUNS)
+test: setup tools  ## every promise of the README, on real clusters (docs/tests.md has the times)
+	@$(BIN)/python -m tests.support.suite test
 
-LONG := -p tests.support.long_run --part $(PART)
+test-long: setup tools  ## the further examples: PART=2/8 runs an eighth, FILES= only these files, RECORD=1 records their durations
+	@$(BIN)/python -m tests.support.suite long --part $(PART) $(if $(RECORD),--record) $(FILES)
 
-test-long: setup tools  ## one more of each kind; PART=2/8 runs an eighth, and what passed on this tree is not run again
-	$(call test_on_labs,-n 2 --dist loadfile,"long and not kubeadm",$(LONG),tests)
-	$(call test_on_labs,,"long and kubeadm",$(LONG),tests)
+test-turn: setup tools  ## 15 minutes of the long tests, other ones with each commit; none that would end after WITHIN_S=3600
+	@$(BIN)/python -m tests.support.suite turn --within-s $(WITHIN_S)
 
 robustness: setup  ## restores with a fault or two each, judged by the cluster alone: RUNS=20 SEED=1 ONLY= AT= FAULTS=1 WITH=none (or systemd, k3s) LOST=
 	@$(BIN)/python -m deploy.robustness --runs $(RUNS) --seed $(SEED) --faults $(FAULTS) --control-plane $(WITH) \

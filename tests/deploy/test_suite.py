@@ -1,0 +1,109 @@
+"""How `make test`, `make test-long` and `make test-turn` choose their tests, and what they report."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.support.repository import ROOT
+from tests.support.suite.__main__ import LAB_FOLDERS
+from tests.support.suite.long_tests import (
+    TURN_S,
+    Part,
+    choose_part,
+    choose_turn,
+    read_durations_s,
+    record_durations,
+)
+from tests.support.suite.phases import Phase, PhaseRun, run_phase
+from tests.support.suite.result_log import Result
+from tests.support.suite.summary import format_summary, list_failures
+
+DURATIONS_S = {"a": 500, "b": 300, "c": 200, "d": 90, "e": 600}
+FAILS_ONCE = """
+from pathlib import Path
+def test_good(): pass
+def test_unsteady():
+    marker = Path(__file__).with_name("has-run")
+    has_run = marker.exists()
+    marker.touch()
+    assert has_run
+"""
+
+
+def test_parts_have_each_file_once_and_similar_durations():
+    counts = dict.fromkeys([*DURATIONS_S, "unrecorded"], 2)
+    parts = [choose_part(counts, DURATIONS_S, Part(number, 3)) for number in (1, 2, 3)]
+    assert parts == [["e"], ["a", "d"], ["b", "c", "unrecorded"]]
+
+
+@pytest.mark.parametrize("text", ["", "2", "0/8", "9/8", "a/b", "1/0"])
+def test_invalid_part_of_long_tests_is_refused(text):
+    with pytest.raises(ValueError):
+        Part.parse(text)
+
+
+def test_turn_moves_with_the_commits_and_fits_into_fifteen_minutes():
+    turns = ["".join(choose_turn(DURATIONS_S, commits, lambda: 3600)) for commits in range(6)]
+    assert turns == ["abd", "bcd", "cde", "dec", "eb", "abd"]
+
+
+def test_turn_starts_no_file_that_would_end_too_late():
+    time_left_s = [800]
+    turn = choose_turn(DURATIONS_S, 0, lambda: time_left_s[0])
+    assert next(turn) == "a"
+    time_left_s[0] = 100  # the file took longer than its record says
+    assert list(turn) == ["d"]
+
+
+def test_only_files_that_have_passed_get_a_new_duration(tmp_path):
+    path = tmp_path / "durations.json"
+    path.write_text(json.dumps({"good": 99, "bad": 7, "other": 5}))
+    results = [Result("good::a", 1.2), Result("good::b", 2), Result("bad::a", 1), Result("bad::b", 1, failed=True)]
+    record_durations(results, path)
+    assert read_durations_s(path) == {"good": 4, "bad": 7, "other": 5}
+
+
+def test_every_recorded_file_exists_and_fits_into_a_turn():
+    durations_s = read_durations_s()
+    assert durations_s
+    assert [file for file in durations_s if not (ROOT / file).is_file() or durations_s[file] > TURN_S] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_on_labs", [True, False])
+def test_only_lab_tests_get_a_second_run(tmp_path, monkeypatch, is_on_labs):
+    (tmp_path / "test_one.py").write_text(FAILS_ONCE)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    run = run_phase(Phase("one", "not long", ["test_one.py"], is_on_labs=is_on_labs))
+    assert (run.passed, [each.failed for each in run.results]) == (is_on_labs, [False, True])
+    assert ("  test_one.py::test_unsteady" in format_summary([run]).splitlines()) == is_on_labs
+    assert list_failures([run]) == ([] if is_on_labs else ["the phase 'one' has failed"])
+
+
+@pytest.mark.parametrize(("files", "fails"), [(3, False), (4, True)])
+def test_second_runs_in_more_than_three_files_fail_the_run(files, fails):
+    repeated = [Result(f"{number}.py::{test}") for number in range(files) for test in "ab"]
+    assert bool(list_failures([PhaseRun("labs", 1, 1, second_results=repeated)])) == fails
+
+
+def test_summary_has_the_phases_and_the_ten_slowest_files():
+    results = [Result(f"{number}.py::{test}", number) for number in range(12) for test in "ab"]
+    lines = format_summary([PhaseRun("build", 5, 0.25), PhaseRun("labs", 130, 0.5, results=results)]).splitlines()
+    assert [line.split() for line in lines[1:4]] == [
+        ["0:05", "0", "0.25", "s", "build"],
+        ["2:10", "24", "0.50", "s", "labs"],
+        ["2:15", "24", "all"],
+    ]
+    assert [line.split() for line in lines if line.endswith(".py")] == [
+        [f"0:{2 * number:02}", f"{number}.py"] for number in range(11, 1, -1)
+    ]
+    assert lines[-1] == "No lab test needed a second run."
+
+
+def test_phases_on_labs_get_all_folders_with_lab_tests():
+    marked = [path for path in Path("tests").rglob("test_*.py") if "mark." + "lab" in path.read_text()]
+    assert marked
+    assert [path for path in marked if not str(path).startswith(LAB_FOLDERS)] == []

@@ -1,0 +1,90 @@
+"""`python -m tests.support.suite`: what `make test`, `make test-long` and `make test-turn` run."""
+
+import argparse
+import subprocess
+import sys
+import time
+from collections import Counter
+
+from tests.support.suite import long_tests
+from tests.support.suite.phases import Phase, PhaseRun, measure_fixed_work_s, run_phase
+from tests.support.suite.summary import format_summary, list_failures
+
+# Every worker reads all files that it is given, so the phases on labs get only the folders that have such tests.
+LAB_FOLDERS = ("tests/journeys", "tests/e2e", "tests/contracts", "tests/lab")
+BY_FILE = ("--dist", "loadfile", "--no-loadscope-reorder")
+# Tests wait much, so there are more workers than cores.
+PHASES = (
+    Phase("without a lab", "not lab and not long", ["tests"], ("-n", "5", "--dist", "worksteal")),
+    Phase("on labs", "lab and not kubeadm and not long", LAB_FOLDERS, ("-n", "3", *BY_FILE), is_on_labs=True),
+    Phase("on labs with kubelets", "kubeadm and not long", LAB_FOLDERS, ("-n", "2", *BY_FILE), is_on_labs=True),
+)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.support.suite")
+    commands = parser.add_subparsers(required=True)
+    commands.add_parser("test").set_defaults(run=run_tests)
+    long = commands.add_parser("long")
+    long.add_argument("files", nargs="*", default=["tests"])
+    long.add_argument("--part", type=long_tests.Part.parse, default=long_tests.Part(), help="such as 2/8")
+    long.add_argument("--record", action="store_true", help="record the durations of the files that pass")
+    long.set_defaults(run=run_long_tests)
+    turn = commands.add_parser("turn")
+    turn.add_argument("--within-s", type=int, required=True, help="start no file that would end later")
+    turn.set_defaults(run=run_turn)
+    options = parser.parse_args()
+    runs = options.run(options)
+    print(f"\n{format_summary(runs)}")
+    return 1 if list_failures(runs) else 0
+
+
+def run_tests(_: argparse.Namespace) -> list[PhaseRun]:
+    return [prepare_machine(), *map(run_phase, PHASES)]
+
+
+def prepare_machine() -> PhaseRun:
+    """Build before the tests begin, so that a new machine does not look like a slow test."""
+    fixed_work_s, began = measure_fixed_work_s(), time.monotonic()
+    if exit_code := subprocess.run([sys.executable, "-m", "tests.support.lab_programs"], check=False).returncode:
+        sys.exit(exit_code)
+    return PhaseRun("programs and images of the labs", time.monotonic() - began, fixed_work_s)
+
+
+def run_long_tests(options: argparse.Namespace) -> list[PhaseRun]:
+    files = long_tests.choose_part(count_long_tests(options.files), long_tests.read_durations_s(), options.part)
+    if not files:
+        return []
+    phases = (
+        Phase("long, without a lab", "long and not lab", files, ("-n", "3", *BY_FILE)),
+        Phase("long, on labs", "long and lab and not kubeadm", files, ("-n", "2", *BY_FILE), is_on_labs=True),
+        Phase("long, on labs with kubelets", "long and kubeadm", files, is_on_labs=True),
+    )
+    runs = [prepare_machine(), *map(run_phase, phases)]
+    if options.record:
+        long_tests.record_durations([result for run in runs for result in run.results])
+    return runs
+
+
+def count_long_tests(paths: list[str]) -> Counter[str]:
+    argv = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "long", *paths]
+    listing = subprocess.run(argv, capture_output=True, text=True, check=False)
+    if listing.returncode:
+        sys.exit(f"cannot list the long tests of {' '.join(paths)}:\n{listing.stdout}{listing.stderr}")
+    return Counter(line.partition("::")[0] for line in listing.stdout.splitlines() if "::test_" in line)
+
+
+def run_turn(options: argparse.Namespace) -> list[PhaseRun]:
+    deadline = time.monotonic() + options.within_s
+    commits = int(subprocess.check_output(["git", "rev-list", "--count", "HEAD"]))
+    files = long_tests.choose_turn(long_tests.read_durations_s(), commits, lambda: deadline - time.monotonic())
+    runs = [run_phase(Phase(file, "long", [file], is_on_labs=file.startswith(LAB_FOLDERS))) for file in files]
+    if runs:
+        print(f'\nTo repeat these long tests: make test-long FILES="{" ".join(run.name for run in runs)}"')
+    else:
+        print("No long test fits into the time that is left.")
+    return runs
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,51 @@
+"""The end of a run of tests: where the time went, which tests needed a second run, and whether the run has passed."""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from tests.support.suite.phases import PhaseRun
+from tests.support.suite.result_log import Result
+
+SLOWEST_FILES = 10
+SECOND_RUNS_MAX = 3  # files; a stage of a journey that fails takes the later stages with it
+
+
+def sum_file_times_s(results: Iterable[Result]) -> Counter[str]:
+    times_s = Counter[str]()
+    for result in results:
+        times_s[result.file] += result.time_s
+    return times_s
+
+
+def list_repeated_tests(runs: Sequence[PhaseRun]) -> list[Result]:
+    return [result for run in runs for result in run.second_results]
+
+
+def list_failures(runs: Sequence[PhaseRun]) -> list[str]:
+    """Return the reasons why the whole run fails."""
+    failures = [f"the phase '{run.name}' has failed" for run in runs if not run.passed]
+    if (files := len({each.file for each in list_repeated_tests(runs)})) > SECOND_RUNS_MAX:
+        failures.append(f"tests of {files} files needed a second run; at most {SECOND_RUNS_MAX} are accepted")
+    return failures
+
+
+def format_summary(runs: Sequence[PhaseRun]) -> str:
+    slowest = sum_file_times_s(result for run in runs for result in run.results).most_common(SLOWEST_FILES)
+    repeated = [f"  {each.test}{' (failed again)' if each.failed else ''}" for each in list_repeated_tests(runs)]
+    lines = [
+        "    time   tests  fixed work  phase",
+        *(f"{format_time(run.time_s)}  {len(run.results):6}  {run.fixed_work_s:8.2f} s  {run.name}" for run in runs),
+        f"{format_time(sum(run.time_s for run in runs))}  {sum(len(run.results) for run in runs):6}{'':14}all",
+        "",
+        "The slowest files, which run beside others:",
+        *(f"{format_time(time_s)}  {file}" for file, time_s in slowest),
+        "",
+        *(["These lab tests needed a second run:", *repeated] if repeated else ["No lab test needed a second run."]),
+        *(f"FAILED: {failure}" for failure in list_failures(runs)),
+    ]
+    return "\n".join(lines)
+
+
+def format_time(time_s: float) -> str:
+    minutes, seconds = divmod(round(time_s), 60)
+    return f"{minutes:5}:{seconds:02}"
