@@ -14,7 +14,7 @@ from tests.support.repository import ROOT
 
 CHART = ROOT / "deploy/helm/quorate"
 COMPOSE_FILE = ROOT / "deploy/compose/compose.yaml"
-WORKFLOW = ROOT / ".github/workflows/check.yml"
+WORKFLOW = ROOT / ".github/workflows/test.yml"
 CONDA_PACKAGES = {"docker-compose": "docker-compose", "helm": "kubernetes-helm", "actionlint": "actionlint"}
 ACCOUNT_ID = 10001  # of the image's account
 

@@ -1,0 +1,54 @@
+# Each change gets the linters and `make test`. Each night, all parts of `make test-long` run.
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: test-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  make:
+    name: make ${{ matrix.targets }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        targets: >-
+          ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request')
+            && '["lint types test"]'
+            || '["test-long PART=1/6", "test-long PART=2/6", "test-long PART=3/6",
+                 "test-long PART=4/6", "test-long PART=5/6", "test-long PART=6/6"]') }}
+    env:
+      QUORATE_LAB_CACHE: /var/tmp/quorate-lab
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: actions/cache@v4
+        with:
+          path: ${{ env.QUORATE_LAB_CACHE }}
+          key: lab-${{ hashFiles('deploy/lab/**') }}
+          restore-keys: lab-
+      # The labs need root. git accepts a checkout only from its owner, and the cache is saved without root.
+      - run: |
+          sudo chown -R root: .
+          sudo env "PATH=$PATH" "QUORATE_LAB_CACHE=$QUORATE_LAB_CACHE" make ${{ matrix.targets }}
+          sudo chown -R "$USER": . "$QUORATE_LAB_CACHE"
