@@ -18,8 +18,8 @@ from deploy.lab.ready import api_identity, await_ready
 from tests.support.e2e.backup_policy import temporary_backup_policy
 from tests.support.e2e.drills import list_failed_checks
 from tests.support.e2e.inventory_edits import write_fields
-from tests.support.e2e.k3s_lab import K3S_MARKS, SECRETS, create_secret, read_secret
-from tests.support.e2e.labs import run_daemon_with_backup, run_lab
+from tests.support.e2e.k3s_lab import SECRETS, create_secret, read_secret
+from tests.support.e2e.labs import run_daemon, run_daemon_with_backup, run_lab
 from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.pods import run_on_all_nodes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
@@ -28,7 +28,7 @@ from tests.support.e2e.undone_restore import slow_command
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 
-pytestmark = K3S_MARKS
+pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
 UNTRIED = ("--override-gate", "untried-distribution", "--reason", "it is a test")
 HEALTHY = ("--override-gate", "quorum-healthy")
 MEMBER_OBJECTS = "/apis/etcd.k0sproject.io/v1beta1/etcdmembers"
@@ -78,6 +78,7 @@ def list_swapping_operations(quorate: QuorateCli) -> set[str]:
     return {each["operation"] for each in quorate.trail() if each.get("step") == "swap"}
 
 
+@pytest.mark.long
 class StandInTests:
     """The operations that both distributions have. The tests of one distribution share its lab."""
 
@@ -253,3 +254,17 @@ def test_rke2_with_another_data_dir_is_found_and_restored(single_rke2: Lab, tmp_
     assert "cleanup in progress: kube-scheduler" in run_on_node(lab, f"journalctl -u {rke2_files.UNIT}")
     traces = f"ls -d {rke2_files.ROOT} {MOVED_ROOT}/force-restart {MOVED_ROOT}/agent/*quorate* 2>/dev/null; true"
     assert run_on_node(lab, f"set +e; {traces}") == ""
+
+
+@pytest.fixture
+def single_k0s() -> Iterator[QuorateCli]:
+    for lab in run_lab("m", shape="k0s", control_plane="distribution", members=1):
+        yield from run_daemon(lab)
+
+
+def test_single_controller_of_k0s_is_restored_from_its_backup(single_k0s: QuorateCli) -> None:
+    older = add_secret(single_k0s.lab)
+    single_k0s.backup()
+    younger = add_secret(single_k0s.lab)
+    result = single_k0s.restore(*HEALTHY, *UNTRIED)
+    assert (result["outcome"], list_readable(single_k0s.lab, older, younger)) == ("restored", [older])
