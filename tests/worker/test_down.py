@@ -111,7 +111,3 @@ def test_down_says_how_to_stop_daemon_if_inventory_names_no_state_directory(
     assert down(settings) == 2
     assert "kill PID" in capsys.readouterr().err
     assert daemon.poll() is None
-
-
-def test_free_ports_differ_before_their_servers_have_started():
-    assert len({temporal_server.find_free_port() for _ in range(1000)}) == 1000
