@@ -20,6 +20,7 @@ from quorate.node.probe import Probe
 from quorate.remote.command import Command, Node, Ticket, format_root_ssh, format_ssh_command, quote_script
 from tests.support.openssh import OpenSsh, openssh
 from tests.support.repository import ROOT
+from worker.runtime.temporal_server import find_free_port
 
 pytestmark = pytest.mark.server
 PAGE = ROOT / "runbooks" / "guides" / "needs.md"
@@ -101,8 +102,7 @@ class TestPortForwarding:
                     assert there.recv(5) == b"hello"
 
     def test_ssh_tunnel_reaches_server_that_starts_later(self, accounts: OpenSsh, hosts: SshHosts) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as taken:
-            port = taken.getsockname()[1]
+        port = find_free_port()
         with (
             hosts.tunnel(accounts.as_user("in-sh"), "127.0.0.1", port) as dial,
             socket.create_server(("127.0.0.1", port)) as late,

@@ -20,6 +20,7 @@ from tests.fakes.sshd import sshd
 from tests.support.demo_cluster import INVENTORY, SNAPSHOT_BYTES
 from tests.support.fast_command import run_quorate
 from tests.support.manifests import manifest
+from worker.runtime.temporal_server import find_free_port
 
 pytestmark = pytest.mark.slow
 
@@ -83,8 +84,8 @@ def hanging_store(place: Place) -> Iterator[str]:
 @contextmanager
 def hanging_sshd(place: Place) -> Iterator[str]:
     with ExitStack() as stack:
-        port = stack.enter_context(silent_port())
-        for host in HOSTS[1:]:
+        port = find_free_port()  # one that the kernel chooses for the first host may be in use on the others
+        for host in HOSTS:
             stack.enter_context(silent_port(host, port))
         place.change("port: 9", f"port: {port}")
         key = paramiko.ECDSAKey.generate()
