@@ -13,7 +13,8 @@ from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import LabError, up
 from deploy.robustness.__main__ import raise_interrupt, say
 from deploy.robustness.product import remove_lab
-from deploy.year.labs import LABS, build_spec
+from deploy.year.lab_spec import build_spec
+from deploy.year.labs import LABS
 from deploy.year.run import StepResult, begin_run
 from deploy.year.sequence import (
     LENGTH,

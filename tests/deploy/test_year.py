@@ -10,7 +10,8 @@ import pytest
 from deploy.lab.spec import Node
 from deploy.robustness.readings import Listed, MemberReading, NodeReading, Reading
 from deploy.year.checker import judge_cluster, judge_overview
-from deploy.year.labs import LABS, build_spec
+from deploy.year.lab_spec import build_spec
+from deploy.year.labs import LABS
 from deploy.year.observations import Certificate, Data, Expected, KubeadmState, Machine, Observation, Server
 from deploy.year.sequence import KINDS, SequenceError, draw_sequence, format_sequence, parse_sequence
 from deploy.year.steps import STEPS

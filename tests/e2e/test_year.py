@@ -12,7 +12,7 @@ from deploy.lab.wreck import run_checked, sign_leaves
 from deploy.robustness.product import remove_lab
 from deploy.year.checker import judge_cluster
 from deploy.year.client_data import PREFIX, write_keys
-from deploy.year.labs import build_spec
+from deploy.year.lab_spec import build_spec
 from deploy.year.observer import observe_cluster
 from deploy.year.run import Run, begin_run
 from deploy.year.sequence import parse_sequence
