@@ -19,8 +19,8 @@ from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
 from deploy.lab.lab import LabSpec, wreck
 from deploy.lab.lost_site import NEW, build_init_arguments
+from deploy.lab.quorate_yaml import edit_cluster
 from deploy.lab.ready import api_identity
-from deploy.year.inventory import edit_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,8 +14,8 @@ from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
 from deploy.lab.lab import LabSpec, load
 from deploy.lab.process import poll_until
+from deploy.lab.quorate_yaml import edit_cluster
 from deploy.lab.ready import api_identity
-from deploy.year.inventory import edit_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

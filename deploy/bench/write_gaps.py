@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from dataclasses import replace
 from ipaddress import ip_address
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-import yaml
+from typing import TYPE_CHECKING
 
 from deploy.bench.own_lab import own_lab
 from deploy.bench.prober import API_ONLY, run_prober
 from deploy.bench.rows import Row
 from deploy.lab.binaries import ETCD, make_recipe
 from deploy.lab.lab import Lab, LabSpec, load
-from deploy.lab.quorate_yaml import build_member_entry
+from deploy.lab.quorate_yaml import build_member_entry, edit_cluster
 from deploy.lab.wreck import run_checked
 
 if TYPE_CHECKING:
@@ -74,10 +70,3 @@ def prepare_commands(lab: Lab) -> Iterator[tuple[str, ...]]:
 
 def override_gate(gate: str) -> tuple[str, ...]:
     return ("--override-gate", gate, "--reason", "a measurement")
-
-
-@contextmanager
-def edit_cluster(lab: Lab) -> Iterator[dict[str, Any]]:
-    inventory = yaml.safe_load(Path(lab.config).read_text())
-    yield inventory["clusters"][lab.name]
-    Path(lab.config).write_text(yaml.safe_dump(inventory, sort_keys=False))

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import yaml
 
@@ -14,9 +16,9 @@ from deploy.lab.s3 import REGION
 from deploy.lab.supervised import MANIFESTS, get_supervisor
 
 if TYPE_CHECKING:
-    from pathlib import Path
+    from collections.abc import Iterator
 
-    from deploy.lab.spec import S3, LabSpec, Node
+    from deploy.lab.spec import S3, Lab, LabSpec, Node
 
 CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
@@ -146,3 +148,10 @@ def build_store_entry(spec: LabSpec, store: S3) -> dict[str, object]:
 
 def format_file_reference(folder: Path, name: str) -> str:
     return f"file:{folder / name}"
+
+
+@contextmanager
+def edit_cluster(lab: Lab) -> Iterator[dict[str, Any]]:
+    inventory = yaml.safe_load(Path(lab.config).read_text())
+    yield inventory["clusters"][lab.name]
+    Path(lab.config).write_text(yaml.safe_dump(inventory, sort_keys=False))

@@ -2,26 +2,18 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import yaml
 
-from deploy.lab.quorate_yaml import build_authority_entry, build_member_entry
+from deploy.lab.quorate_yaml import build_authority_entry, build_member_entry, edit_cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from deploy.lab.spec import Lab, Node
-
-
-@contextmanager
-def edit_cluster(lab: Lab) -> Iterator[dict[str, Any]]:
-    inventory = yaml.safe_load(Path(lab.config).read_text())
-    yield inventory["clusters"][lab.name]
-    Path(lab.config).write_text(yaml.safe_dump(inventory, sort_keys=False))
 
 
 def list_member_names(lab: Lab) -> tuple[str, ...]:

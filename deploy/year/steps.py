@@ -15,12 +15,13 @@ from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
 from deploy.lab.pki import write_secret
 from deploy.lab.process import poll_until
+from deploy.lab.quorate_yaml import edit_cluster
 from deploy.lab.ready import api_identity
 from deploy.lab.wreck import wipe_data
 from deploy.year import administrator
 from deploy.year.checker import compare_values
 from deploy.year.client_data import NAMESPACES, mark_revision, read_secrets, write_changes, write_secrets
-from deploy.year.inventory import add_members, edit_cluster, format_distant_cron
+from deploy.year.inventory import add_members, format_distant_cron
 from deploy.year.labs import NEXT_ETCD, count_fixed_members
 from deploy.year.site import POLL_S, Backup, poll_flaws
 
