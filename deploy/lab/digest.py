@@ -7,10 +7,11 @@ from base64 import b64decode
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from deploy.lab.checks import etcd_healthy
+from deploy.lab.clients import connect_etcd
 from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
 from deploy.lab.load import PREFIX, count_objects, encode_base64
-from deploy.lab.ready import connect_etcd, etcd_healthy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

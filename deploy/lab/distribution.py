@@ -12,11 +12,11 @@ if TYPE_CHECKING:
     from docker import DockerClient
 
     from deploy.lab.binaries import Recipe
+    from deploy.lab.checks import Check
     from deploy.lab.machine import NodeFile
-    from deploy.lab.node_files import Trust
     from deploy.lab.process import Say
-    from deploy.lab.ready import Check
     from deploy.lab.spec import Lab, LabSpec, Node
+    from deploy.lab.trust import Trust
 
 
 @dataclass(frozen=True, slots=True)

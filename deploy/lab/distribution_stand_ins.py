@@ -5,18 +5,19 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from deploy.lab import image, k0s, parts, pod_images, rke2
+from deploy.lab import image, k0s, pod_images, rke2
 from deploy.lab.binaries import CONTROL_PLANE, CRICTL, NODE_AGENT, make_recipe
+from deploy.lab.checks import node_ready
 from deploy.lab.distribution import LabDistribution
-from deploy.lab.ready import node_ready
+from deploy.lab.etcd_release import etcd_programs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from docker import DockerClient
 
+    from deploy.lab.checks import Check
     from deploy.lab.process import Say
-    from deploy.lab.ready import Check
     from deploy.lab.spec import Lab, LabSpec
 
 POD_PARTS = (CONTROL_PLANE, NODE_AGENT, CRICTL)
@@ -44,7 +45,7 @@ K0S = LabDistribution(
     unit=k0s.UNIT,
     data_dir=k0s.DATA_DIR,
     make_parts=make_k0s_parts,
-    list_programs=lambda spec: [parts.etcd_programs(spec), CONTROL_PLANE.folder],
+    list_programs=lambda spec: [etcd_programs(spec), CONTROL_PLANE.folder],
     list_files=k0s.list_files,
     list_blank_files=lambda _spec: [],
     set_up=lambda _lab: None,

@@ -2,28 +2,23 @@
 
 from __future__ import annotations
 
-from functools import cache
 from typing import TYPE_CHECKING
+
+from deploy.lab.distribution_stand_ins import K0S, RKE2
+from deploy.lab.k3s import K3S
 
 if TYPE_CHECKING:
     from deploy.lab.distribution import LabDistribution
     from deploy.lab.spec import LabSpec
 
+DISTRIBUTIONS = {"k3s": K3S, "k0s": K0S, "rke2": RKE2}
+
 
 def find_distribution(spec: LabSpec) -> LabDistribution | None:
-    return load_distributions()[spec.shape] if spec.control_plane == "distribution" else None
+    return DISTRIBUTIONS[spec.shape] if spec.control_plane == "distribution" else None
 
 
 def get_loopback_url(spec: LabSpec) -> str:
     """Return the client URL of every member, if etcd hears clients only on loopback; else ""."""
     distribution = find_distribution(spec)
     return distribution.loopback_url if distribution else ""
-
-
-@cache
-def load_distributions() -> dict[str, LabDistribution]:
-    """Import them late: they set a lab up with the modules that ask for them."""
-    from deploy.lab.distribution_stand_ins import K0S, RKE2
-    from deploy.lab.k3s import K3S
-
-    return {"k3s": K3S, "k0s": K0S, "rke2": RKE2}

@@ -14,8 +14,8 @@ from deploy.lab.machine import NodeFile
 from deploy.lab.node_files import KUBERNETES_NAMES, LOCAL, pair_files
 
 if TYPE_CHECKING:
-    from deploy.lab.node_files import Trust
     from deploy.lab.spec import Lab, Node
+    from deploy.lab.trust import Trust
 
 UNIT = "k0scontroller.service"
 ROOT = "/var/lib/k0s"

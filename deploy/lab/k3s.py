@@ -8,32 +8,25 @@ from typing import TYPE_CHECKING
 
 from deploy.lab import image, k3s_files
 from deploy.lab.cache import lock_cache
+from deploy.lab.checks import api_ready, ask_api, etcd_healthy, has_default, has_ssh_banner, is_node_ready
+from deploy.lab.clients import api_identity
 from deploy.lab.distribution import LabDistribution
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
 from deploy.lab.k3s_files import AGENT_UNIT, CONTEXT, DATA_DIR, PAUSE_ARCHIVE, PAUSE_IMAGE, ROOT, SERVER_UNIT
 from deploy.lab.k3s_program import API_SERVER, PROGRAM, link_etcd_programs, make_k3s
+from deploy.lab.node_access import node_exec, read_node_file, run_checked
 from deploy.lab.pki import write_secret
 from deploy.lab.pod_images import make_archive
 from deploy.lab.process import poll_until
-from deploy.lab.ready import (
-    api_identity,
-    api_ready,
-    ask_api,
-    etcd_healthy,
-    has_default,
-    has_ssh_banner,
-    is_node_ready,
-)
-from deploy.lab.wreck import node_exec, read_node_file, run_checked
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from docker import DockerClient
 
+    from deploy.lab.checks import Check
     from deploy.lab.process import Say
-    from deploy.lab.ready import Check
     from deploy.lab.spec import Lab, LabSpec, Node
 
 START_S = 300

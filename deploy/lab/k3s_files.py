@@ -14,8 +14,8 @@ from deploy.lab.machine import NodeFile
 from deploy.lab.pod_images import PAUSE, PodImage
 
 if TYPE_CHECKING:
-    from deploy.lab.node_files import Trust
     from deploy.lab.spec import Lab, LabSpec, Node
+    from deploy.lab.trust import Trust
 
 CONTEXT = HERE / "k3s_node"
 ROOT = "/var/lib/rancher/k3s"

@@ -10,17 +10,17 @@ from deploy.lab.binaries import KUBERNETES
 from deploy.lab.image import POD_CONTEXT
 from deploy.lab.machine import NodeFile
 from deploy.lab.pod_images import REPOSITORY, etcd_tag
-from deploy.lab.supervised import MOVED_DATA_DIR
 from deploy.lab.units import KUBE_PKI, SERVICE_NETWORK
 
 if TYPE_CHECKING:
-    from deploy.lab.node_files import Trust
     from deploy.lab.pki import Pair
     from deploy.lab.spec import LabSpec, Node
+    from deploy.lab.trust import Trust
 
 CONFIG = "/etc/kubernetes/kubeadm.yaml"
 INITIALISED = "/etc/kubernetes/.initialised"  # kubeadm.service makes it last
 PATCHES = "/etc/kubernetes/patches"
+MOVED_DATA_DIR = "/var/lib/etcd-from-backup"  # on the node; the pod still sees /var/lib/etcd
 # As a person would find such a node: etcd's own tools are in its image alone.
 PROGRAMS = {"kubelet": ("kubelet", "kubeadm"), "kubernetes": ("kubectl",), "crictl": ("crictl",)}
 # A lab stands on somebody's own disk, which may be nearly full: no eviction, no image thrown away.

@@ -17,9 +17,9 @@ from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.load import load
+from deploy.lab.node_access import get_container, node_exec, run_checked
 from deploy.lab.node_files import (
     INSTALLERS,
-    Trust,
     list_identity_files,
     node_files,
     outside_files,
@@ -32,8 +32,9 @@ from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.ready import ADMINS, await_ready, find_unready
 from deploy.lab.spec import HOME, LABEL, Etcd, Lab, LabSpec, Node, check_name, load_lab
 from deploy.lab.ssh import ssh_key, write_identity, write_known_hosts
-from deploy.lab.supervised import MOVED_DATA_DIR, STATIC_POD
-from deploy.lab.wreck import get_container, node_exec, run_checked, wreck
+from deploy.lab.supervised import STATIC_POD
+from deploy.lab.trust import Trust
+from deploy.lab.wreck import wreck
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -185,7 +186,7 @@ def put_files(lab: Lab, node: Node, files: Iterable[machine.NodeFile]) -> None:
 def leave_old_data(lab: Lab) -> None:
     """A restore by hand leaves what was there before where the pod still seems to have its data."""
     for node in lab.nodes:
-        run_checked(lab, node, "cp", "-a", f"{MOVED_DATA_DIR}/member", STATIC_POD.data_dir)
+        run_checked(lab, node, "cp", "-a", f"{kubeadm.MOVED_DATA_DIR}/member", STATIC_POD.data_dir)
 
 
 def new_trust(spec: LabSpec, machines: tuple[Node, ...]) -> Trust:

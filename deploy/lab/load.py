@@ -7,9 +7,9 @@ from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
+from deploy.lab.clients import api_identity, connect_etcd
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, NoAnswerError
-from deploy.lab.ready import api_identity, connect_etcd
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
     from deploy.lab.pki import Authority, Pair
     from deploy.lab.spec import LabSpec, Node
     from deploy.lab.ssh import SshKey
+    from deploy.lab.trust import Trust
 
 INSTALLERS = {"kubespray": kubespray, "cfssl": cfssl}  # shapes that sign all pairs at once, and copy them to all
 LOCAL = ("127.0.0.1", "localhost")
@@ -41,18 +41,6 @@ KUBERNETES_NAMES = (
     "kubernetes.default.svc.cluster.local",
     SERVICE_ADDRESS,
 )
-
-
-@dataclass(frozen=True, slots=True)
-class Trust:
-    """Who signs what in one lab."""
-
-    etcd: Authority
-    kubernetes: Authority
-    front_proxy: Authority
-    service_accounts: Pair
-    operator: SshKey
-    etcd_pairs: Mapping[str, Pair] = field(default_factory=dict)  # those of an installer, by the stem of their files
 
 
 def node_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Trust, host_key: SshKey) -> list[NodeFile]:

@@ -14,7 +14,7 @@ from deploy.lab.binaries import CONTROL_PLANE, CRICTL, NODE_AGENT, TEMPORAL, VER
 from deploy.lab.cache import get_cache, lock_cache
 from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
-from deploy.lab.etcd_release import get_next_release, get_release
+from deploy.lab.etcd_release import DEBIAN_ETCD, debian_etcd_folder, etcd_programs, get_next_release, get_release
 from deploy.lab.pod_images import get_folder as pod_images
 from deploy.lab.spec import LABEL
 
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from deploy.lab.process import Say
     from deploy.lab.spec import LabSpec
 
-DEBIAN_ETCD = "3.4.23"
 KUBERNETES_PARTS: dict[str, tuple[Recipe, ...]] = {
     "none": (),
     "systemd": (CONTROL_PLANE,),
@@ -70,14 +69,6 @@ def sandbox_programs(spec: LabSpec) -> list[Path]:
     distribution = find_distribution(spec)
     api_server = (distribution.api_server if distribution else None) or CONTROL_PLANE
     return [etcd_programs(spec), *([] if spec.control_plane == "none" else [api_server.folder])]
-
-
-def etcd_programs(spec: LabSpec) -> Path:
-    return debian_etcd_folder() if spec.etcd == "3.4" else get_release(spec).folder
-
-
-def debian_etcd_folder() -> Path:
-    return get_cache() / "etcd" / DEBIAN_ETCD
 
 
 def make_debian_etcd(client: DockerClient, image: str, say: Say) -> None:

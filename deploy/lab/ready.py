@@ -2,32 +2,61 @@
 
 from __future__ import annotations
 
-import socket
 import time
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from deploy.lab import kubespray, s3
+from deploy.lab.checks import (
+    KUBE_SYSTEM,
+    LEASES,
+    STATIC_PODS,
+    Check,
+    api_ready,
+    ask_api,
+    etcd_healthy,
+    has_default,
+    has_lease_holder,
+    has_mirror_pods,
+    has_ssh_banner,
+    is_node_ready,
+    node_ready,
+)
+from deploy.lab.clients import api_identity, connect_etcd, etcd_identity
 from deploy.lab.distributions import find_distribution, get_loopback_url
 from deploy.lab.errors import LabError
-from deploy.lab.https import TIMEOUT_S, Caller, Identity, NoAnswerError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
-    from deploy.lab.etcd_grpc import GrpcCaller
-    from deploy.lab.spec import Lab, Node
+    from deploy.lab.spec import Lab
 
-    EtcdCaller = Caller | GrpcCaller
 
-Check = tuple[str, "Callable[[], bool]"]
+__all__ = [
+    "ADMINS",
+    "KUBE_SYSTEM",
+    "LEASES",
+    "STATIC_PODS",
+    "Check",
+    "api_identity",
+    "api_ready",
+    "ask_api",
+    "await_ready",
+    "connect_etcd",
+    "etcd_healthy",
+    "etcd_identity",
+    "find_unready",
+    "has_default",
+    "has_lease_holder",
+    "has_mirror_pods",
+    "has_ssh_banner",
+    "is_node_ready",
+    "list_checks",
+    "node_ready",
+]
 
-PATIENCE_S = 3
-STATIC_PODS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
-KUBE_SYSTEM = "/api/v1/namespaces/kube-system/pods/"
 ADMINS = "kubeadm:cluster-admins"  # a group and its ClusterRoleBinding
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/"
-LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/"
 
 
 def list_checks(lab: Lab) -> Iterator[Check]:
@@ -87,76 +116,3 @@ def await_ready(lab: Lab, deadline_s: float, *, new: bool = False) -> None:
                     f"{what} does not answer after {deadline_s:.0f} s; look with `docker exec`, or `down` it"
                 )
             time.sleep(0.1)
-
-
-def has_ssh_banner(address: str) -> bool:
-    try:
-        with socket.create_connection((address, 22), PATIENCE_S) as connection:
-            return connection.recv(4) == b"SSH-"
-    except OSError:
-        return False
-
-
-def etcd_identity(lab: Lab) -> Identity:
-    return Identity(lab.etcd.ca, lab.etcd.cert, lab.etcd.key)
-
-
-def api_identity(lab: Lab) -> Identity:
-    """The administrator's, also kept beside the kubeconfig."""
-    folder = lab.folder / "pki" / "kubernetes"
-    return Identity(str(folder / "ca.crt"), str(folder / "admin.crt"), str(folder / "admin.key"))
-
-
-def connect_etcd(lab: Lab, url: str, timeout_s: float = TIMEOUT_S) -> EtcdCaller:
-    """Connect to a member. A distribution may have no JSON gateway at its client port."""
-    if lab.spec.control_plane != "distribution":
-        return Caller(url, etcd_identity(lab), timeout_s)
-    from deploy.lab.etcd_grpc import (
-        GrpcCaller,
-    )  # late: grpc reads its settings from the environment when it is loaded
-
-    return GrpcCaller(url, etcd_identity(lab), timeout_s)
-
-
-def etcd_healthy(lab: Lab, url: str) -> bool:
-    try:
-        answer = connect_etcd(lab, url, PATIENCE_S).call("GET", "/health")
-    except NoAnswerError:
-        return False
-    return bool(answer.get("health") == "true")
-
-
-def ask_api(lab: Lab, url: str, path: str) -> object:
-    """What the API server says, or None."""
-    try:
-        return Caller(url, api_identity(lab), PATIENCE_S).call("GET", path)
-    except NoAnswerError:
-        return None
-
-
-def api_ready(lab: Lab, url: str) -> bool:
-    return ask_api(lab, url, "/readyz") == "ok"
-
-
-def has_default(lab: Lab) -> bool:
-    return ask_api(lab, lab.api_nodes[0].api_url, "/api/v1/namespaces/default") is not None
-
-
-def has_lease_holder(lab: Lab, name: str) -> bool:
-    lease = ask_api(lab, lab.api_nodes[0].api_url, LEASES + name)
-    return isinstance(lease, dict) and bool(lease["spec"].get("holderIdentity"))
-
-
-def node_ready(lab: Lab, node: Node) -> bool:
-    found = ask_api(lab, node.api_url, f"/api/v1/nodes/{node.name}")
-    return isinstance(found, dict) and is_node_ready(found)
-
-
-def is_node_ready(node: dict[str, Any]) -> bool:
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in node["status"].get("conditions", ()))
-
-
-def has_mirror_pods(lab: Lab, node: Node) -> bool:
-    """Tell whether the kubelet reports every static pod as running."""
-    found = (ask_api(lab, node.api_url, f"{KUBE_SYSTEM}{pod}-{node.name}") for pod in STATIC_PODS)
-    return all(isinstance(pod, dict) and pod["status"]["phase"] == "Running" for pod in found)

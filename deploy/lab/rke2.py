@@ -22,8 +22,8 @@ from deploy.lab.pod_images import REPOSITORY, etcd_tag
 from deploy.lab.units import SERVICE_NETWORK
 
 if TYPE_CHECKING:
-    from deploy.lab.node_files import Trust
     from deploy.lab.spec import Lab, LabSpec, Node
+    from deploy.lab.trust import Trust
 
 UNIT = "rke2-server.service"
 ROOT = "/var/lib/rancher/rke2"

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from deploy.lab.distributions import find_distribution
+from deploy.lab.kubeadm import MOVED_DATA_DIR
 from deploy.lab.units import DATA_DIR, data_dir
 
 if TYPE_CHECKING:
@@ -25,7 +26,6 @@ while [ -n "$(crictl pods --quiet --name '^etcd-' --state ready)" ]; do
 done
 """
 STOP_S = 60
-MOVED_DATA_DIR = "/var/lib/etcd-from-backup"  # on the node; the pod still sees /var/lib/etcd
 # An API server without its etcd hangs, and the kubelet with it: it would see no manifest for up to two minutes.
 START_POD = f"""
 [ ! -e {STOPPED} ] || mv {STOPPED} {MANIFEST}

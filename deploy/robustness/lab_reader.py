@@ -9,11 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 from deploy.lab import k3s_files
+from deploy.lab.clients import connect_etcd
 from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import node_exec
 from deploy.lab.load import encode_base64
-from deploy.lab.ready import connect_etcd
 from deploy.robustness.acknowledged import hash_value
 from deploy.robustness.configmaps import read_config_maps
 from deploy.robustness.readings import LIVE, Listed, MemberReading, NodeReading, Reading
@@ -21,8 +21,8 @@ from deploy.robustness.readings import LIVE, Listed, MemberReading, NodeReading,
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from deploy.lab.clients import EtcdCaller
     from deploy.lab.lab import Lab, Node
-    from deploy.lab.ready import EtcdCaller
 
 PAGE = 500
 ANSWER_S = 5

@@ -11,16 +11,16 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
+from deploy.lab.clients import connect_etcd
 from deploy.lab.https import NoAnswerError
 from deploy.lab.load import encode_base64
-from deploy.lab.ready import connect_etcd
 from deploy.robustness.acknowledged import hash_value, value_of
 from deploy.robustness.configmaps import build_client, prepare_namespace
 from deploy.robustness.readings import Write
 
 if TYPE_CHECKING:
+    from deploy.lab.clients import EtcdCaller
     from deploy.lab.lab import Lab
-    from deploy.lab.ready import EtcdCaller
 
 PREFIX = "/quorate-robustness/"
 LOAD = "/quorate-load/"

@@ -26,13 +26,14 @@ from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.lab import new_trust
 from deploy.lab.load import build_key, build_value
 from deploy.lab.machine import NodeFile, list_tmpfs_mounts, pack_files
-from deploy.lab.node_files import Trust, node_files
+from deploy.lab.node_files import node_files
 from deploy.lab.pki import create_authority, signing_pair
 from deploy.lab.pod_images import get_archive, list_images
 from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.ready import STATIC_PODS
 from deploy.lab.spec import S3, Etcd, Lab, LabSpec, Node, load_lab
 from deploy.lab.ssh import ssh_key, write_known_hosts
+from deploy.lab.trust import Trust
 from deploy.lab.units import apiserver_unit, etcd_unit
 from quorate.inventory.parser import parse_inventory
 from quorate.node import static_pod_state

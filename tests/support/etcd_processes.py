@@ -11,7 +11,8 @@ import pytest
 from activities.adapters.etcd_client import GrpcEtcds
 from deploy.lab import engine, image
 from deploy.lab.binaries import ETCD, make_recipe
-from deploy.lab.parts import debian_etcd_folder, make_debian_etcd
+from deploy.lab.etcd_release import debian_etcd_folder
+from deploy.lab.parts import make_debian_etcd
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
 from quorate.errors import QuorateError
