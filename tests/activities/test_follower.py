@@ -319,8 +319,7 @@ def assert_loss_is_named(followed: FollowedCluster, writer: EtcdWriter, lost: in
     assert followed.log.resolve_moment(MomentChoice(revision=revision)).moment.revision == revision
 
 
-@long
-@pytest.mark.parametrize("damage", [remove_newest_segment, edit_newest_segment])
+@pytest.mark.parametrize("damage", [remove_newest_segment, pytest.param(edit_newest_segment, marks=long)])
 def test_restarted_follower_names_the_loss_of_the_newest_segment(
     followed: FollowedCluster, writer: EtcdWriter, damage: Callable[[FollowedCluster], None]
 ) -> None:

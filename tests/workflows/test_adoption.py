@@ -230,8 +230,7 @@ async def test_adopted_undo_completes_without_leftovers(fakes: RestoreOnFakes, p
 
 
 @pytest.mark.server
-@pytest.mark.parametrize("part", ["swap", "bar", "claim"])
-@pytest.mark.long
+@pytest.mark.parametrize("part", quick(["swap", "bar", "claim"], "swap"))
 async def test_adopted_rollback_keeps_started_data_and_names_it(fakes: RestoreOnFakes, part: str) -> None:
     before, staged = fakes.live, f"{LIVE}.quorate-{fakes.operation}-g1"
     async with fakes.worker():
