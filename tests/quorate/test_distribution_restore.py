@@ -9,10 +9,10 @@ from pydantic import TypeAdapter
 
 from quorate.cluster.state import ClusterState
 from quorate.converge import Receipt, RemainingActs, Wait
-from quorate.distributions.start_checks import StartFindings
+from quorate.distributions.start_checks import SERVER_GATES, StartFindings
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
-from quorate.engine.plan import Plan
+from quorate.engine.plan import Gate, Plan
 from quorate.errors import BadInput, DidNotConverge, Refusal
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
@@ -165,6 +165,12 @@ def test_plan_closes_the_api_and_the_way_to_a_load_balancer() -> None:
     assert 'oifname != "lo" tcp dport { 6443, 443 } tcp flags & (syn|ack) == syn reject' in rules
     assert share.peers
     assert (share.peers.ports, share.peers.metrics_port) == ((2380,), 2381)
+
+
+@pytest.mark.parametrize(("gate", "is_overridable"), [(gate, may) for gate, _, may in SERVER_GATES])
+def test_finding_about_the_start_of_a_server_refuses_the_restore(gate: str, is_overridable: bool) -> None:
+    plan = make_plan(parse_cluster(), StartFindings("k3s", {gate: "the server would not start"}))
+    assert Gate(gate, "the server would not start", is_overridable) in plan.refusals
 
 
 def test_plan_swaps_the_directory_of_another_data_dir() -> None:
