@@ -92,6 +92,17 @@ def test_missing_audit_chain_is_found(tmp_path: Path) -> None:
     assert "chain one.jsonl is missing" in find_broken_records(chains)[0]
 
 
+def test_end_cut_from_a_chain_is_found_by_the_seal_of_another_daemon(tmp_path: Path) -> None:
+    first, second = (FileJournals(tmp_path, chain, lambda: 0.0).at("op") for chain in ("one", "two"))
+    for journal in (first, second, first):  # the second chain begins before the first one ends
+        journal.intent(AuditedAct("op", "swap", "a", ("mv", "x")))
+    second.seal()
+    chains = read(tmp_path / "op" / "audit")
+    assert find_broken_records(chains) == ()
+    del chains["one.jsonl"][-1]
+    assert "chain one.jsonl has lost records" in "".join(find_broken_records(chains))
+
+
 def test_truncated_end_of_open_audit_trail_is_reported_as_incomplete(tmp_path: Path) -> None:
     chains = read(trail(tmp_path, ("one",), seal=False))
     chains["one.jsonl"][-1] = chains["one.jsonl"][-1][:20]

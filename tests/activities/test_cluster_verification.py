@@ -111,6 +111,14 @@ def test_distribution_is_verified_although_its_control_plane_has_written(is_comp
     assert (int(facts["served_revision"]), "uncounted" in facts) == (written + 1, is_compacted)
 
 
+@pytest.mark.parametrize("member", ["a", "b", "c"])
+def test_restored_member_with_another_hash_fails_verification(member: str) -> None:
+    restored_cluster = RestoredCluster(mark=0)
+    restored_cluster.cluster.hashes[member] = 7
+    with pytest.raises(Failed, match="the members differ"):
+        restored_cluster.verify()
+
+
 class TestCanaryWrites:
     def test_canary_writes_pass_and_compact_all_served_revisions(self) -> None:
         restored_cluster = RestoredCluster()

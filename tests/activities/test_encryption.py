@@ -70,8 +70,9 @@ def test_backup_that_no_identity_opens_gets_no_manifest(key: AgeKeyFile, other: 
     assert load_manifests(at.store, at.name) == ()
 
 
-def test_encrypted_backup_changed_by_store_gets_no_manifest(key: AgeKeyFile) -> None:
-    at = backup_run(key.recipient, opens=(key.reference,))
+@pytest.mark.parametrize("has_identity", [True, False], ids=["with-identity", "without-identity"])
+def test_encrypted_backup_changed_by_store_gets_no_manifest(key: AgeKeyFile, has_identity: bool) -> None:
+    at = backup_run(key.recipient, opens=(key.reference,) if has_identity else ())
     task = at.streamed()
     objects = stored(at).objects
     (name,) = [each for each in objects if each.endswith(".age")]

@@ -112,3 +112,14 @@ class TestSignatureGate:
         refused = self.plan(surveyed, OTHER, snapshot=only.id)
         assert [(gate.id, gate.overridable) for gate in refused.refusals] == [("manifest-unsigned", True)]
         assert find_backup((only,), LATEST, "demo", ()) == only
+
+    def test_manifest_that_is_replaced_during_the_survey_needs_a_trusted_signature_too(self, tmp_path: Path) -> None:
+        surveyed = SurveyedCluster(tmp_path)
+        (only,) = load_manifests(surveyed.store, "demo")
+        foreign = sign_manifest(only.model_copy(update={"signature": ""}), OTHER).encode()
+        first_answer = iter([only.encode()])
+        surveyed.store.gives_back = lambda key, data: (
+            next(first_answer, foreign) if key == only.manifest_key else data
+        )
+        refused = self.plan(surveyed, SIGNING_KEY, snapshot=only.id)
+        assert [gate.id for gate in refused.refusals] == ["manifest-unsigned"]

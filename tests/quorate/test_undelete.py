@@ -6,15 +6,19 @@ from typing import Any
 import pytest
 
 from quorate.continuous.deletions import DeletionTarget
+from quorate.engine.operation import OperationRequest
+from quorate.engine.options import UndeleteOptions
 from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
 from quorate.kubernetes.kinds import KubeObject, ObjectKind, ObjectSelector
 from quorate.kubernetes.namespace_contents import NamespaceContents
 from quorate.kubernetes.recreation import Recreation, plan_recreation
-from quorate.runbooks.undelete import describe_losses
+from quorate.runbooks.undelete import describe_losses, plan_undelete
 from quorate.undelete.comparison import CREATING_MANAGER, compare_objects, index_objects, name_object
 from quorate.undelete.rejections import ADDRESS_TAKEN, describe_rejection
 from quorate.undelete.rights import list_granted_rights
 from quorate.undelete.targets import has_targets, is_any_created, list_targets, was_terminating
+from tests.support.edited_inventory import KIM, build_inventory
+from tests.support.manifests import manifest
 
 
 def make_object(kind: str, name: str, version: str = "v1", spec: Any = None, **metadata: Any) -> KubeObject:
@@ -189,3 +193,16 @@ def test_plan_shows_whether_the_cluster_lacks_a_target() -> None:
     whole, rest = compare(recreation)[0].creates, compare(recreation, NAMESPACE)[0].creates
     assert [is_any_created([DeletionTarget("shop")], each) for each in (whole, rest)] == [True, False]
     assert is_any_created([DeletionTarget("shop", "cm", "settings")], rest)
+
+
+def test_undelete_needs_the_signed_approval_of_a_second_person_if_the_inventory_says_so() -> None:
+    inventory = build_inventory(
+        approval={"people": 2, "approvers": [KIM]},
+        kubernetes={"kubeconfig": "file:/admin.conf", "api_urls": ["https://10.0.0.1:6443"]},
+    )
+    options = UndeleteOptions(undelete=UndeleteChoice("shop"))
+    request = OperationRequest(
+        "undelete-1", "demo", inventory.clusters["demo"], inventory.stores["here"], "ann", options
+    )
+    chosen = plan_undelete(request, manifest(), *compare(recreate(SETTINGS)), missing_rights=(), unread=()).chosen
+    assert (chosen.people, chosen.approvers, [each.key for each in chosen.signers]) == (2, ("kim",), [KIM["ssh_key"]])
