@@ -12,12 +12,21 @@ from activities.adapters.etcd_client import GrpcEtcd
 from deploy.lab.spec import S3, Etcd, Lab
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.etcd_processes import run_restored_etcd
-from tests.support.released import HOMES, KEY, PORT, VERSIONS, rewrite_database, sample, unpack_home
+from tests.support.released import (
+    HOMES,
+    KEY,
+    PORT,
+    VERSIONS,
+    mark_middle_versions,
+    rewrite_database,
+    sample,
+    unpack_home,
+)
 
 pytestmark = pytest.mark.server
 
 
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=mark_middle_versions(VERSIONS))
 def version(request: pytest.FixtureRequest) -> str:
     return request.param
 

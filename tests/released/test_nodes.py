@@ -22,7 +22,7 @@ from quorate.runbooks.adopt import (
 )
 from tests.factory import LIVE
 from tests.fences import Fences
-from tests.support.released import VERSIONS, sample, unpack_nodes
+from tests.support.released import VERSIONS, mark_middle_versions, sample, unpack_nodes
 from tests.world import held, resolve
 
 OPERATIONS = [(version, kind) for version in VERSIONS for kind in sample(version, "nodes")["operations"]]
@@ -72,7 +72,7 @@ def test_data_that_was_kept_beside_a_data_directory_is_found(version: str) -> No
 
 
 @pytest.mark.server
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", mark_middle_versions(VERSIONS))
 async def test_a_restore_that_is_taken_over_comes_to_its_end(
     version: str, temporal: WorkflowEnvironment, tmp_path: Path
 ) -> None:

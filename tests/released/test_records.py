@@ -13,7 +13,7 @@ from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.runbooks.adopt import PLAN_FILE
 from tests.support.compatibility import missing_fields
-from tests.support.released import HOMES, SAMPLES, VERSIONS, sample, unpack_home
+from tests.support.released import HOMES, SAMPLES, VERSIONS, mark_middle_versions, sample, unpack_home
 from tests.worker.test_cli import Capture
 from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
@@ -35,6 +35,7 @@ OFFLINE = (  # what needs no daemon and no cluster
     "watch",
 )
 STILL_RUNNING = 8  # the last command before everything was killed
+KILLED_DAEMONS = [each for each in SAMPLES if each[1] in {"alone", "prod"}]
 
 
 @dataclass(frozen=True)
@@ -50,7 +51,7 @@ class Left:
         return code, json.loads(capsys.readouterr().out)
 
 
-@pytest.fixture(scope="module", params=SAMPLES, ids="-".join)
+@pytest.fixture(scope="module", params=mark_middle_versions(KILLED_DAEMONS, lambda each: each[1]), ids="-".join)
 def left(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Left:
     version, cluster = request.param
     return Left(version, cluster, unpack_home(version, cluster, tmp_path_factory.mktemp(cluster)))

@@ -5,18 +5,30 @@ import io
 import json
 import sqlite3
 import tarfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
+
+import pytest
+
+from quorate.engine.operation_records import get_type_adapter
+from quorate.engine.plan import Plan
 
 # How `tests.support.record_release` has recorded them. Paths and ports are as long as those that take their place.
 HOMES = {
     "alone": "/tmp/quorate-one",
     "demo": "/tmp/quorate-two",
     "prod": "/tmp/quorate-lab",
+    "logged": "/tmp/quorate-log",
+    "shop": "/tmp/quorate-k8s",
 }  # by cluster, where all of ours was
 PORT = "23799"  # of the only member of `alone`
 KEY = "/sample"  # every backup holds it
 TLS = {"cacert": "ca.crt", "cert": "server.crt", "key": "server.key"}
+SHOP_LAB = {"members": 1, "control_plane": "systemd", "sandbox": True}
+BLOG = {"first": "written after the backup", "second": "also only in the change log"}  # deleted ConfigMaps of `shop`
 RELEASED = Path(__file__).parents[1] / "released"
 VERSIONS = sorted(path.name for path in RELEASED.iterdir() if (path / "commands.json").exists())
 # Of each version the clusters whose commands were recorded.
@@ -26,8 +38,20 @@ SAMPLES = [
     for name in HOMES
     if (RELEASED / version / f"answers-{name}.json.gz").exists()
 ]
+LOG_VERSIONS = [version for version, cluster in SAMPLES if cluster == "logged"]
+SHOP_VERSIONS = [version for version, cluster in SAMPLES if cluster == "shop"]
 # Of releases, and what was recorded since.
-HISTORIES = sorted([*RELEASED.glob("*/histories/*/*.json.gz"), *RELEASED.glob("../histories/*/*.json*")])
+HISTORIES = [*sorted(RELEASED.glob("*/histories/*/*.json.gz")), *sorted(RELEASED.glob("../histories/*/*.json*"))]
+
+
+def mark_middle_versions(cases: Sequence[Any], get_kind: Callable[[Any], object] = lambda _: "") -> list[Any]:
+    """Mark each case `long`, except for the oldest and the newest of its kind. `cases` are in the order of release.
+
+    So a further release adds no time to `make test`.
+    """
+    newest, oldest = ({get_kind(case): case for case in order} for order in (cases, reversed(cases)))
+    ends = [*oldest.values(), *newest.values()]
+    return [pytest.param(case, marks=() if case in ends else pytest.mark.long) for case in cases]
 
 
 def read_json(path: Path) -> str:
@@ -39,17 +63,37 @@ def sample(version: str, name: str) -> Any:
     return json.loads(read_json(path))
 
 
-def unpack_home(version: str, cluster: str, folder: Path) -> Path:
+def unpack_home(version: str, cluster: str, folder: Path, when: str = "") -> Path:
     """Everything that the released version had on its own machine, with an inventory that says where it is now."""
-    with tarfile.open(RELEASED / version / f"{cluster}.tar.xz") as tar:
+    with tarfile.open(RELEASED / version / f"{cluster}{when and '-'}{when}.tar.xz") as tar:
         tar.extractall(folder, filter="tar")
     config = folder / "quorate.yaml"
     config.write_text(config.read_text().replace(HOMES[cluster], str(folder)))
     return folder
 
 
+@contextmanager
+def unpack_running_home(version: str, cluster: str, when: str = "") -> Iterator[Path]:
+    """Unpack a home whose operations and schedules go on: Temporal's database also says where it is now.
+
+    The digest of a plan covers its paths, so the digests in the database change with them.
+    """
+    with TemporaryDirectory(dir="/tmp") as folder:  # as long as the path that it replaces
+        home = unpack_home(version, cluster, Path(folder), when)
+        changes = {HOMES[cluster]: folder}
+        for text in map(Path.read_text, home.glob("state/operations/*/plan.json")):
+            changes[compute_digest(text)] = compute_digest(text.replace(HOMES[cluster], folder))
+        for database in home.glob("state/temporal-*.db"):
+            rewrite_database(database, changes)
+        yield home
+
+
+def compute_digest(plan: str) -> str:
+    return get_type_adapter(Plan).validate_json(plan).chosen.digest()
+
+
 def unpack_nodes(version: str, when: str) -> dict[str, bytes]:
-    """What the released version had on each node of `prod`, as a tar, by the name of the node."""
+    """What the released version had on each node of its lab, as a tar, by the name of the node."""
     with tarfile.open(RELEASED / version / f"nodes-{when}.tar.gz") as tar:
         names = [name for name in tar.getnames() if name.endswith(".tar.gz")]
         files = {name.removesuffix(".tar.gz"): tar.extractfile(name) for name in names}

@@ -10,7 +10,7 @@ from temporalio.client import WorkflowHistory
 from temporalio.worker import Replayer
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
-from tests.support.released import HISTORIES, VERSIONS, read_json, sample
+from tests.support.released import HISTORIES, VERSIONS, mark_middle_versions, read_json, sample
 from worker.daemon.registry import WORKFLOWS
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from workflows.admission import AdmissionInterceptor
@@ -29,7 +29,11 @@ def build_replayer() -> Replayer:
     )
 
 
-@pytest.mark.parametrize("path", HISTORIES, ids=lambda path: f"{path.parent.name}-{path.name.partition('.')[0]}")
+def name_ending(path: Path) -> str:
+    return f"{path.parent.name}-{path.name.partition('.')[0]}"
+
+
+@pytest.mark.parametrize("path", mark_middle_versions(HISTORIES, name_ending), ids=name_ending)
 async def test_recorded_history_replays(path: Path) -> None:
     history = WorkflowHistory.from_json(path.name, read_json(path))
     replayer = build_replayer()
