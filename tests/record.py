@@ -38,6 +38,7 @@ from tests.support.prove_workflow import API_SERVER_REQUEST, ProveActivities
 from tests.support.queues import STEPS_QUEUE
 from tests.support.recorded_plans import ON_RECORDED_PLANS
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_hold
+from tests.support.undelete_endings import UNDELETE_ENDINGS
 from worker.service.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.drill import Drill
@@ -192,9 +193,11 @@ async def night(fakes: RestoreOnFakes) -> WorkflowHandle[Drill, DrillResult]:
 
 
 def cleaned(history: str, places: dict[str, str]) -> str:
-    """Without stacks and without the paths of the machine that it was recorded on."""
+    """Without stacks, and without the paths and the name of the machine that it was recorded on."""
 
     def clean(value: Any) -> Any:
+        if isinstance(value, dict) and "normalName" in value:  # a worker's own queue is named after its host
+            return {**value, "name": "sticky"}
         if isinstance(value, dict):
             kept = {key: clean(each) for key, each in value.items() if key not in {"stackTrace", "identity"}}
             return {**kept, "data": payload(value["data"])} if isinstance(value.get("data"), str) else kept
@@ -240,6 +243,7 @@ DUE: dict[str, Ending] = {  # with workers of their own
     "drill/night": night,
     **WITH_WORKERS,
     **ON_RECORDED_PLANS,
+    **UNDELETE_ENDINGS,
 }
 
 
@@ -253,7 +257,7 @@ async def main(directory: Path, *names: str) -> None:
                 continue
             with tempfile.TemporaryDirectory() as root:
                 fakes = (OperationsOnFakes if name in FENCED else RestoreOnFakes)(environment.client, Path(root))
-                async with nullcontext() if name in DUE else fakes.worker(cached=0):
+                async with nullcontext() if name in DUE else fakes.worker():
                     handle = await ending(fakes)
                     await ended(handle)
                 history = await handle.fetch_history()

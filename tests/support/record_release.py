@@ -39,6 +39,7 @@ from tests.support.demo_cluster import INVENTORY
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
 from tests.support.released import HOMES, KEY, PORT, TLS, replaced, rewrite_database
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 QUORATE = ROOT / ".venv/bin/quorate"
 MACHINE_PATHS = {path: "/".ljust(len(path), "x") for path in (str(ROOT), sys.base_prefix)}  # of equal length
@@ -122,13 +123,26 @@ class Recorder:
             (self.home / "metrics.txt").write_bytes(answer.read())
         os.kill(daemon["pid"], signal.SIGSTOP)
         self.ask("backup", self.cluster, "--wait-timeout", "3s")
-        os.kill(daemon["pid"], signal.SIGKILL)
-        server = json.loads((self.home / "state/temporal.json").read_text())["pid"]
+        self.kill_daemon()
+        self.pack_home(out / f"{self.cluster}.tar.xz")
+
+    def kill_daemon(self) -> None:
+        """Kill the daemon, and stop Temporal so that its database can be copied."""
+        daemon, server = (
+            json.loads((self.home / f"state/{name}.json").read_text())["pid"] for name in ("daemon", "temporal")
+        )
+        os.kill(daemon, signal.SIGKILL)
         os.kill(server, signal.SIGTERM)
-        while Path(f"/proc/{server}").exists():
-            time.sleep(0.1)
+        wait_until(lambda: not Path(f"/proc/{server}").exists(), poll_s=0.1)
+
+    def pack_home(self, path: Path) -> None:
         hide_machine_paths(self.home / "state")
-        pack(self.home, out / f"{self.cluster}.tar.xz", without=(*SECRETS, "store/tools/"))
+        pack(self.home, path, without=(*SECRETS, "store/tools/"))
+
+    def write_answers(self, out: Path) -> None:
+        text = json.dumps(self.answers, indent=1, ensure_ascii=False)
+        text = text.replace(str(TEMPORAL.folder), "/usr/local/bin").replace(str(ROOT), MACHINE_PATHS[str(ROOT)])
+        (out / f"answers-{self.cluster}.json.gz").write_bytes(gzip.compress(text.encode(), mtime=0))
 
 
 @dataclass
@@ -183,10 +197,11 @@ class LabRecorder(Recorder):
     def orphan(self, out: Path) -> None:
         """All of ours is gone for good while the nodes stage a snapshot."""
         node, tool = self.lab.nodes[1], "/usr/local/bin/etcdutl"
-        script = f'#!/bin/sh\ncase "$2" in restore) sleep 3600;; esac\nexec {tool}.real "$@"\n'
+        script = f'#!/bin/sh\ncase "$2" in restore) touch /run/staging; sleep 3600;; esac\nexec {tool}.real "$@"\n'
         run_checked(self.lab, node, "sh", "-c", f"mv {tool} {tool}.real; echo '{script}' >{tool}; chmod 755 {tool}")
         begin = ("restore", "prod", "--snapshot", self.newest, *self.confirm, *OVERRIDE)
         self.ask(*begin, "--wait-timeout", "20s")
+        run_checked(self.lab, node, "timeout", "300", "sh", "-c", "until [ -e /run/staging ]; do sleep 0.2; done")
         for name in ("daemon", "temporal"):
             os.kill(json.loads((self.home / f"state/{name}.json").read_text())["pid"], signal.SIGKILL)
         self.keep_nodes(out / "nodes-staging.tar.gz")
@@ -236,22 +251,21 @@ def empty(home: Path) -> Path:
     return home
 
 
-def write_inventory(home: Path, name: str, cluster: dict[str, Any]) -> None:
+def write_inventory(home: Path, name: str, cluster: dict[str, Any], **sections: Any) -> None:
     inventory = {
         "apiVersion": "quorate/v1",
         "state_dir": str(home / "state"),
         "metrics": {"listen": "127.0.0.1:0"},
         "stores": {"offsite": {"directory": str(home / "store")}},
         "clusters": {name: {**cluster, "backup": cluster["backup"] | POLICY}},
+        **sections,
     }
     (home / "quorate.yaml").write_text(yaml.safe_dump(inventory, sort_keys=False))
 
 
-def record_alone(out: Path) -> None:
-    home, url = empty(Path(HOMES["alone"])), f"http://127.0.0.1:{PORT}"
-    etcd = prepare_etcd("3.6", Path("/tmp/released-etcd"), ("a",), tls=False, data=None)
-    prepare_member(etcd, url)
-    cluster = {
+def build_single_member(home: Path, url: str) -> dict[str, Any]:
+    """Build the inventory's entry of a cluster with one member on this machine, and make its age keys."""
+    return {
         "environment": "staging",
         "ssh": {"user": "nobody", "identity": f"file:{home}/id", "known_hosts": f"{home}/known_hosts", "port": 1},
         "etcd": {"data_dir": "/var/lib/etcd/default"},
@@ -263,7 +277,13 @@ def record_alone(out: Path) -> None:
             "bundle": "off",  # nobody reaches its node
         },
     }
-    write_inventory(home, "alone", cluster)
+
+
+def record_alone(out: Path) -> None:
+    home, url = empty(Path(HOMES["alone"])), f"http://127.0.0.1:{PORT}"
+    etcd = prepare_etcd("3.6", Path("/tmp/released-etcd"), ("a",), tls=False, data=None)
+    prepare_member(etcd, url)
+    write_inventory(home, "alone", build_single_member(home, url))
     recorder = Recorder("alone")
     etcd.start()
     try:
@@ -301,15 +321,19 @@ def record_demo(out: Path) -> None:
     pack(home, out / "demo.tar.xz", without=SECRETS)
 
 
+def copy_lab_access(lab: Lab, home: Path) -> dict[str, Any]:
+    """Copy the keys of a lab, and return its entry of the inventory with their new paths."""
+    for name in ("ssh", "pki"):
+        shutil.copytree(lab.folder / name, home / name)
+    for name in (age.OURS, age.ESCROW, "admin.kubeconfig"):
+        shutil.copy(lab.folder / name, home)
+    return yaml.safe_load(Path(lab.config).read_text().replace(str(lab.folder), str(home)))["clusters"][lab.name]
+
+
 def record_prod(out: Path) -> None:
     home, lab = empty(Path(HOMES["prod"])), up(LabSpec("prod"), print)
     try:
-        for name in ("ssh", "pki"):
-            shutil.copytree(lab.folder / name, home / name)
-        for name in (age.OURS, age.ESCROW, "admin.kubeconfig"):
-            shutil.copy(lab.folder / name, home)
-        text = Path(lab.config).read_text().replace(str(lab.folder), str(home))
-        write_inventory(home, "prod", yaml.safe_load(text)["clusters"]["prod"])
+        write_inventory(home, "prod", copy_lab_access(lab, home))
         tls = [f"--{flag}=/etc/etcd/pki/{file}" for flag, file in TLS.items()]
         run_checked(lab, lab.nodes[0], "etcdctl", "--endpoints=https://127.0.0.1:2379", *tls, "put", KEY, "there")
         recorder = LabRecorder("prod", lab=lab)
@@ -332,14 +356,16 @@ def carry_out(parts: tuple[Callable[[], Any], ...], recorder: Recorder, out: Pat
             part()
         except Exception:  # noqa: BLE001 - a person reads what is missing
             traceback.print_exc()
-        text = json.dumps(recorder.answers, indent=1, ensure_ascii=False)
-        text = text.replace(str(TEMPORAL.folder), "/usr/local/bin").replace(str(ROOT), MACHINE_PATHS[str(ROOT)])
-        (out / f"answers-{recorder.cluster}.json.gz").write_bytes(gzip.compress(text.encode(), mtime=0))
+        recorder.write_answers(out)
+
+
+def prepare_recording(directory: str) -> Path:
+    """Hide the name of the host, which needs `unshare --uts`, and make the folder of the samples."""
+    socket.sethostname("quorate")
+    os.environ["PATH"] = f"{TEMPORAL.folder}:{os.environ['PATH']}"
+    Path(directory).mkdir(parents=True, exist_ok=True)
+    return Path(directory)
 
 
 if __name__ == "__main__":
-    socket.sethostname("quorate")
-    os.environ["PATH"] = f"{TEMPORAL.folder}:{os.environ['PATH']}"
-    directory = Path(sys.argv[1])
-    directory.mkdir(parents=True, exist_ok=True)
-    {"alone": record_alone, "demo": record_demo, "prod": record_prod}[sys.argv[2]](directory)
+    {"alone": record_alone, "demo": record_demo, "prod": record_prod}[sys.argv[2]](prepare_recording(sys.argv[1]))
