@@ -12,7 +12,7 @@ from tests.support.e2e.etcd_auth import NEW_PASSWORD, OLD_PASSWORD, run_etcdctl,
 from tests.support.e2e.etcd_keys import etcdctl_argv
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 
 
@@ -36,7 +36,6 @@ def value(made: Lab, password: str) -> str:
     return run_etcdctl(made, "get", "key", "--print-value-only", password=password)
 
 
-@pytest.mark.long
 def test_cluster_with_authentication_is_restored_with_its_users(authed: QuorateCli) -> None:
     made = authed.lab
     run_etcdctl(made, "put", "key", "later", password=OLD_PASSWORD)
@@ -79,7 +78,6 @@ def change_password(made: Lab) -> None:
         assert code == 0, output
 
 
-@pytest.mark.long
 def test_members_that_refuse_login_do_not_count_as_down(authed: QuorateCli) -> None:
     """The password of the inventory is as of the snapshot; the cluster has another one by now."""
     made = authed.lab
@@ -92,7 +90,6 @@ def test_members_that_refuse_login_do_not_count_as_down(authed: QuorateCli) -> N
     assert (result["outcome"], value(made, OLD_PASSWORD)) == ("restored", "kept")
 
 
-@pytest.mark.long
 def test_client_certificate_with_user_name_needs_no_password(authed: QuorateCli) -> None:
     """Nor does a member without a leader, which cannot tell who a password is of."""
     made = authed.lab

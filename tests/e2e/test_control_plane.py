@@ -24,7 +24,7 @@ from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.undone_restore import cancel_during_step, read_node
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 WHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 TOOL = "/usr/local/bin/etcdutl"
 TABLES = (
@@ -101,7 +101,6 @@ def encrypted(whole: QuorateCli) -> QuorateCli:
     return whole
 
 
-@pytest.mark.long
 def test_undecryptable_secrets_are_reported_and_advice_fixes_them(encrypted: QuorateCli) -> None:
     whole = encrypted
     write_encryption_keys(whole, NEW_KEY)
@@ -120,7 +119,6 @@ def word(product: QuorateCli) -> bytes:
     return base64.b64decode(api_client(product).call("GET", f"{SECRETS_PATH}/kept")["data"]["word"])
 
 
-@pytest.mark.long
 def test_kept_data_is_restored_after_aborted_restore_with_clients_admitted(
     encrypted: QuorateCli,
 ) -> None:
@@ -162,7 +160,6 @@ def asked(product: QuorateCli, number: int) -> str:
     return next(word for word in words.splitlines() if word.startswith("--etcd-servers="))
 
 
-@pytest.mark.long
 def test_cancelled_restore_puts_back_etcd_server_lists_and_removes_tools(
     whole: QuorateCli, without: tuple[str, ...]
 ) -> None:
@@ -177,7 +174,6 @@ def test_cancelled_restore_puts_back_etcd_server_lists_and_removes_tools(
         run_on_node(whole.lab, f"mv {TOOL}.away {TOOL}")
 
 
-@pytest.mark.long
 def test_restore_removes_lost_node_from_etcd_server_lists(whole: QuorateCli, without: tuple[str, ...]) -> None:
     """The last test of this lab: it ends with two members."""
     *staying, away = whole.lab.nodes

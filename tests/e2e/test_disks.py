@@ -20,7 +20,7 @@ from tests.support.e2e.power_cut import (
 )
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 LIVE, DISK = "/var/lib/etcd/default", "/srv/disk/etcd"
 LOG = "/srv/fast/wal"
@@ -101,7 +101,6 @@ def proved_durable(made: Lab) -> None:
     assert list_undone_removals(read_trace(made)) == set()
 
 
-@pytest.mark.long
 def test_staged_data_and_renames_are_synced_before_etcd_stops_and_starts(
     alone: QuorateCli,
 ) -> None:
@@ -131,6 +130,7 @@ def test_restore_keeps_linked_data_directory_with_owner_and_mode(alone: QuorateC
         assert run_on_node(made, f"stat -c '%U:%G %a' {DISK} {DISK}.before-*").splitlines() == ["store:etcd 2750"] * 2
 
 
+@pytest.mark.long
 def test_restore_swaps_separate_wal_directory_with_database(alone: QuorateCli) -> None:
     made = alone.lab
     with log_apart(made):

@@ -27,7 +27,7 @@ from tests.support.waiting import wait_until
 from tests.support.webhook_server import run_webhook_server
 from worker.scenarios import list_shipped_scenarios
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +62,6 @@ def leader(quorate: QuorateCli) -> str:
     return next(str(each["name"]) for each in members if each["role"] == "leader")
 
 
-@pytest.mark.long
 def test_nightly_sandbox_drills_pass_and_leave_nothing(drilled: QuorateCli, nights: int) -> None:
     before, containers = read_all_traces(drilled), running(drilled.cluster)
     for _ in range(nights):
@@ -103,7 +102,6 @@ def test_leader_failover_drill_loses_no_acknowledged_write(
     assert node_exec(drilled.lab, drilled.lab.machines[0].name, ask) == (0, "")
 
 
-@pytest.mark.long
 def test_drill_can_apply_two_faults_to_one_member(drilled: QuorateCli, tmp_path: Path) -> None:
     """A stage gives its node back for good, and the next one takes it anew."""
     before = read_all_traces(drilled)
@@ -118,7 +116,6 @@ def test_drill_can_apply_two_faults_to_one_member(drilled: QuorateCli, tmp_path:
     unchanged(drilled, before)
 
 
-@pytest.mark.long
 def test_partitioned_member_refuses_writes_and_catches_up(drilled: QuorateCli) -> None:
     before = read_all_traces(drilled)
     result = drilled.json("drill", "start", "network-partition", drilled.cluster)
@@ -129,7 +126,6 @@ def test_partitioned_member_refuses_writes_and_catches_up(drilled: QuorateCli) -
     unchanged(drilled, before)
 
 
-@pytest.mark.long
 def test_drill_replaces_wiped_member_while_others_serve(drilled: QuorateCli) -> None:
     before = read_all_traces(drilled)
     result = drilled.json("drill", "start", "member-loss", drilled.cluster, "--confirm", drilled.cluster)
@@ -142,7 +138,6 @@ def test_drill_replaces_wiped_member_while_others_serve(drilled: QuorateCli) -> 
     assert [line for lines in after.values() for line in lines if "drill" in line] == []
 
 
-@pytest.mark.long
 def test_quorum_loss_drill_restores_cluster_and_measures_rto_and_rpo(
     drilled: QuorateCli,
 ) -> None:
@@ -161,7 +156,6 @@ def test_quorum_loss_drill_restores_cluster_and_measures_rto_and_rpo(
     drilled.json("tidy", drilled.cluster, "--older-than", "1s", "--confirm", drilled.cluster)
 
 
-@pytest.mark.long
 def test_deleted_keys_drill_restores_exactly_those_keys(drilled: QuorateCli) -> None:
     result = drilled.json("drill", "start", "data-loss", drilled.cluster, "--confirm", drilled.cluster)
     assert (result["outcome"], list_failed_checks(result)) == ("passed", [])
@@ -172,7 +166,6 @@ def test_deleted_keys_drill_restores_exactly_those_keys(drilled: QuorateCli) -> 
     drilled.json("tidy", drilled.cluster, "--older-than", "1s", "--confirm", drilled.cluster)
 
 
-@pytest.mark.long
 def test_store_loss_drill_restores_from_second_store(drilled: QuorateCli, tmp_path: Path) -> None:
     with temporary_second_store(drilled, tmp_path):
         result = drilled.json("drill", "start", "store-away", drilled.cluster, "--confirm", drilled.cluster)
@@ -183,7 +176,6 @@ def test_store_loss_drill_restores_from_second_store(drilled: QuorateCli, tmp_pa
     drilled.json("tidy", drilled.cluster, "--older-than", "1s", "--confirm", drilled.cluster)
 
 
-@pytest.mark.long
 def test_bad_backup_drill_uses_previous_backup(drilled: QuorateCli) -> None:
     before = read_all_traces(drilled)
     result = drilled.json("drill", "start", "bad-backup", drilled.cluster)
@@ -197,8 +189,7 @@ def test_bad_backup_drill_uses_previous_backup(drilled: QuorateCli) -> None:
     unchanged(drilled, before)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("act", [pytest.param("systemd-run", marks=pytest.mark.long), "systemctl stop etcd.service"])
+@pytest.mark.parametrize("act", ["systemd-run", "systemctl stop etcd.service"])
 def test_drill_continues_after_daemon_death(drilled: QuorateCli, tmp_path: Path, act: str) -> None:
     before, known = read_all_traces(drilled), list_drill_operations(drilled)
     with start_drill(drilled, write_short_scenario(tmp_path), drilled.cluster) as waiting:
@@ -212,7 +203,6 @@ def test_drill_continues_after_daemon_death(drilled: QuorateCli, tmp_path: Path,
     assert drilled.run("audit", "verify", result["operation"]).returncode == 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("kind", "laid"), [("stop", "! systemctl -q is-active etcd"), ("cut", "nft list tables | grep -q quorate_drill")]
 )
@@ -279,7 +269,6 @@ def test_cancelled_drill_removes_fault_and_has_no_verdict(drilled: QuorateCli, t
     unchanged(drilled, before)
 
 
-@pytest.mark.long
 def test_drill_is_refused_on_unsteady_cluster(drilled: QuorateCli, tmp_path: Path) -> None:
     run_on_node(drilled.lab, "systemctl stop etcd.service", 2)
     try:
@@ -291,7 +280,6 @@ def test_drill_is_refused_on_unsteady_cluster(drilled: QuorateCli, tmp_path: Pat
         run_on_node(drilled.lab, "systemctl start etcd.service", 2)
 
 
-@pytest.mark.long
 def test_failed_drill_is_notified_with_expected_and_observed(drilled: QuorateCli, tmp_path: Path) -> None:
     """By the daemon that has held it, of its own accord."""
     before, text = read_all_traces(drilled), drilled.config.read_text()
@@ -363,6 +351,5 @@ def test_drill_list_shows_last_runs_and_due_scenarios(drilled: QuorateCli, tmp_p
     assert {each["scenario"] for each in other.json("drill", "ls")["scenarios"]} == set(list_shipped_scenarios())
 
 
-@pytest.mark.long
 def test_operator_absent_drill_is_approved_by_second_person(drilled: QuorateCli) -> None:
     assert run_operator_absent_drill(drilled)["clock"]["readyz"] is None

@@ -7,7 +7,7 @@ from tests.support.e2e.etcd_keys import find_highest_revision, get_key, put_key
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 
 def stop_everywhere(product: QuorateCli, *nodes: int) -> None:
@@ -41,7 +41,6 @@ def test_restore_from_answering_member_recovers_every_write(bare: QuorateCli) ->
     assert bare.json("inspect", bare.cluster)["findings"] == []
 
 
-@pytest.mark.long
 def test_restore_from_killed_member_replays_its_log(bare: QuorateCli) -> None:
     """Its database lacks the newest writes; etcd replays them on a copy, of which nothing is left."""
     name = bare.lab.nodes[2].name
@@ -60,7 +59,6 @@ def test_restore_from_killed_member_replays_its_log(bare: QuorateCli) -> None:
     assert run_on_node(bare.lab, "systemctl list-units --all --no-legend 'quorate-scratch-*'", 2).strip() == ""
 
 
-@pytest.mark.long
 def test_restore_from_member_without_log_needs_override(bare: QuorateCli) -> None:
     """What is loaded here was written to the database long before: nothing is missing but what nobody can know."""
     name = bare.lab.nodes[2].name
@@ -81,7 +79,6 @@ def test_restore_from_member_without_log_needs_override(bare: QuorateCli) -> Non
     assert run_on_node(bare.lab, "ls -d /var/lib/etcd/default.*-copy* 2>/dev/null || true", 2) == ""
 
 
-@pytest.mark.long
 def test_kept_data_is_restored_after_clients_were_admitted(bare: QuorateCli) -> None:
     """Over a cluster that serves, so somebody has to say so; what was written since the restore is given up."""
     bare.backup()
@@ -123,7 +120,6 @@ def test_restore_from_wiped_member_is_refused(bare: QuorateCli) -> None:
     assert "has no member 'nobody'" in answer["error"]["message"]
 
 
-@pytest.mark.long
 def test_restore_without_lost_nodes_keeps_them_out(bare: QuorateCli) -> None:
     """The last test of this lab: it ends with one member.
 

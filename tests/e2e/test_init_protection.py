@@ -18,7 +18,7 @@ from tests.support.terminal_session import run_on_terminal
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +78,6 @@ def test_two_commands_end_in_verified_encrypted_trusted_scheduled_backup(machine
     assert {path.stat().st_mode & 0o777 for path in secrets} == {0o600}
 
 
-@pytest.mark.long
 def test_restore_works_after_state_directory_is_lost(machine: NewMachine, store: str) -> None:
     backup = protect(machine, store)
     machine.type("quorate down")
@@ -88,7 +87,6 @@ def test_restore_works_after_state_directory_is_lost(machine: NewMachine, store:
     assert restore(machine) == backup
 
 
-@pytest.mark.long
 def test_output_leads_to_restore_after_machine_is_lost_but_for_key(
     machine: NewMachine, other: NewMachine, store: str
 ) -> None:
@@ -108,7 +106,6 @@ def test_output_leads_to_restore_after_machine_is_lost_but_for_key(
     assert other.cli.json("backup", "prod")["outcome"] == "verified"
 
 
-@pytest.mark.long
 def test_init_on_emptied_cluster_asks_on_terminal_and_displaces_no_backup(
     machine: NewMachine, other: NewMachine, store: str
 ) -> None:
@@ -136,7 +133,6 @@ def test_init_on_emptied_cluster_asks_on_terminal_and_displaces_no_backup(
     assert restore(other, f"quorate restore prod --snapshot {backup} {' '.join(gates)} --reason empty") == backup
 
 
-@pytest.mark.long
 def test_restore_works_after_standby_took_over(
     temporal_address: str, machine: NewMachine, other: NewMachine, store: str
 ) -> None:
@@ -154,7 +150,6 @@ def test_restore_works_after_standby_took_over(
     assert restore(other) == backup
 
 
-@pytest.mark.long
 def test_added_cluster_is_backed_up_and_other_bytes_stay(machine: NewMachine) -> None:
     machine.type(f"quorate init {machine.node} --store ./backups --cluster prod")
     again = machine.type(f"quorate init {machine.node} --add --cluster stage", exit_code=2)
@@ -172,7 +167,6 @@ def test_added_cluster_is_backed_up_and_other_bytes_stay(machine: NewMachine) ->
     assert machine.wait_for_backup("stage")["outcome"] == "verified"
 
 
-@pytest.mark.long
 def test_cluster_that_is_added_in_a_file_of_its_own_is_backed_up(machine: NewMachine) -> None:
     assert "`quorate console`" in machine.type(f"quorate init {machine.node} --store ./backups --cluster prod").said
     # The first cluster moves to an address on loopback where nothing listens.
@@ -189,7 +183,6 @@ def test_cluster_that_is_added_in_a_file_of_its_own_is_backed_up(machine: NewMac
     assert f"Add these lines to {own_file}." in machine.cli.run("doctor", "stage").stdout
 
 
-@pytest.mark.long
 def test_backup_of_second_lost_machine_is_named_and_restored_once_trusted(
     machine: NewMachine, other: NewMachine, store: str, tmp_path: Path
 ) -> None:

@@ -15,7 +15,7 @@ from tests.support.e2e.running_operations import wait_for_operation
 from tests.support.e2e.undone_restore import read_node, slow_command
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 OVERRIDE = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 LIVE = "/var/lib/etcd/default"
 
@@ -43,9 +43,9 @@ def once(product: QuorateCli, operation: str) -> None:
 @pytest.mark.parametrize(
     ("victims", "step"),
     [
-        pytest.param(("daemon",), "stage", marks=pytest.mark.long),
-        pytest.param(("daemon",), "swap", marks=pytest.mark.long),
-        pytest.param(("temporal",), "stage", marks=pytest.mark.long),
+        (("daemon",), "stage"),
+        (("daemon",), "swap"),
+        (("temporal",), "stage"),
         (("temporal", "daemon"), "swap"),
     ],
 )
@@ -69,7 +69,6 @@ def test_restore_completes_after_any_process_is_killed(bare: QuorateCli, victims
     assert bare.run("audit", "verify", result["operation"]).returncode == 0
 
 
-@pytest.mark.long
 def test_restore_continues_after_long_daemon_outage(bare: QuorateCli) -> None:
     load(bare.lab, 24)
     before = digest(bare.lab)
@@ -91,7 +90,7 @@ def test_restore_continues_after_long_daemon_outage(bare: QuorateCli) -> None:
 
 @pytest.mark.parametrize(
     ("choice", "exit_code", "outcome"),
-    [pytest.param("rollback", 9, "undone", marks=pytest.mark.long), ("retry", 0, "restored")],
+    [("rollback", 9, "undone"), ("retry", 0, "restored")],
 )
 def test_restore_is_adopted_after_loss_of_all_state(
     bare: QuorateCli, choice: str, exit_code: int, outcome: str
@@ -131,7 +130,6 @@ def lost(product: QuorateCli, waiting: "subprocess.Popen[str]") -> None:
     shutil.rmtree(product.state)
 
 
-@pytest.mark.long
 def test_rollback_is_adopted_after_loss_of_all_state(bare: QuorateCli) -> None:
     """On one node no data has its name at that moment."""
     bare.backup()

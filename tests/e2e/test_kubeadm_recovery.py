@@ -20,7 +20,7 @@ from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 
-pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
+pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
 CLIENT = "/etc/kubernetes/pki/apiserver-etcd-client.crt"
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 
@@ -59,7 +59,6 @@ def test_kubeadm_cluster_is_restored_after_power_cut_damaged_databases(kubeadm: 
     assert ids(kubeadm.json("inspect", made.name)) == []
 
 
-@pytest.mark.long
 def test_kubeadm_cluster_is_frozen_and_thawed_after_power_cut(kubeadm: QuorateCli) -> None:
     """What is frozen does not run, whatever its kubelet keeps of it."""
     made = kubeadm.lab
@@ -76,7 +75,6 @@ def test_kubeadm_cluster_is_frozen_and_thawed_after_power_cut(kubeadm: QuorateCl
     assert ids(kubeadm.json("inspect", made.name)) == []
 
 
-@pytest.mark.long
 def test_kubeadm_restore_keeps_unrelated_etcd_pod_running(kubeadm: QuorateCli) -> None:
     """The inventory has kubeadm's admin.conf, which an API server refuses until it has read its bindings."""
     made = kubeadm.lab

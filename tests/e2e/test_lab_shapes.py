@@ -28,7 +28,7 @@ def named(shape: dict[str, object], *marks: pytest.MarkDecorator) -> object:
 
 @pytest.fixture(
     params=[
-        named(UNITS | {"shape": "debian"}),
+        named(UNITS | {"shape": "debian"}, pytest.mark.long),
         named(UNITS | {"shape": "centos"}, pytest.mark.long),
         named({"members": 3, "control_plane": "systemd", "shape": "hardened"}, pytest.mark.long),
         named({"members": 3, "control_plane": "none", "etcd": "3.7"}, pytest.mark.long),

@@ -28,7 +28,7 @@ from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.running_operations import wait_for_operation
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # Which nodes' data a wreck takes that begins with the first of three.
 TAKES: dict[str, set[int]] = {
@@ -43,8 +43,9 @@ TAKES: dict[str, set[int]] = {
 }
 LAB_INVENTORY = "copied/lab.yaml"  # the inventory that the lab came with
 RECONNECT_S = 150
-FEW = [("quorum-loss",), ("impostor",)]
-MORE = [
+OF_ETCD = [
+    ("quorum-loss",),
+    ("impostor",),
     ("restart",),
     ("stop",),
     ("wipe",),
@@ -165,27 +166,22 @@ def ends_well(stake: Stake, kinds: tuple[str, ...]) -> None:
     assert len(trail) > 1 or not any(map(TAKES.get, kinds)), "the loss of data was not noticed"
 
 
-@pytest.mark.parametrize(
-    "kinds", [*FEW, *(pytest.param(kinds, marks=pytest.mark.long) for kinds in MORE)], ids="-and-".join
-)
+@pytest.mark.parametrize("kinds", OF_ETCD, ids="-and-".join)
 def test_next_lines_recover_etcd_cluster(bare_stake: Stake, kinds: tuple[str, ...]) -> None:
     ends_well(bare_stake, kinds)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("kinds", [*FEW, *MORE, *OF_KUBERNETES], ids="-and-".join)
+@pytest.mark.parametrize("kinds", [*OF_ETCD, *OF_KUBERNETES], ids="-and-".join)
 def test_next_lines_recover_control_plane(whole_stake: Stake, kinds: tuple[str, ...]) -> None:
     ends_well(whole_stake, kinds)
 
 
-@pytest.mark.long
 @pytest.mark.kubeadm
-@pytest.mark.parametrize("kinds", [*FEW, *MORE, *OF_KUBERNETES, ("stop-kubelet",)], ids="-and-".join)
+@pytest.mark.parametrize("kinds", [*OF_ETCD, *OF_KUBERNETES, ("stop-kubelet",)], ids="-and-".join)
 def test_next_lines_recover_static_pods(kubeadm_stake: Stake, kinds: tuple[str, ...]) -> None:
     ends_well(kubeadm_stake, kinds)
 
 
-@pytest.mark.long
 def test_next_lines_replace_differing_member_after_backup(bare_stake: Stake) -> None:
     """Its etcd serves what is damaged, and notices nothing."""
     wreck(bare_stake.product.lab, "corrupt")
@@ -195,7 +191,6 @@ def test_next_lines_replace_differing_member_after_backup(bare_stake: Stake) -> 
     assert digest(bare_stake.product.lab) == bare_stake.live, format_session(trail)
 
 
-@pytest.mark.long
 def test_next_lines_leave_expired_certificate_to_a_person(whole_stake: Stake) -> None:
     """Nobody has given Quorate the authority's key: the trail ends where that is said."""
     lab = whole_stake.product.lab
@@ -209,7 +204,6 @@ def test_next_lines_leave_expired_certificate_to_a_person(whole_stake: Stake) ->
     assert digest(lab) == whole_stake.live
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("stopped", ["command", "operation"])
 def test_next_lines_complete_interrupted_restore(bare_stake: Stake, stopped: str) -> None:
     """With Ctrl-C, after which it goes on, or with `quorate cancel`, after which it has to begin anew."""

@@ -8,7 +8,7 @@ from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 
 def typed(quorate: QuorateCli, command: str) -> str:
@@ -23,7 +23,6 @@ def finding(quorate: QuorateCli, id_: str) -> dict[str, str]:
     return next(each for each in found if each["id"] == id_)
 
 
-@pytest.mark.long
 def test_printed_pipe_runs_as_root_on_node(bare: QuorateCli) -> None:
     settings = load_settings(bare.config).get_cluster(bare.cluster)
     node = build_node(bare.cluster, settings, settings.members[0])
@@ -40,7 +39,6 @@ def test_printed_command_starts_stopped_member(bare: QuorateCli) -> None:
     wait_until(lambda: bare.run("inspect", bare.cluster).returncode == 0)
 
 
-@pytest.mark.long
 def test_printed_command_repairs_ownership_of_data(bare: QuorateCli) -> None:
     """The folder above it as well: its own user could not even reach the data."""
     run_on_node(bare.lab, "systemctl stop etcd; chown -R root:root /var/lib/etcd; systemctl start etcd || true", 1)

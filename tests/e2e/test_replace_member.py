@@ -37,7 +37,7 @@ from tests.support.e2e.replaced_member import (
 from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 SILENCE_S = (
     8.0  # an election, and a client that waits for its answer from who is gone; 5.04 s was seen with two labs at once
 )
@@ -98,7 +98,6 @@ def test_wiped_member_is_replaced_while_others_serve(bare: QuorateCli) -> None:
     assert writer.longest_s < SILENCE_S
 
 
-@pytest.mark.long
 def test_member_with_damaged_log_is_replaced_and_its_data_kept(bare: QuorateCli) -> None:
     """The leader, too: a majority elects another."""
     made = bare.lab
@@ -122,10 +121,7 @@ def test_member_with_damaged_log_is_replaced_and_its_data_kept(bare: QuorateCli)
     assert run_on_node(made, f"sha256sum < {kept}", number) == before
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("victims", "step"), [pytest.param(("daemon",), "join", marks=pytest.mark.long), (("temporal", "daemon"), "add")]
-)
+@pytest.mark.parametrize(("victims", "step"), [(("daemon",), "join"), (("temporal", "daemon"), "add")])
 def test_replacement_continues_after_processes_are_killed(
     bare: QuorateCli, victims: tuple[str, ...], step: str
 ) -> None:
@@ -151,7 +147,6 @@ KEY = "/etc/etcd/pki/peer.key"
 HIDDEN = "/etc/systemd/system/quorate-join-.service.d"  # for every unit whose name begins like that
 
 
-@pytest.mark.long
 def test_replacement_failing_after_removal_quotes_etcd_and_continues(bare: QuorateCli) -> None:
     made, node = bare.lab, bare.lab.nodes[2]
     number = made.nodes.index(node)
@@ -172,7 +167,6 @@ def test_replacement_failing_after_removal_quotes_etcd_and_continues(bare: Quora
     assert len(read_status(made, node).members) == len(rows)
 
 
-@pytest.mark.long
 def test_healthy_member_is_replaced_only_with_override(bare: QuorateCli) -> None:
     made, node = bare.lab, bare.lab.nodes[0]
     before, rows = digest(made), read_status(made, node).members
@@ -184,7 +178,6 @@ def test_healthy_member_is_replaced_only_with_override(bare: QuorateCli) -> None
     assert digest(made) == before
 
 
-@pytest.mark.long
 def test_odd_one_out_option_selects_member_with_different_hash(bare: QuorateCli) -> None:
     made, node = bare.lab, bare.lab.nodes[2]
     wreck(made, "corrupt", node.name)
@@ -195,7 +188,6 @@ def test_odd_one_out_option_selects_member_with_different_hash(bare: QuorateCli)
     assert "do not show a single differing member" in none["error"]["message"]
 
 
-@pytest.mark.long
 def test_corrupt_member_is_replaced_despite_its_alarm(bare: QuorateCli) -> None:
     made, node = bare.lab, bare.lab.nodes[0]
     wreck(made, "corrupt", node.name)
@@ -245,7 +237,6 @@ def test_member_needed_for_quorum_is_not_removed(bare: QuorateCli) -> None:
     assert [list_leftovers(bare, each) for each in made.nodes] == [[], [], []]
 
 
-@pytest.mark.long
 def test_replaced_member_may_use_new_peer_urls(bare: QuorateCli) -> None:
     """As the inventory has it; what follows has to know of them."""
     made, node = bare.lab, bare.lab.nodes[1]
@@ -264,7 +255,6 @@ def test_replaced_member_may_use_new_peer_urls(bare: QuorateCli) -> None:
     assert {row.peer_urls for row in read_status(made, node).members if row.name == node.name} == {(peer,)}
 
 
-@pytest.mark.long
 def test_member_is_replaced_on_another_machine(bare: QuorateCli) -> None:
     """A certificate for the old address is told before anything is done; the old machine may come back any time.
 

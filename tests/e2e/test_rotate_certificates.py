@@ -10,7 +10,7 @@ from deploy.lab.wreck import expire_certificates
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 PKI = "/etc/etcd/pki"
 PORTS = {"server": 2379, "peer": 2380}
 
@@ -52,7 +52,6 @@ def test_rotation_without_authority_key_is_refused_and_with_it_restarts_nothing(
     bare.run("inspect", bare.cluster)
 
 
-@pytest.mark.long
 def test_expired_certificates_of_all_members_are_renewed_and_cluster_serves_again(bare: QuorateCli) -> None:
     give_authority_key(bare)
     for node in bare.lab.nodes:
@@ -62,7 +61,6 @@ def test_expired_certificates_of_all_members_are_renewed_and_cluster_serves_agai
     wait_until(lambda: bare.run("inspect", bare.cluster).returncode == 0)
 
 
-@pytest.mark.long
 def test_own_expired_certificate_is_renewed_although_every_member_refuses_it(bare: QuorateCli) -> None:
     give_authority_key(bare)
     own = bare.lab.folder / "pki" / "client.crt"
@@ -72,7 +70,6 @@ def test_own_expired_certificate_is_renewed_although_every_member_refuses_it(bar
     assert bare.backup()["outcome"] == "verified"
 
 
-@pytest.mark.long
 @pytest.mark.kubeadm
 def test_rotation_renews_pairs_of_kubeadm_and_the_kubeconfig(kubeadm: QuorateCli) -> None:
     """Everything that kubeadm signs for etcd, and both of Quorate's own certificates."""

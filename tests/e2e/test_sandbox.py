@@ -121,13 +121,14 @@ def spoil(quorate: QuorateCli, snapshot: str) -> None:
     path.write_bytes(sign_manifest(changed, load_signing_key(Path(quorate.state / "signing.key"))).encode())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "act",
     [
-        pytest.param("arriving.part", marks=pytest.mark.long),
-        pytest.param("snapshot restore", marks=pytest.mark.long),
+        "arriving.part",
+        "snapshot restore",
         "systemd-run",
-        pytest.param("systemctl stop", marks=pytest.mark.long),
+        "systemctl stop",
     ],
 )
 def test_proof_completes_after_daemon_death(apart: QuorateCli, act: str) -> None:
@@ -146,6 +147,7 @@ def test_proof_completes_after_daemon_death(apart: QuorateCli, act: str) -> None
     assert apart.run("audit", "verify", result["operation"]).returncode == 0
 
 
+@pytest.mark.long
 def test_cancelled_proof_leaves_no_files_and_no_mark(apart: QuorateCli) -> None:
     before = there(apart)
     snapshot = apart.backup()["snapshot"]
@@ -184,6 +186,7 @@ def test_sandbox_uses_restore_tool_from_store(apart: QuorateCli) -> None:
     assert there(apart) == before
 
 
+@pytest.mark.long
 def test_sandbox_with_other_etcd_version_is_refused(apart: QuorateCli) -> None:
     snapshot, before = apart.backup()["snapshot"], there(apart)
     with etcd_of_the_sandbox(apart.lab, "/usr/bin/true"):

@@ -13,7 +13,7 @@ from tests.support.e2e.drafted_inventory import draft_inventory, existing_creden
 from tests.support.e2e.labs import run_daemon
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 DROP_IN = "/etc/systemd/system/etcd.service.d/50-shape.conf"
 FILE = "/etc/etcd/told"
@@ -60,7 +60,7 @@ def as_script(said: dict[str, str]) -> tuple[str, str]:
     return f"/bin/sh {FILE}", f"#!/bin/sh\ncd /\n/usr/local/bin/etcd {flags_}"
 
 
-RARER = [pytest.param(each, marks=pytest.mark.long) for each in (as_wrapper, as_script)]
+RARER = [as_wrapper, as_script]
 
 
 @contextmanager
@@ -77,7 +77,6 @@ def told(made: Lab, command: str, text: str) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("shape", [as_environment, as_file, *RARER])
-@pytest.mark.long
 def test_cluster_is_restored_for_every_way_to_configure_etcd(alone: QuorateCli, shape: object) -> None:
     made = alone.lab
     with told(made, *shape(flags(made))):  # type: ignore[operator]
@@ -130,7 +129,7 @@ def test_init_drafts_same_inventory_for_running_and_stopped_etcd(
 
 @pytest.mark.parametrize(
     ("file", "unit"),
-    [pytest.param("kv.service", "kv.service", marks=pytest.mark.long), ("etcd@.service", "etcd@main.service")],
+    [("kv.service", "kv.service"), ("etcd@.service", "etcd@main.service")],
 )
 def test_init_finds_etcd_unit_by_any_name(alone: QuorateCli, tmp_path: Path, file: str, unit: str) -> None:
     made = alone.lab

@@ -9,7 +9,7 @@ from deploy.soak.runs import ScheduleDriver, prepare_inventory
 from deploy.soak.usage import measure_idle_usage
 from tests.support.e2e.labs import run_daemon
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 EARLY_RUN, LAST_RUN = 5, 20
 POOL_SLACK = 4  # pools of threads and connections may still fill; a leak of one in three runs exceeds this

@@ -13,7 +13,7 @@ from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.undone_restore import cancel_during_step, read_node
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
+pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
 
 
 def test_init_drafts_kubeadm_inventory_and_fetches_credentials(kubeadm: QuorateCli, tmp_path: Path) -> None:
@@ -30,7 +30,6 @@ def test_init_drafts_kubeadm_inventory_and_fetches_credentials(kubeadm: QuorateC
     assert [each["id"] for each in found["findings"]] == ["no-backup"]  # in a store of its own
 
 
-@pytest.mark.long
 def test_static_pod_cluster_is_restored_with_unchanged_manifests(kubeadm: QuorateCli, tmp_path: Path) -> None:
     load(kubeadm.lab, 8)
     before = digest(kubeadm.lab)
@@ -58,7 +57,6 @@ def test_static_pod_cluster_is_restored_with_unchanged_manifests(kubeadm: Quorat
     assert left(kubeadm.lab) == ""
 
 
-@pytest.mark.long
 def test_frozen_static_pod_member_is_replayed_with_its_image(kubeadm: QuorateCli) -> None:
     """The others are gone; nothing of its pod runs, and no program of etcd lies on the node."""
     made = kubeadm.lab
@@ -76,7 +74,6 @@ def test_frozen_static_pod_member_is_replayed_with_its_image(kubeadm: QuorateCli
     assert left(made) == ""
 
 
-@pytest.mark.long
 def test_cancelled_restore_puts_back_manifests_and_removes_tools(kubeadm: QuorateCli) -> None:
     nodes = kubeadm.lab.nodes
     kubeadm.backup()
@@ -113,7 +110,6 @@ KEPT = """cd /etc/kubernetes; find . -type f -o -type d | sort | while read -r f
 find . -type f -exec sha256sum {} + | sort -k2"""
 
 
-@pytest.mark.long
 def test_lost_static_pod_control_plane_is_restored_from_bundle(
     kubeadm: QuorateCli,
 ) -> None:

@@ -18,7 +18,7 @@ from tests.support.grafana_dashboards import DASHBOARDS, list_queried_series
 from tests.support.prometheus_rules import ETCD_ALERTS, QUORATE_ALERTS, SERIES_NAME
 from tests.support.webhook_server import run_webhook_server
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 SEEN_S = 120
 
 
@@ -71,7 +71,6 @@ def asked(rules: dict[str, dict[str, Any]]) -> set[str]:
     return {name for rule in rules.values() for name in SERIES_NAME.findall(rule["expr"])}
 
 
-@pytest.mark.long
 def test_daemon_exports_every_series_of_alerts_and_dashboards(watched: QuorateCli) -> None:
     wanted = list_queried_series(DASHBOARDS["recoverability"]) | {
         name for rule in QUORATE_ALERTS.values() for name in SERIES_NAME.findall(rule["expr"])

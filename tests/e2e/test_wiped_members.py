@@ -16,7 +16,7 @@ from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 WIPE = "systemctl kill -s KILL etcd; rm -rf /var/lib/etcd/default/member"
 DATABASE = "test -f /var/lib/etcd/default/member/snap/db"
 ON_PURPOSE = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
@@ -50,7 +50,6 @@ def forms_an_empty_cluster(product: QuorateCli, *nodes: int) -> None:
     wait_until(led, deadline_s=120)
 
 
-@pytest.mark.long
 def test_advice_after_two_wiped_members_restores_from_survivor(bare: QuorateCli) -> None:
     load(bare.lab, 4)
     bare.backup()
@@ -89,7 +88,6 @@ def put_works(product: QuorateCli) -> bool:
     return True
 
 
-@pytest.mark.long
 def test_wiped_member_in_own_cluster_is_replaced(bare: QuorateCli) -> None:
     bare.restore(*ON_PURPOSE)
     bare.backup()

@@ -18,7 +18,7 @@ from deploy.year.run import Run, begin_run
 from deploy.year.sequence import parse_sequence
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 # The restore is of a backup that is older than the certificates and than one of the members.
 STEPS = parse_sequence("cfssl", "certificates,migrate:1,edit:recipient,restore:0")
 

@@ -19,7 +19,7 @@ from deploy.lab.lab import Lab, LabError, LabSpec, digest, down, load, node_exec
 from deploy.lab.process import is_running
 from deploy.lab.ready import await_ready, etcd_healthy, find_unready
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 
 def awaited(holds: Callable[[], bool], deadline_s: float = 30) -> bool:
@@ -131,7 +131,6 @@ def test_lab_corruption_flips_bytes_in_database(lab: Lab) -> None:
     assert node_exec(lab, "1", db) != before
 
 
-@pytest.mark.long
 def test_rebooted_lab_node_keeps_address_and_host_key(lab: Lab) -> None:
     wreck(lab, "reboot")
     assert awaited(lambda: not missing_sshd(lab))
@@ -158,7 +157,6 @@ def test_lab_impostor_needs_several_members(lab: Lab) -> None:
         wreck(lab, "impostor")
 
 
-@pytest.mark.long
 def test_two_labs_run_side_by_side_and_down_removes_all(lab: Lab) -> None:
     name = f"u{os.getpid()}"
     other = up(LabSpec(name, members=3, control_plane="none"))
