@@ -51,9 +51,10 @@ def make_parts(spec: LabSpec, say: Say) -> None:
     recipes = list_recipes(spec)
     with ThreadPoolExecutor(len(recipes)) as pool:
         list(pool.map(partial(make_recipe, say=say), recipes))
-    for recipe in (TEMPORAL, VERSITYGW):
-        for name, _ in recipe.programs:
-            replace_link(get_cache() / "bin" / name, recipe.path(name))
+    with lock_cache("links"):
+        for recipe in (TEMPORAL, VERSITYGW):
+            for name, _ in recipe.programs:
+                replace_link(get_cache() / "bin" / name, recipe.path(name))
 
 
 def node_programs(spec: LabSpec) -> list[Path]:
