@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
 
 @pytest.fixture(scope="module")
 def journey(tmp_path_factory):
-    for lab in run_lab("jk", control_plane="static-pods", shape="kubeadm", spares=1):
+    for lab in run_lab("jk", control_plane="static-pods", spares=1):
         with begin_journey(lab, tmp_path_factory.mktemp("kubeadm")) as journey:
             yield journey
 

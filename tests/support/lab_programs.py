@@ -13,7 +13,7 @@ from deploy.lab.engine import connect_engine
 from deploy.lab.lab import LabError, LabSpec, make_image_and_programs
 
 SPECS = (
-    LabSpec("kubeadm", control_plane="static-pods", shape="kubeadm"),
+    LabSpec("kubeadm", control_plane="static-pods"),
     LabSpec("k3s", control_plane="distribution", shape="k3s"),
 )
 say = partial(print, flush=True)
