@@ -1,6 +1,9 @@
 """How `make test`, `make test-long` and `make test-turn` choose their tests, and what they report."""
 
 import json
+import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -101,6 +104,15 @@ def test_summary_has_the_phases_and_the_ten_slowest_files():
         [f"0:{2 * number:02}", f"{number}.py"] for number in range(11, 1, -1)
     ]
     assert lines[-1] == "No lab test needed a second run."
+
+
+@pytest.mark.slow
+def test_every_test_that_holds_a_promise_is_in_make_test():
+    named = {f"tests/{test}" for test in re.findall(r"`([\w/]+\.py::[\w:]+)`", (ROOT / "docs/tests.md").read_text())}
+    argv = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "not long", *named]
+    listing = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert named
+    assert {line.partition("[")[0] for line in listing.stdout.splitlines() if "::" in line} == named, listing.stderr
 
 
 def test_phases_on_labs_get_all_folders_with_lab_tests():

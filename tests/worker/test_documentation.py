@@ -27,7 +27,7 @@ from worker.service.page_index import read_page_index
 
 DOCS = sorted((ROOT / "docs").rglob("*.md"))
 RUNBOOKS = sorted((ROOT / "runbooks").rglob("*.md"))
-FOR_DEVELOPERS = {"architecture", "development", "performance", "robustness", "year"}
+FOR_DEVELOPERS = {"architecture", "development", "performance", "robustness", "tests", "year"}
 FOR_USERS = [page for page in DOCS if page.parent.name == "docs" and page.stem not in FOR_DEVELOPERS]
 PAGES = [ROOT / "README.md", *DOCS, *RUNBOOKS]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
