@@ -318,6 +318,7 @@ class TestKeys:
         "options",
         [("-t", "rsa", "-m", "PKCS8"), ("-t", "ecdsa", "-m", "PKCS8"), ("-t", "rsa", "-m", "PEM"), ("-t", "ecdsa")],
     )
+    @pytest.mark.long
     def test_every_private_key_format_of_ssh_keygen_logs_in(
         self, hosts: SshHosts, tmp_path: Path, options: tuple[str, ...]
     ) -> None:
@@ -360,6 +361,7 @@ class TestKeys:
 class TestPrintedCommands:
     """What a person types on this machine, with ssh itself."""
 
+    @pytest.mark.long
     @pytest.mark.parametrize("user", DIRECTORY_ACCOUNTS)
     @pytest.mark.slow
     def test_printed_ssh_command_works_for_directory_accounts_and_jump_hosts(

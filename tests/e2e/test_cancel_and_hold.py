@@ -216,6 +216,7 @@ def by_hand(product: QuorateCli, operation: str) -> None:
     wait_until(lambda: product.run("backup", product.cluster).returncode == 0, poll_s=0.5)
 
 
+@pytest.mark.long
 def test_cluster_stays_frozen_through_reboot_and_rollback(quorate: QuorateCli) -> None:
     lab, name = quorate.lab, quorate.cluster
     put_key(quorate, "before-the-freeze")

@@ -22,6 +22,7 @@ def quorate(tmp_path: Path, temporal_binary: Path) -> Iterator[QuorateCli]:
             product.down()
 
 
+@pytest.mark.long
 def test_next_lines_lead_from_new_inventory_to_backup(quorate: QuorateCli) -> None:
     trail = follow_next_lines(quorate, steps=4)
     typed = [each.command.partition("  #")[0] for each in trail]

@@ -49,7 +49,11 @@ def quorate(
     product.down()
 
 
-@pytest.mark.parametrize("act", ACTS, ids=["stream", "read-back", "publish"])
+@pytest.mark.parametrize(
+    "act",
+    [ACTS[0], *(pytest.param(each, marks=pytest.mark.long) for each in ACTS[1:])],
+    ids=["stream", "read-back", "publish"],
+)
 @pytest.mark.parametrize(
     "victims",
     [*(pytest.param((each,), marks=pytest.mark.long) for each in ("daemon", "temporal")), ("daemon", "temporal")],
@@ -81,6 +85,7 @@ def test_finished_backup_shows_no_running_step(quorate: QuorateCli) -> None:
     assert set({step: state for state, step in shown}.values()) == {"done"}
 
 
+@pytest.mark.long
 def test_backup_leaves_nothing_when_member_dies_while_sending(quorate: QuorateCli, etcd: EtcdCluster) -> None:
     known, before = list_backup_operations(quorate), len(read_manifests(quorate))
     running = start_backup(quorate)

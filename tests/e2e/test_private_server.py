@@ -94,6 +94,7 @@ def test_temporal_server_of_first_release_is_replaced_with_its_operations(
     assert known(quorate, operation)
 
 
+@pytest.mark.long
 def test_temporal_server_that_cannot_open_database_is_refused(
     quorate: QuorateCli, tmp_path: Path, temporal_binary: Path
 ) -> None:
@@ -135,6 +136,7 @@ def temporal_of(text: str) -> str:
     return next(line.partition("binary: ")[2] for line in text.splitlines() if "binary: " in line)
 
 
+@pytest.mark.long
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("setpriv"), reason="takes a right away from root")
 def test_doctor_names_accounts_without_network_namespaces(quorate: QuorateCli) -> None:
     inside = ["unshare", "--user", "--map-root-user", "sh", "-ec", WITHOUT_NAMESPACES, "sh", str(QUORATE)]

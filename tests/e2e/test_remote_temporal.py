@@ -129,6 +129,7 @@ async def test_workflow_runs_carry_search_attributes_of_remote_server(remote: Re
             remote.operator("search-attribute", "remove", "--name", name, "--yes")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("wrong", "message", "following"),
     [

@@ -21,6 +21,7 @@ TLS = ("ca", "cert", "key")
 HEALTHY = ("--override-gate", "quorum-healthy", "--reason", "it is a test")
 
 
+@pytest.mark.long
 def test_restore_after_quorum_loss_recovers_whole_backup(bare: QuorateCli, tmp_path: Path) -> None:
     load(bare.lab, 8)
     before = digest(bare.lab)

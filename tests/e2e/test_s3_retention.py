@@ -52,6 +52,7 @@ def test_locked_backup_can_be_neither_deleted_nor_pruned(s3_cluster: ClusterWith
     assert any(" lock " in line and "could not be removed" in line for line in checks.splitlines())
 
 
+@pytest.mark.long
 def test_backup_is_pruned_after_its_lock_ends(s3_cluster: ClusterWithBucket) -> None:
     s3_cluster.policy(lock={"keep": f"{LOCK_S}s", "mode": "compliance"}, copies=[])
     first, taken = s3_cluster.backup(), time.monotonic()

@@ -44,6 +44,7 @@ def verified(product: QuorateCli) -> list[dict[str, Any]]:
     return [each for each in runs(product) if each["outcome"] == "verified"]
 
 
+@pytest.mark.long
 def test_scheduled_backup_runs_when_due_and_not_while_paused(quorate: QuorateCli) -> None:
     alone = quorate.json("schedule", "ls", exit_code=6)["error"]
     assert (alone["kind"], "up --detach" in alone["next"]) == ("no-daemon", True)

@@ -11,6 +11,7 @@ from tests.support.fast_command import QUORATE, run_quorate
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "words",
     [

@@ -132,6 +132,7 @@ class TestExport:
         export_kit(site.wiring, tmp_path / "kit.zip", BACKUP_TIME)
         assert (tmp_path / "kit.zip").read_bytes() == (site.root / "kit.zip").read_bytes()
 
+    @pytest.mark.long
     def test_kit_readme_lists_temporal_binary_as_missing(
         self, site: Site, tmp_path: Path, capsys: pytest.CaptureFixture[str]
     ) -> None:
@@ -182,11 +183,13 @@ class TestExport:
 
 class TestDamage:
     @pytest.mark.parametrize("name", ["quorate.yaml", "README.md", "tools/3.6.14-x86_64/etcdutl"])
+    @pytest.mark.long
     def test_changed_file_in_kit_is_named(self, site: Site, tmp_path: Path, name: str) -> None:
         path = rewritten(site.root / "kit.zip", tmp_path / "k", lambda files: files.update({name: b"x"}))
         with pytest.raises(Corrupt, match=f"was changed after it was written: {name}"):
             open_kit(path)
 
+    @pytest.mark.long
     def test_missing_or_added_file_in_kit_is_named(self, site: Site, tmp_path: Path) -> None:
         gone = rewritten(site.root / "kit.zip", tmp_path / "1", lambda files: files.pop("quorate.yaml"))
         more = rewritten(site.root / "kit.zip", tmp_path / "2", lambda files: files.update({"wheels/evil.whl": b""}))

@@ -27,6 +27,7 @@ def test_credential_beyond_the_limit_is_refused(large: Path) -> None:
         LocalCredentialFiles().read(str(large))
 
 
+@pytest.mark.long
 @pytest.mark.server  # slow: it packs all that is installed
 def test_file_beyond_the_limit_is_left_out_of_a_kit(tmp_path: Path, large: Path) -> None:
     top = {"state_dir": str(tmp_path / "state"), "stores": {"here": {"directory": str(tmp_path / "store")}}}

@@ -241,6 +241,7 @@ async def test_adopted_rollback_keeps_started_data_and_names_it(fakes: RestoreOn
     assert all(machine.exists(staged) for machine in fakes.machines.values())
 
 
+@pytest.mark.long
 @pytest.mark.server
 async def test_undo_adopted_twice_still_completes(fakes: RestoreOnFakes) -> None:
     before = fakes.state

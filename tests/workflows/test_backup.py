@@ -728,6 +728,7 @@ def content_of(blobs: tuple[bytes, ...]) -> DatabaseContent:
     return walking.walked().content
 
 
+@pytest.mark.long
 @pytest.mark.server
 def test_backup_memory_does_not_grow_with_database() -> None:
     """Measured in processes of their own: the most that was ever resident, above what it was before."""

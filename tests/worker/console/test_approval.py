@@ -31,6 +31,7 @@ async def restore(temporal, tmp_path, patient_queries):
         yield restore
 
 
+@pytest.mark.long
 async def test_woken_person_approves_on_a_phone_and_an_auditor_checks_it_with_openssh(restore, browser, tmp_path):
     console = restore.console
     invitation = store_link(console.settings, console.url, LoginGrant("kim", INVITATION, time.time() + 3600))
