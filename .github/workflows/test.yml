@@ -31,6 +31,7 @@ jobs:
                  "test-long PART=4/6", "test-long PART=5/6", "test-long PART=6/6"]') }}
     env:
       QUORATE_LAB_CACHE: /var/tmp/quorate-lab
+      QUORATE_LAB_BROWSER: /usr/bin/google-chrome
     steps:
       - uses: actions/checkout@v5
         with:
@@ -47,8 +48,9 @@ jobs:
           path: ${{ env.QUORATE_LAB_CACHE }}
           key: lab-${{ hashFiles('deploy/lab/**') }}
           restore-keys: lab-
+      - run: sudo apt-get update && sudo apt-get install -y poppler-utils
       # The labs need root. git accepts a checkout only from its owner, and the cache is saved without root.
       - run: |
           sudo chown -R root: .
-          sudo env "PATH=$PATH" "QUORATE_LAB_CACHE=$QUORATE_LAB_CACHE" make ${{ matrix.targets }}
+          sudo --preserve-env=QUORATE_LAB_CACHE,QUORATE_LAB_BROWSER env "PATH=$PATH" make ${{ matrix.targets }}
           sudo chown -R "$USER": . "$QUORATE_LAB_CACHE"

@@ -24,14 +24,16 @@ PATIENCE_S = 120
 
 @dataclass(frozen=True, slots=True)
 class Chromium:
-    """Where all of it lies; its libraries are found beside it, or where the machine has its own."""
+    """A browser, the folder of poppler's programs, and the folders of libraries that the machine lacks."""
 
-    root: Path
+    browser: Path
+    poppler: Path
+    libraries: tuple[str, ...] = ()
 
     def run(self, *argv: str, profile: Path) -> subprocess.CompletedProcess[str]:
         """Headless, without a network of its own to talk to; what the console says is on standard error."""
         words = [
-            str(self.root / BROWSER),
+            str(self.browser),
             "--headless",
             "--no-sandbox",
             "--disable-gpu",
@@ -51,7 +53,7 @@ class Chromium:
     def build_launch_options(self) -> dict[str, Any]:
         """Return the options with which Playwright starts it. It resolves no name but those of loopback."""
         return {
-            "executable_path": self.root / BROWSER,
+            "executable_path": self.browser,
             "env": self.environment(),
             "args": [
                 "--disable-gpu",
@@ -61,15 +63,14 @@ class Chromium:
 
     def program(self, name: str, *argv: str) -> str:
         """One of poppler's, which read what was printed."""
-        words = [str(self.root / "usr" / "bin" / name), *argv]
+        words = [str(self.poppler / name), *argv]
         done = subprocess.run(words, capture_output=True, text=True, check=False, env=self.environment())
         if done.returncode:
             raise LabError(f"`{' '.join(words)}` exited {done.returncode}: {done.stderr.strip()[-300:]}")
         return done.stdout
 
     def environment(self) -> dict[str, str]:
-        libraries = sorted({str(path.parent) for path in self.root.glob("usr/lib/**/*.so*")})
-        return {**os.environ, "LD_LIBRARY_PATH": ":".join(libraries)}
+        return {**os.environ, "LD_LIBRARY_PATH": ":".join(self.libraries)}
 
 
 def get_folder() -> Path:
@@ -78,6 +79,8 @@ def get_folder() -> Path:
 
 def make_chromium(say: Say) -> Chromium:
     """Return the browser, unpacked unless the cache has it; LabError says what is missing."""
+    if installed := os.environ.get("QUORATE_LAB_BROWSER"):  # only Debian has these packages
+        return Chromium(Path(installed), Path("/usr/bin"))
     with lock_cache("build-chromium"):
         if not all((get_folder() / name).is_file() for name in (BROWSER, BESIDE)):
             say("lab: unpacking Debian's package chromium and what it needs (usually 40 s)")
@@ -86,7 +89,8 @@ def make_chromium(say: Say) -> Chromium:
             apt.unpack_packages(packages_to_unpack(apt.not_installed(PACKAGES)), unpacked)
             shutil.rmtree(get_folder(), ignore_errors=True)
             unpacked.rename(get_folder())
-    return Chromium(get_folder())
+    libraries = sorted({str(path.parent) for path in get_folder().glob("usr/lib/**/*.so*")})
+    return Chromium(get_folder() / BROWSER, get_folder() / "usr/bin", tuple(libraries))
 
 
 def packages_to_unpack(not_installed: tuple[str, ...]) -> tuple[str, ...]:

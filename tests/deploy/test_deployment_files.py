@@ -1,5 +1,6 @@
 """The image, the compose file, the chart and the workflow, as far as no program has to read them."""
 
+import re
 import runpy
 import tomllib
 from pathlib import Path
@@ -43,8 +44,12 @@ def test_chart_says_not_to_run_in_the_protected_cluster(path: Path) -> None:
     assert "in the cluster that it protects" in " ".join(path.read_text().split())
 
 
-def test_workflow_runs_make_check() -> None:
-    assert {"run": "make check"} in yaml.safe_load(WORKFLOW.read_text())["jobs"]["check"]["steps"]
+def test_workflow_runs_make_test_and_every_part_of_the_long_tests() -> None:
+    targets = yaml.safe_load(WORKFLOW.read_text())["jobs"]["make"]["strategy"]["matrix"]["targets"]
+    parts = re.findall(r"test-long PART=(\d+/\d+)", targets)
+    assert '"lint types test"' in targets
+    assert parts
+    assert parts == [f"{number}/{len(parts)}" for number in range(1, len(parts) + 1)]
 
 
 class TestHealthCheck:
