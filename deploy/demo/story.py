@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -13,7 +14,7 @@ if TYPE_CHECKING:
     from deploy.demo.narration import Teller
     from deploy.lab.lab import Digest, Lab
 
-NAME = "demo-story"
+NAME = os.environ.get("QUORATE_DEMO_LAB", "demo-story")  # a test must not remove a demo that somebody has kept
 SPEC = LabSpec(NAME, members=3, control_plane="systemd")
 MIB = 100
 
