@@ -16,15 +16,16 @@ from tests.support.suite.long_tests import (
     choose_part,
     choose_turn,
     read_durations_s,
-    record_durations,
+    record_duration,
 )
-from tests.support.suite.phases import Phase, PhaseRun, run_phase
+from tests.support.suite.phases import Phase, PhaseRun, list_second_runs, run_phase
 from tests.support.suite.result_log import Result
 from tests.support.suite.summary import format_summary, list_failures
 
 DURATIONS_S = {"a": 500, "b": 300, "c": 200, "d": 90, "e": 600}
 FAILS_ONCE = """
 from pathlib import Path
+import pytest
 def test_good(): pass
 def test_unsteady():
     marker = Path(__file__).with_name("has-run")
@@ -47,8 +48,8 @@ def test_invalid_part_of_long_tests_is_refused(text):
 
 
 def test_turn_moves_with_the_commits_and_fits_into_fifteen_minutes():
-    turns = ["".join(choose_turn(DURATIONS_S, commits, lambda: 3600)) for commits in range(6)]
-    assert turns == ["abd", "bcd", "cde", "dec", "eb", "abd"]
+    turns = ["".join(choose_turn(DURATIONS_S, commits, lambda: 3600)) for commits in range(3)]
+    assert turns == ["abd", "ce", "abd"]
 
 
 def test_turn_starts_no_file_that_would_end_too_late():
@@ -59,12 +60,22 @@ def test_turn_starts_no_file_that_would_end_too_late():
     assert list(turn) == ["d"]
 
 
-def test_only_files_that_have_passed_get_a_new_duration(tmp_path):
+def test_only_a_file_whose_tests_have_all_passed_at_once_gets_a_new_duration(tmp_path):
     path = tmp_path / "durations.json"
-    path.write_text(json.dumps({"good": 99, "bad": 7, "other": 5}))
-    results = [Result("good::a", 1.2), Result("good::b", 2), Result("bad::a", 1), Result("bad::b", 1, failed=True)]
-    record_durations(results, path)
-    assert read_durations_s(path) == {"good": 4, "bad": 7, "other": 5}
+    path.write_text(json.dumps({"good": 99, "repeated": 7, "other": 5}))
+    for run in (
+        PhaseRun("good", 3.2, 1, results=[Result("good::a")]),
+        PhaseRun("repeated", 1, 1, results=[Result("repeated::a"), Result("repeated::b", failed=True)]),
+        PhaseRun("skipped", 1, 1, results=[Result("skipped::a", skipped=True)]),
+        PhaseRun("broken", 1, 1, passed=False),
+    ):
+        record_duration(run, path)
+    assert read_durations_s(path) == {"good": 4, "repeated": 7, "other": 5}
+
+
+def test_second_run_repeats_a_whole_journey():
+    failed = [Result(f"tests/{file}.py::{test}") for file in ("journeys/one", "e2e/two") for test in "ab"]
+    assert list_second_runs(failed) == ["tests/journeys/one.py", "tests/e2e/two.py::a", "tests/e2e/two.py::b"]
 
 
 def test_every_recorded_file_exists_and_fits_into_a_turn():
@@ -76,11 +87,11 @@ def test_every_recorded_file_exists_and_fits_into_a_turn():
 @pytest.mark.slow
 @pytest.mark.parametrize("is_on_labs", [True, False])
 def test_only_lab_tests_get_a_second_run(tmp_path, monkeypatch, is_on_labs):
-    (tmp_path / "test_one.py").write_text(FAILS_ONCE)
+    (tmp_path / "test_one.py").write_text(f"{FAILS_ONCE}pytestmark = pytest.mark.{'lab' if is_on_labs else 'slow'}")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    run = run_phase(Phase("one", "not long", ["test_one.py"], is_on_labs=is_on_labs))
+    run = run_phase(Phase("one", "not long", ["test_one.py"]))
     assert (run.passed, [each.failed for each in run.results]) == (is_on_labs, [False, True])
     assert ("  test_one.py::test_unsteady" in format_summary([run]).splitlines()) == is_on_labs
     assert list_failures([run]) == ([] if is_on_labs else ["the phase 'one' has failed"])

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from deploy.lab.https import NoAnswerError
-from deploy.lab.lab import wreck
+from deploy.lab.lab import node_exec, wreck
 from deploy.lab.quorate_yaml import build_authority_entry
 from deploy.lab.ready import connect_etcd
 from deploy.lab.wreck import read_node_file, run_checked
@@ -146,7 +146,8 @@ def test_restore_of_a_lost_quorum_continues_after_daemon_and_temporal_are_killed
     with protected.begin_typing("quorate restore prod --confirm prod") as command:
         with slow_command(cli, survivor, "mv", f"-T {DATA_DIR}.quorate-* {DATA_DIR}"):
             wait_until(lambda: set(list_kept_data(lab, survivor)) > earlier or command.done(), poll_s=0.2)
-            for process in ("temporal", "daemon"):  # between the two renames: this node has no data directory now
+            assert node_exec(lab, survivor, ["test", "-e", DATA_DIR])[0] == 1, "this is not between the two renames"
+            for process in ("temporal", "daemon"):
                 cli.kill(process)
         protected.start_daemon()
 
@@ -165,13 +166,13 @@ def test_all_members_destroyed_under_a_writer_lose_at_most_two_seconds(protected
     protected.back_up()
     with journal.keep_writing():
         protected.wait_for_change_log(journal.wait_for_writes())
-        # A segment has just been stored. If the next one takes longer than the promise, too much is lost.
+        # A segment has just been stored. If none follows until the kill, more is lost than the promise allows.
         late_at = time.monotonic() + LOSS_MAX_S + 0.5
         wait_until(lambda: journal.writes[-1].acknowledged_at > late_at)
         protected.machine.cli.kill("daemon")
         destroyed_at = time.monotonic()
-    with ThreadPoolExecutor(len(lab.nodes)) as pool:
-        list(pool.map(lambda node: wreck(lab, "wipe", node.name), lab.nodes))
+        with ThreadPoolExecutor(len(lab.nodes)) as pool:
+            list(pool.map(lambda node: wreck(lab, "wipe", node.name), lab.nodes))
 
     protected.start_daemon()
     protected.type("quorate restore prod --at latest --confirm prod")

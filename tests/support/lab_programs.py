@@ -11,6 +11,7 @@ from deploy.lab.binaries import AGE, ETCD, make_recipe
 from deploy.lab.chromium import make_chromium
 from deploy.lab.engine import connect_engine
 from deploy.lab.lab import LabError, LabSpec, make_image_and_programs
+from deploy.lab.prometheus import make_prometheus
 
 SPECS = (
     LabSpec("kubeadm", control_plane="static-pods"),
@@ -28,7 +29,8 @@ def make_lab_programs() -> None:
     )
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(lambda build: build(say), builds))
-    make_chromium(say)  # apt-get does not run twice at once, and the first image may need it
+    for unpack in (make_chromium, make_prometheus):  # apt-get does not run twice at once, and an image may need it
+        unpack(say)
 
 
 if __name__ == "__main__":

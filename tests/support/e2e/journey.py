@@ -76,13 +76,18 @@ class Journey:
         assert self.journal.take_lost_writes() == []
 
     def back_up(self) -> None:
-        """Take a backup. After a restore the daemon takes one by itself, and this one has to wait for it."""
+        """Take a backup that the change log continues.
+
+        After a restore, the daemon begins a new chain and takes a backup by itself. This one has to wait for both.
+        """
 
         def is_backed_up() -> bool:
             done = self.machine.cli.run("backup", "prod")
             assert done.returncode in {0, Busy.exit_code}, done.stdout + done.stderr
             return done.returncode == 0
 
+        with self.journal.keep_writing():
+            self.wait_for_change_log(self.journal.wait_for_writes(1))
         wait_until(is_backed_up, poll_s=0.5)
 
     def read_stored_revision(self) -> int:

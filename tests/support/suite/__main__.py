@@ -7,17 +7,17 @@ import time
 from collections import Counter
 
 from tests.support.suite import long_tests
-from tests.support.suite.phases import Phase, PhaseRun, measure_fixed_work_s, run_phase
+from tests.support.suite.phases import JOURNEYS, Phase, PhaseRun, measure_fixed_work_s, run_phase
 from tests.support.suite.summary import format_summary, list_failures
 
 # Every worker reads all files that it is given, so the phases on labs get only the folders that have such tests.
-LAB_FOLDERS = ("tests/journeys", "tests/e2e", "tests/contracts", "tests/lab")
+LAB_FOLDERS = (JOURNEYS, "tests/e2e", "tests/contracts", "tests/lab")
 BY_FILE = ("--dist", "loadfile", "--no-loadscope-reorder")
 # Tests wait much, so there are more workers than cores.
 PHASES = (
     Phase("without a lab", "not lab and not long", ["tests"], ("-n", "5", "--dist", "worksteal")),
-    Phase("on labs", "lab and not kubeadm and not long", LAB_FOLDERS, ("-n", "3", *BY_FILE), is_on_labs=True),
-    Phase("on labs with kubelets", "kubeadm and not long", LAB_FOLDERS, ("-n", "2", *BY_FILE), is_on_labs=True),
+    Phase("on labs", "lab and not kubeadm and not long", LAB_FOLDERS, ("-n", "3", *BY_FILE)),
+    Phase("on labs with kubelets", "kubeadm and not long", LAB_FOLDERS, ("-n", "2", *BY_FILE)),
 )
 
 
@@ -55,15 +55,25 @@ def run_long_tests(options: argparse.Namespace) -> list[PhaseRun]:
     files = long_tests.choose_part(count_long_tests(options.files), long_tests.read_durations_s(), options.part)
     if not files:
         return []
-    phases = (
-        Phase("long, without a lab", "long and not lab", files, ("-n", "3", *BY_FILE)),
-        Phase("long, on labs", "long and lab and not kubeadm", files, ("-n", "2", *BY_FILE), is_on_labs=True),
-        Phase("long, on labs with kubelets", "long and kubeadm", files, is_on_labs=True),
-    )
-    runs = [prepare_machine(), *map(run_phase, phases)]
     if options.record:
-        long_tests.record_durations([result for run in runs for result in run.results])
-    return runs
+        return [prepare_machine(), *map(record_file, files)]
+    phases = (
+        Phase("long, without a lab", "long and not lab", files, ("-n", "3", *BY_FILE), may_be_empty=True),
+        Phase("long, on labs", "long and lab and not kubeadm", files, ("-n", "2", *BY_FILE), may_be_empty=True),
+        Phase("long, on labs with kubelets", "long and kubeadm", files, may_be_empty=True),
+    )
+    return [prepare_machine(), *map(run_phase, phases)]
+
+
+def run_file(file: str) -> PhaseRun:
+    return run_phase(Phase(file, "long", [file]))
+
+
+def record_file(file: str) -> PhaseRun:
+    """Run the file alone, as a turn does: so its duration has the start of pytest and of all its labs."""
+    run = run_file(file)
+    long_tests.record_duration(run)
+    return run
 
 
 def count_long_tests(paths: list[str]) -> Counter[str]:
@@ -78,7 +88,7 @@ def run_turn(options: argparse.Namespace) -> list[PhaseRun]:
     deadline = time.monotonic() + options.within_s
     commits = int(subprocess.check_output(["git", "rev-list", "--count", "HEAD"]))
     files = long_tests.choose_turn(long_tests.read_durations_s(), commits, lambda: deadline - time.monotonic())
-    runs = [run_phase(Phase(file, "long", [file], is_on_labs=file.startswith(LAB_FOLDERS))) for file in files]
+    runs = list(map(run_file, files))
     if runs:
         print(f'\nTo repeat these long tests: make test-long FILES="{" ".join(run.name for run in runs)}"')
     else:

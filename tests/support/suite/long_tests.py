@@ -5,14 +5,13 @@ A file is never divided, because its tests share a lab.
 
 import json
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
 from tests.support.repository import ROOT
-from tests.support.suite.result_log import Result
-from tests.support.suite.summary import sum_file_times_s
+from tests.support.suite.phases import PhaseRun
 
 DURATIONS = ROOT / "tests/long_durations.json"
 TURN_S = 15 * 60
@@ -42,22 +41,30 @@ def choose_part(test_counts: Mapping[str, int], durations_s: Mapping[str, int], 
     return parts[part.number - 1]
 
 
+def divide_into_turns(durations_s: Mapping[str, int]) -> list[list[str]]:
+    """Put each file, in the order of their names, into the first turn that has room for it."""
+    turns: list[list[str]] = []
+    for file in sorted(durations_s):
+        roomy = [turn for turn in turns if sum(durations_s[each] for each in (*turn, file)) <= TURN_S]
+        if roomy:
+            roomy[0].append(file)
+        else:
+            turns.append([file])
+    return turns
+
+
 def choose_turn(durations_s: Mapping[str, int], commits: int, get_time_left_s: Callable[[], float]) -> Iterator[str]:
-    """Yield files that together fit into a turn. The time that is left is read anew before each file."""
-    files, turn_left_s = sorted(durations_s), TURN_S
-    first = commits % len(files)
-    for file in files[first:] + files[:first]:
-        if durations_s[file] <= min(turn_left_s, get_time_left_s()):
-            turn_left_s -= durations_s[file]
-            yield file
+    """Yield the files of this commit's turn. The time that is left is read anew before each file."""
+    turns = divide_into_turns(durations_s)
+    return (file for file in turns[commits % len(turns)] if durations_s[file] <= get_time_left_s())
 
 
 def read_durations_s(path: Path = DURATIONS) -> dict[str, int]:
     return json.loads(path.read_text())
 
 
-def record_durations(results: Sequence[Result], path: Path = DURATIONS) -> None:
-    """Record each file whose tests have all passed. The other files keep what they had."""
-    failed = {each.file for each in results if each.failed}
-    measured = {file: math.ceil(time_s) for file, time_s in sum_file_times_s(results).items() if file not in failed}
-    path.write_text(json.dumps(read_durations_s(path) | measured, indent=2, sort_keys=True) + "\n")
+def record_duration(run: PhaseRun, path: Path = DURATIONS) -> None:
+    """Record the run of one file, if all its tests have passed at once."""
+    if run.passed and not any(each.failed or each.skipped for each in run.results):
+        durations_s = read_durations_s(path) | {run.name: math.ceil(run.time_s)}
+        path.write_text(json.dumps(durations_s, indent=2, sort_keys=True) + "\n")

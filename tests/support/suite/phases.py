@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.suite.result_log import Result, read_results
 
+JOURNEYS = "tests/journeys"
 FIXED_WORK_ROUNDS = 20_000
 
 
@@ -22,7 +23,7 @@ class Phase:
     markers: str
     paths: Sequence[str]
     options: Sequence[str] = ()  # they spread the tests over processes
-    is_on_labs: bool = False
+    may_be_empty: bool = False
 
 
 @dataclass(frozen=True)
@@ -39,12 +40,19 @@ def run_phase(phase: Phase) -> PhaseRun:
     """A lab test may fail because others share the machine. It runs once more alone, and that run counts."""
     fixed_work_s, began = measure_fixed_work_s(), time.monotonic()
     exit_code, results = run_pytest(*phase.options, "-m", phase.markers, *phase.paths)
-    failed, second_results = [each.test for each in results if each.failed], []
-    if phase.is_on_labs and failed and exit_code == pytest.ExitCode.TESTS_FAILED:
+    failed, second_results = [each for each in results if each.failed], []
+    if exit_code == pytest.ExitCode.TESTS_FAILED and failed and all(each.is_on_lab for each in failed):
         print("once more, one by one, what has failed above", flush=True)
-        exit_code, second_results = run_pytest(*failed)
-    passed = exit_code in {pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED}
+        exit_code, second_results = run_pytest(*list_second_runs(failed))
+    passed = exit_code == pytest.ExitCode.OK or (
+        phase.may_be_empty and exit_code == pytest.ExitCode.NO_TESTS_COLLECTED
+    )
     return PhaseRun(phase.name, time.monotonic() - began, fixed_work_s, passed, results, second_results)
+
+
+def list_second_runs(failed: Sequence[Result]) -> list[str]:
+    """A journey is repeated whole: a stage that passes alone may still fail after the earlier ones."""
+    return list(dict.fromkeys(each.file if each.file.startswith(JOURNEYS) else each.test for each in failed))
 
 
 def run_pytest(*arguments: str) -> tuple[int, list[Result]]:

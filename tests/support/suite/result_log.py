@@ -14,6 +14,8 @@ class Result:
     test: str
     time_s: float = 0
     failed: bool = False
+    skipped: bool = False
+    is_on_lab: bool = False
 
     @property
     def file(self) -> str:
@@ -29,6 +31,8 @@ class ResultLog:
         result = self.results.setdefault(report.nodeid, Result(report.nodeid))
         result.time_s += report.duration
         result.failed |= report.failed
+        result.skipped |= report.skipped
+        result.is_on_lab = "lab" in report.keywords
 
     def pytest_sessionfinish(self) -> None:
         self.path.write_text(json.dumps([asdict(each) for each in self.results.values()]))

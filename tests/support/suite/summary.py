@@ -1,20 +1,20 @@
 """The end of a run of tests: where the time went, which tests needed a second run, and whether the run has passed."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from tests.support.suite.phases import PhaseRun
 from tests.support.suite.result_log import Result
 
 SLOWEST_FILES = 10
-SECOND_RUNS_MAX = 3  # files; a stage of a journey that fails takes the later stages with it
+SECOND_RUNS_MAX = 3  # files
 
 
-def sum_file_times_s(results: Iterable[Result]) -> Counter[str]:
+def list_slowest_files(runs: Sequence[PhaseRun]) -> list[tuple[str, float]]:
     times_s = Counter[str]()
-    for result in results:
+    for result in (each for run in runs for each in run.results):
         times_s[result.file] += result.time_s
-    return times_s
+    return times_s.most_common(SLOWEST_FILES)
 
 
 def list_repeated_tests(runs: Sequence[PhaseRun]) -> list[Result]:
@@ -30,7 +30,6 @@ def list_failures(runs: Sequence[PhaseRun]) -> list[str]:
 
 
 def format_summary(runs: Sequence[PhaseRun]) -> str:
-    slowest = sum_file_times_s(result for run in runs for result in run.results).most_common(SLOWEST_FILES)
     repeated = [f"  {each.test}{' (failed again)' if each.failed else ''}" for each in list_repeated_tests(runs)]
     lines = [
         "    time   tests  fixed work  phase",
@@ -38,9 +37,10 @@ def format_summary(runs: Sequence[PhaseRun]) -> str:
         f"{format_time(sum(run.time_s for run in runs))}  {sum(len(run.results) for run in runs):6}{'':14}all",
         "",
         "The slowest files, which run beside others:",
-        *(f"{format_time(time_s)}  {file}" for file, time_s in slowest),
+        *(f"{format_time(time_s)}  {file}" for file, time_s in list_slowest_files(runs)),
         "",
         *(["These lab tests needed a second run:", *repeated] if repeated else ["No lab test needed a second run."]),
+        *(f"Skipped: {each.test}" for run in runs for each in run.results if each.skipped),
         *(f"FAILED: {failure}" for failure in list_failures(runs)),
     ]
     return "\n".join(lines)
