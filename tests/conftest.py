@@ -13,8 +13,8 @@ import worker.__main__  # noqa: F401 - the environment that a command has, befor
 from deploy.lab.binaries import TEMPORAL, make_recipe
 from worker.runtime.temporal_connection import DATA_CONVERTER
 
-# A failed assertion in a helper shows its values, too. By module: a plugin has already imported the package itself.
-HELPERS = Path(__file__).with_name("support").glob("[!_]*")
+# A failed assertion in a helper shows its values, too. By module: the plugin in `suite` is imported already.
+HELPERS = [path for path in Path(__file__).with_name("support").glob("[!_]*") if path.name != "suite"]
 pytest.register_assert_rewrite(*(f"tests.support.{path.stem}" for path in HELPERS))
 # How long one example takes is the machine's affair.
 hypothesis.settings.register_profile("unhurried", deadline=None)

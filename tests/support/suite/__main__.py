@@ -17,7 +17,7 @@ BY_FILE = ("--dist", "loadfile", "--no-loadscope-reorder")
 PHASES = (
     Phase("without a lab", "not lab and not long", ["tests"], ("-n", "5", "--dist", "worksteal")),
     Phase("on labs", "lab and not kubeadm and not long", LAB_FOLDERS, ("-n", "3", *BY_FILE)),
-    Phase("on labs with kubelets", "kubeadm and not long", LAB_FOLDERS, ("-n", "2", *BY_FILE)),
+    Phase("on labs with kubelets", "kubeadm and not long", LAB_FOLDERS),  # one such lab keeps two cores busy
 )
 
 
