@@ -66,6 +66,7 @@ def protect_cluster(teller: Teller, workstation: Workstation) -> None:
     workstation.create_home()
     workstation.show_command(workstation.init_command)
     workstation.show_command("quorate up --detach")
+    workstation.wait_for_first_backup(NAME)
 
 
 def undelete_namespace(teller: Teller, lab: Lab, workstation: Workstation) -> None:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from deploy.demo.narration import StoryError
+from deploy.lab.process import poll_until
 from deploy.lab.s3 import REGION
 
 if TYPE_CHECKING:
@@ -96,6 +97,17 @@ class Workstation:
             timeout=COMMAND_TIMEOUT_S,
             check=False,
         )
+
+    def wait_for_first_backup(self, cluster: str) -> None:
+        """Wait until a backup has ended. `quorate up` gives up after 60 s, which a busy machine may exceed."""
+
+        def has_backup() -> bool:
+            if not self.read_json(f"quorate snapshots ls {cluster}")["snapshots"]:
+                return False
+            return all(each["state"] != "running" for each in self.read_json("quorate operations ls")["operations"])
+
+        if not poll_until(has_backup, COMMAND_TIMEOUT_S, poll_s=1):
+            raise StoryError(f"{cluster} has no backup after {COMMAND_TIMEOUT_S} s")
 
     def stop_daemon(self) -> None:
         if self.home.is_dir():

@@ -65,6 +65,7 @@ class Journey:
         self.console_url = move_console(self.machine)
         write_fields(self.machine.cli, {"clusters": {"prod": self.settings}})
         self.type(written.next)
+        self.machine.wait_for_first_backup("prod")
 
     def check_protection(self) -> None:
         """The bucket has an encrypted backup, and gets a later write without any command."""
