@@ -38,7 +38,7 @@ def etcd_healthy(lab: Lab, url: str) -> bool:
 
 
 def ask_api(lab: Lab, url: str, path: str) -> object:
-    """What the API server says, or None."""
+    """Return the answer of the API server, or None if there is none."""
     try:
         return Caller(url, api_identity(lab), PATIENCE_S).call("GET", path)
     except NoAnswerError:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Trust:
-    """Who signs what in one lab."""
+    """The authorities and keys of one lab."""
 
     etcd: Authority
     kubernetes: Authority
