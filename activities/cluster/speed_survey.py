@@ -15,6 +15,7 @@ from activities.engine.services import Services
 from quorate.errors import CommandFailed, NoAnswer
 from quorate.etcd.latencies import estimate_p99_s, subtract_buckets
 from quorate.etcd.members import build_etcd_target
+from quorate.etcd.own_keys import PREFLIGHT_PREFIX
 from quorate.node.speed_test import (
     DiskSpeed,
     build_disk_test,
@@ -91,7 +92,7 @@ class SpeedSurvey:
 
     def _write_load(self) -> SpeedFigure:
         """Write at a fixed rate, and delete the keys. All writes are one act in the audit trail."""
-        name, prefix = min(self.plan.seen.reads), "quorate/preflight/"
+        name, prefix = min(self.plan.seen.reads), PREFLIGHT_PREFIX
         target = build_etcd_target(self.plan.settings, self.plan.get_member(name))
         pen = AuditWriter(self.services.journals(self.ticket.operation), self.ticket, name, time)
         with self.services.etcds.etcds.at(target) as etcd, ThreadPoolExecutor(WRITERS) as pool:

@@ -28,6 +28,7 @@ from quorate.etcd.consistency_checks import (
 )
 from quorate.etcd.members import EtcdStatus, HashKV, compute_member_id
 from quorate.etcd.membership import order_leader_last
+from quorate.etcd.own_keys import build_canary_key
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.restore.canary_writes import find_overtaken_mark
@@ -118,7 +119,7 @@ class ClusterVerification:
 
     @property
     def canary(self) -> str:
-        return f"quorate/canary/{self.task.operation}"
+        return build_canary_key(self.task.operation)
 
     def facts(self) -> dict[str, str]:
         ids = {share.member: compute_member_id(share.peer_urls, self.task.token) for share in self.task.shares}

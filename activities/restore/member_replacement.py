@@ -23,6 +23,7 @@ from quorate.etcd.membership import (
     get_member_list,
     order_leader_last,
 )
+from quorate.etcd.own_keys import build_canary_key
 from quorate.ports import EtcdClient
 
 POLL_S = 0.5
@@ -139,7 +140,7 @@ class MemberReplacementActivities:
             return ", ".join(etcd.disarm(whose))
 
     def _written(self, task: ClusterStepInput, share: NodePlan) -> None:
-        canary = f"quorate/canary/{task.operation}"
+        canary = build_canary_key(task.operation)
         with self.services.etcds.at(share.target, build_node_ticket(task)) as etcd:
             etcd.put(canary, share.member.encode())
             if etcd.get(canary) != share.member.encode():

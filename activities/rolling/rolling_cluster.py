@@ -19,6 +19,7 @@ from quorate.etcd.disk_latency import NO_FSYNCS, DiskStats
 from quorate.etcd.leadership import choose_successor
 from quorate.etcd.members import EtcdStatus, HashKV
 from quorate.etcd.membership import order_leader_last
+from quorate.etcd.own_keys import build_canary_key
 from quorate.etcd.readiness import MemberReading, find_unrest, get_statuses
 from quorate.node.probe import NodeState, Probe
 from quorate.ports import DiskStatsReader, EtcdClient, RemoteNode
@@ -200,7 +201,7 @@ class RollingCluster:
 
     def write(self) -> None:
         """Write and read a key through every member."""
-        key = f"quorate/canary/{self.task.operation}"
+        key = build_canary_key(self.task.operation)
         for name in self.shares:
             with self.member(name) as etcd:
                 etcd.put(key, name.encode())

@@ -11,12 +11,12 @@ from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.heartbeats import is_heartbeat_key
 from quorate.continuous.object_keys import ObjectKey, decode_key, parse_object_key, read_deletion_time
 from quorate.database.content_digest import OTHER_PREFIXES, get_key_prefix
+from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import DERIVED_KINDS, rank_kind
 
 PAUSE_S = 10.0  # a longer pause ends a burst
 BULK_KEYS = 10  # a revision that deletes so many keys is a burst of its own: Kubernetes deletes one key at a time
 NAMES_MAX = 5
-OWN_PREFIX = b"quorate/"  # Quorate writes and deletes its canaries and probes there
 GROUPS_MAX = 1000  # the keys of further prefixes are counted together
 PLAIN_NAME = re.compile(r"\w[\w.:@/-]*", re.ASCII)  # it can neither add a line to a command nor pass for a flag
 DERIVED_RESOURCES = frozenset({*DERIVED_KINDS, "endpoints"})
@@ -116,7 +116,7 @@ class BurstCollector:
         changes = [
             each
             for each in transaction.changes
-            if not (is_heartbeat_key(each.key) or each.key.startswith(OWN_PREFIX))
+            if not (is_heartbeat_key(each.key) or each.key.startswith(OWN_PREFIX.encode()))
         ]
         is_bulk = sum(each.is_deletion for each in changes) >= BULK_KEYS
         for change in changes:

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import KUBEADM_CONFIG_KEY, OTHER_KINDS, REGISTRY_PREFIX, rank_kind
 
 KEYS_MAX = 500_000
@@ -61,7 +62,8 @@ def compare_keys(before: Mapping[str, int], after: Mapping[str, int]) -> tuple[K
     older = (("<", name) for name in before.keys() & after.keys() if before[name] != after[name])
     kinds: dict[str, dict[str, list[str]]] = {}
     for way, name in (*gone, *back, *older):
-        kinds.setdefault(get_resource_kind(name), {"-": [], "+": [], "<": []})[way].append(name)
+        if not name.startswith(OWN_PREFIX):
+            kinds.setdefault(get_resource_kind(name), {"-": [], "+": [], "<": []})[way].append(name)
     found = (_build_difference(kind, ways) for kind, ways in kinds.items())
     return tuple(sorted(found, key=lambda each: (-each.gone, -each.back, -each.older, each.kind)))
 

@@ -9,6 +9,7 @@ from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.recovery_times import Check, CreatedResource, DrillVerdict, ProbeResult, RecoveryTimes
 from quorate.engine.runbook import Ending, Judgement, Runbook
 from quorate.etcd.members import EtcdTarget, build_etcd_target
+from quorate.etcd.own_keys import build_probe_key
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.node.supervised_processes import SupervisedProcess
@@ -71,7 +72,7 @@ class DrillRequest:
 
     @property
     def probe_key(self) -> str:
-        return f"quorate/probe/{self.operation}"
+        return build_probe_key(self.operation)
 
 
 @dataclass(frozen=True, slots=True)

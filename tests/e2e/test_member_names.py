@@ -45,7 +45,8 @@ def test_cluster_with_unusual_names_is_drafted_restored_and_repaired(bare_lab: L
         wreck(lab, "quorum-loss")
         done = quorate.run("restore", lab.name, "--confirm", lab.name)
         assert (done.returncode, digest(lab)) == (0, before), done.stdout + done.stderr
-        assert r"-/a\u001b[2J\u000arestored  nothing was lost" in done.stdout
+        assert r"1 removed: /a\u001b[2J\u000arestored  nothing was lost" in done.stdout
+        assert "quorate/canary" not in done.stdout
         assert "\x1b" not in done.stdout and "\nrestored  nothing" not in done.stdout
         for node, name in zip(lab.nodes[1:], NAMES[1:], strict=True):
             wreck(lab, "wipe", node.name)

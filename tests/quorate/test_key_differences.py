@@ -46,6 +46,11 @@ def test_key_comparison_reports_gone_returned_and_older_keys() -> None:
     assert compare_keys(before, before) == ()
 
 
+def test_key_comparison_leaves_out_the_keys_of_quorate() -> None:
+    before, after = {"quorate/probe/drill-1": 5, "quorate-shop/a": 6}, {"quorate/canary/restore-2": 9}
+    assert compare_keys(before, after) == (KeyDifference("quorate-shop", 1, 0, 0, ("-quorate-shop/a",)),)
+
+
 def test_key_comparison_names_few_keys_and_counts_all() -> None:
     (found,) = compare_keys({f"k/{number:02}": 1 for number in range(30)}, {})
     assert (found.gone, found.names) == (30, tuple(f"-k/{number:02}" for number in range(NAMES_MAX)))
