@@ -54,7 +54,9 @@ class X509Reader:
         if b"PRIVATE KEY-----" not in key:
             return False
         try:
-            public = encode_public_key(serialization.load_pem_private_key(key, None).public_key())
+            # Nothing is signed with this key, so the slow check of its primes is not needed.
+            private = serialization.load_pem_private_key(key, None, unsafe_skip_rsa_key_validation=True)
+            public = encode_public_key(private.public_key())
         except UNREADABLE_ERRORS:
             return False
         return any(

@@ -4,14 +4,13 @@ from typing import Any
 
 import yaml
 
-from quorate.text.yaml_reader import check_limits
+from quorate.text.yaml_reader import load_typed_yaml
 
 
 def parse_config(text: str) -> dict[str, Any]:
     """Parse the configuration; empty if there is none, or if it is no YAML within the limits."""
     try:
-        check_limits(text)
-        found = yaml.safe_load(text)
+        found = load_typed_yaml(text)
     except (ValueError, yaml.YAMLError):
         return {}
     return found if isinstance(found, dict) else {}

@@ -21,7 +21,7 @@ from quorate.node.unit_command import (
     parse_environment_file,
     resolve_unit_command,
 )
-from quorate.text.yaml_reader import check_limits
+from quorate.text.yaml_reader import load_typed_yaml
 
 ENVIRONMENT_PREFIX = "ETCD_"
 CONFIG_FILE_FLAG = "config-file"
@@ -160,8 +160,7 @@ def parse_config_files(rows: list[list[str]]) -> dict[str, dict[str, str] | None
 
 def parse_config_file(text: str) -> dict[str, str] | None:
     try:
-        check_limits(decoded := base64.b64decode(text).decode())
-        found = yaml.safe_load(decoded)
+        found = load_typed_yaml(base64.b64decode(text).decode())
     except (ValueError, yaml.YAMLError):
         return None
     return dict(_flatten_sections(found)) if isinstance(found, dict) else None

@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-from quorate.text.yaml_reader import check_limits
+from quorate.text.yaml_reader import load_typed_yaml
 
 ETCD_PROGRAM = "etcd"
 API_SERVER_PROGRAM = "kube-apiserver"
@@ -152,8 +152,7 @@ def get_manifest_path(folder: str, path: str) -> str:
 def parse_pod_manifest(path: str, text: str) -> tuple[PodManifest, ...]:
     """Parse the cluster's programs in a manifest; none if it has no such program or is not a manifest."""
     try:
-        check_limits(decoded := base64.b64decode(text).decode())
-        document = yaml.safe_load(decoded)
+        document = load_typed_yaml(base64.b64decode(text).decode())
         spec, name = document["spec"], str((document.get("metadata") or {}).get("name", ""))
         volumes = {each["name"]: each.get("hostPath", {}).get("path", "") for each in spec.get("volumes", ())}
         found = [_parse_container(path, name, each, volumes) for each in spec["containers"]]

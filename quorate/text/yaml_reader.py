@@ -256,6 +256,12 @@ def compose_first_document(content: str | bytes) -> yaml.Node | None:
         raise explain_syntax_error(error, text) from None
 
 
+def load_typed_yaml(text: str) -> Any:
+    """Read a file of another program, with the types that YAML gives its values. Raise YamlError or YAMLError."""
+    check_limits(text)
+    return yaml.load(text, SAFE_LOADER)  # noqa: S506 - it is the safe loader
+
+
 def check_limits(text: str | bytes) -> None:
     """Refuse a text that is too deep or too large, before anything recurses into it or copies an alias."""
     for _ in read_events(text):
