@@ -4,6 +4,7 @@ import json
 import re
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from tests.support.suite.long_tests import (
     choose_turn,
     read_durations_s,
     record_duration,
+    run_two_at_once,
 )
 from tests.support.suite.phases import Phase, PhaseRun, list_second_runs, run_phase
 from tests.support.suite.result_log import Result
@@ -47,6 +49,18 @@ def test_invalid_part_of_long_tests_is_refused(text):
         Part.parse(text)
 
 
+def test_long_files_run_two_at_once_and_those_with_kubelets_one_after_another():
+    started, both_have_started = [], threading.Barrier(2, timeout=30)
+
+    def run_file(file):
+        started.append(file)
+        both_have_started.wait()
+        return file
+
+    assert sorted(run_two_at_once("KLabcd", "KL", run_file)) == list("KLabcd")
+    assert [set(started[first : first + 2]) for first in (0, 2, 4)] == [{"K", "a"}, {"L", "b"}, {"c", "d"}]
+
+
 def test_turn_moves_with_the_commits_and_fits_into_fifteen_minutes():
     turns = ["".join(choose_turn(DURATIONS_S, commits, lambda: 3600)) for commits in range(3)]
     assert turns == ["abd", "ce", "abd"]
@@ -67,7 +81,7 @@ def test_only_a_file_whose_tests_have_all_passed_at_once_gets_a_new_duration(tmp
         PhaseRun("good", 3.2, 1, results=[Result("good::a")]),
         PhaseRun("repeated", 1, 1, results=[Result("repeated::a"), Result("repeated::b", failed=True)]),
         PhaseRun("skipped", 1, 1, results=[Result("skipped::a", skipped=True)]),
-        PhaseRun("broken", 1, 1, passed=False),
+        PhaseRun("broken", 1, 1, exit_code=2),
     ):
         record_duration(run, path)
     assert read_durations_s(path) == {"good": 4, "repeated": 7, "other": 5}
@@ -93,7 +107,7 @@ def test_only_lab_tests_get_a_second_run(tmp_path, monkeypatch, is_on_labs):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     run = run_phase(Phase("one", "not long", ["test_one.py"]))
     assert (run.passed, [each.failed for each in run.results]) == (is_on_labs, [False, True])
-    assert ("  test_one.py::test_unsteady" in format_summary([run]).splitlines()) == is_on_labs
+    assert ("  test_one.py::test_unsteady" in format_summary([run], 1).splitlines()) == is_on_labs
     assert list_failures([run]) == ([] if is_on_labs else ["the phase 'one' has failed"])
 
 
@@ -105,7 +119,9 @@ def test_second_runs_in_more_than_three_files_fail_the_run(files, fails):
 
 def test_summary_has_the_phases_and_the_ten_slowest_files():
     results = [Result(f"{number}.py::{test}", number) for number in range(12) for test in "ab"]
-    lines = format_summary([PhaseRun("build", 5, 0.25), PhaseRun("labs", 130, 0.5, results=results)]).splitlines()
+    lines = format_summary(
+        [PhaseRun("build", 5, 0.25), PhaseRun("labs", 130, 0.5, results=results)], 135
+    ).splitlines()
     assert [line.split() for line in lines[1:4]] == [
         ["0:05", "0", "0.25", "s", "build"],
         ["2:10", "24", "0.50", "s", "labs"],

@@ -6,8 +6,18 @@ import sys
 import time
 from collections import Counter
 
+import pytest
+
 from tests.support.suite import long_tests
-from tests.support.suite.phases import JOURNEYS, Phase, PhaseRun, measure_fixed_work_s, run_phase
+from tests.support.suite.phases import (
+    JOURNEYS,
+    Phase,
+    PhaseRun,
+    measure_fixed_work_s,
+    repeat_failed_lab_tests,
+    run_phase,
+    run_phase_once,
+)
 from tests.support.suite.summary import format_summary, list_failures
 
 # Every worker reads all files that it is given, so the phases on labs get only the folders that have such tests.
@@ -33,9 +43,9 @@ def main() -> int:
     turn = commands.add_parser("turn")
     turn.add_argument("--within-s", type=int, required=True, help="start no file that would end later")
     turn.set_defaults(run=run_turn)
-    options = parser.parse_args()
+    options, began = parser.parse_args(), time.monotonic()
     runs = options.run(options)
-    print(f"\n{format_summary(runs)}")
+    print(f"\n{format_summary(runs, time.monotonic() - began)}")
     return 1 if list_failures(runs) else 0
 
 
@@ -52,35 +62,29 @@ def prepare_machine() -> PhaseRun:
 
 
 def run_long_tests(options: argparse.Namespace) -> list[PhaseRun]:
-    files = long_tests.choose_part(count_long_tests(options.files), long_tests.read_durations_s(), options.part)
+    """Run each file in a process of its own, as a turn does: so its duration has the start of all its labs."""
+    test_counts = count_tests("long", options.files)
+    if not test_counts:
+        sys.exit(f"there is no long test in {' '.join(options.files)}")
+    files = long_tests.choose_part(test_counts, long_tests.read_durations_s(), options.part)
     if not files:
         return []
-    if options.record:
-        return [prepare_machine(), *map(record_file, files)]
-    phases = (
-        Phase("long, without a lab", "long and not lab", files, ("-n", "3", *BY_FILE), may_be_empty=True),
-        Phase("long, on labs", "long and lab and not kubeadm", files, ("-n", "2", *BY_FILE), may_be_empty=True),
-        Phase("long, on labs with kubelets", "long and kubeadm", files, may_be_empty=True),
-    )
-    return [prepare_machine(), *map(run_phase, phases)]
+    with_kubelets, prepared = count_tests("long and kubeadm", files), prepare_machine()
+
+    def run_file(file: str) -> PhaseRun:
+        run = run_phase_once(Phase(file, "long", [file], holds_output=True))
+        if options.record:
+            long_tests.record_duration(run)
+        return run
+
+    return [prepared, *map(repeat_failed_lab_tests, long_tests.run_two_at_once(files, with_kubelets, run_file))]
 
 
-def run_file(file: str) -> PhaseRun:
-    return run_phase(Phase(file, "long", [file]))
-
-
-def record_file(file: str) -> PhaseRun:
-    """Run the file alone, as a turn does: so its duration has the start of pytest and of all its labs."""
-    run = run_file(file)
-    long_tests.record_duration(run)
-    return run
-
-
-def count_long_tests(paths: list[str]) -> Counter[str]:
-    argv = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "long", *paths]
+def count_tests(markers: str, paths: list[str]) -> Counter[str]:
+    argv = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", markers, *paths]
     listing = subprocess.run(argv, capture_output=True, text=True, check=False)
-    if listing.returncode:
-        sys.exit(f"cannot list the long tests of {' '.join(paths)}:\n{listing.stdout}{listing.stderr}")
+    if listing.returncode not in {pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED}:
+        sys.exit(f"cannot list the tests of {' '.join(paths)}:\n{listing.stdout}{listing.stderr}")
     return Counter(line.partition("::")[0] for line in listing.stdout.splitlines() if "::test_" in line)
 
 
@@ -88,7 +92,7 @@ def run_turn(options: argparse.Namespace) -> list[PhaseRun]:
     deadline = time.monotonic() + options.within_s
     commits = int(subprocess.check_output(["git", "rev-list", "--count", "HEAD"]))
     files = long_tests.choose_turn(long_tests.read_durations_s(), commits, lambda: deadline - time.monotonic())
-    runs = list(map(run_file, files))
+    runs = [run_phase(Phase(file, "long", [file])) for file in files]
     if runs:
         print(f'\nTo repeat these long tests: make test-long FILES="{" ".join(run.name for run in runs)}"')
     else:

@@ -1,14 +1,17 @@
-"""Choose files of long tests by their recorded durations: a part of all, or those whose turn it is.
+"""Choose files of long tests by their recorded durations, as a part of all or as a turn, and run two at once.
 
 A file is never divided, because its tests share a lab.
 """
 
 import json
 import math
-from collections.abc import Callable, Iterator, Mapping
+import threading
+from collections import deque
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from typing import Self, TypeVar
 
 from tests.support.repository import ROOT
 from tests.support.suite.phases import PhaseRun
@@ -16,6 +19,8 @@ from tests.support.suite.phases import PhaseRun
 DURATIONS = ROOT / "tests/long_durations.json"
 TURN_S = 15 * 60
 UNRECORDED_TEST_S = 45  # a guess, for a test in a file without a recorded duration
+RECORDING = threading.Lock()
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -39,6 +44,34 @@ def choose_part(test_counts: Mapping[str, int], durations_s: Mapping[str, int], 
     for file in sorted(times_s, key=lambda file: (-times_s[file], file)):
         min(parts, key=lambda files: sum(times_s[each] for each in files)).append(file)
     return parts[part.number - 1]
+
+
+def run_two_at_once(files: Sequence[str], with_kubelets: Container[str], run_file: Callable[[str], T]) -> list[T]:
+    """Run the files in their order, two at once. Two labs with kubelets would overload two cores."""
+    heavy = deque(file for file in files if file in with_kubelets)
+    light = deque(file for file in files if file not in with_kubelets)
+
+    def run_queues(*queues: deque[str]) -> list[T]:
+        runs = []
+        for queue in queues:
+            while file := take_next_file(queue):
+                runs.append(run_file(file))
+        return runs
+
+    with ThreadPoolExecutor(2) as pool:
+        lanes = pool.submit(run_queues, heavy, light), pool.submit(run_queues, light)
+        try:
+            return [run for lane in lanes for run in lane.result()]
+        finally:  # after Ctrl-C, no further file starts
+            heavy.clear()
+            light.clear()
+
+
+def take_next_file(queue: deque[str]) -> str | None:
+    try:
+        return queue.popleft()
+    except IndexError:
+        return None
 
 
 def divide_into_turns(durations_s: Mapping[str, int]) -> list[list[str]]:
@@ -66,5 +99,6 @@ def read_durations_s(path: Path = DURATIONS) -> dict[str, int]:
 def record_duration(run: PhaseRun, path: Path = DURATIONS) -> None:
     """Record the run of one file, if all its tests have passed at once."""
     if run.passed and not any(each.failed or each.skipped for each in run.results):
-        durations_s = read_durations_s(path) | {run.name: math.ceil(run.time_s)}
-        path.write_text(json.dumps(durations_s, indent=2, sort_keys=True) + "\n")
+        with RECORDING:
+            durations_s = read_durations_s(path) | {run.name: math.ceil(run.time_s)}
+            path.write_text(json.dumps(durations_s, indent=2, sort_keys=True) + "\n")

@@ -6,7 +6,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -23,7 +23,7 @@ class Phase:
     markers: str
     paths: Sequence[str]
     options: Sequence[str] = ()  # they spread the tests over processes
-    may_be_empty: bool = False
+    holds_output: bool = False  # until its end, because another phase runs beside it
 
 
 @dataclass(frozen=True)
@@ -31,23 +31,36 @@ class PhaseRun:
     name: str
     time_s: float
     fixed_work_s: float
-    passed: bool = True
+    exit_code: int = pytest.ExitCode.OK
     results: Sequence[Result] = ()  # of the first run
     second_results: Sequence[Result] = ()
 
+    @property
+    def passed(self) -> bool:
+        return self.exit_code == pytest.ExitCode.OK
+
 
 def run_phase(phase: Phase) -> PhaseRun:
-    """A lab test may fail because others share the machine. It runs once more alone, and that run counts."""
+    return repeat_failed_lab_tests(run_phase_once(phase))
+
+
+def run_phase_once(phase: Phase) -> PhaseRun:
     fixed_work_s, began = measure_fixed_work_s(), time.monotonic()
-    exit_code, results = run_pytest(*phase.options, "-m", phase.markers, *phase.paths)
-    failed, second_results = [each for each in results if each.failed], []
-    if exit_code == pytest.ExitCode.TESTS_FAILED and failed and all(each.is_on_lab for each in failed):
-        print("once more, one by one, what has failed above", flush=True)
-        exit_code, second_results = run_pytest(*list_second_runs(failed))
-    passed = exit_code == pytest.ExitCode.OK or (
-        phase.may_be_empty and exit_code == pytest.ExitCode.NO_TESTS_COLLECTED
+    exit_code, results = run_pytest(
+        *phase.options, "-m", phase.markers, *phase.paths, holds_output=phase.holds_output
     )
-    return PhaseRun(phase.name, time.monotonic() - began, fixed_work_s, passed, results, second_results)
+    return PhaseRun(phase.name, time.monotonic() - began, fixed_work_s, exit_code, results)
+
+
+def repeat_failed_lab_tests(run: PhaseRun) -> PhaseRun:
+    """A lab test may fail because others share the machine. It runs once more alone, and that run counts."""
+    failed, began = [each for each in run.results if each.failed], time.monotonic()
+    if run.exit_code != pytest.ExitCode.TESTS_FAILED or not failed or not all(each.is_on_lab for each in failed):
+        return run
+    print(f"once more, one by one, what has failed in '{run.name}'", flush=True)
+    exit_code, second_results = run_pytest(*list_second_runs(failed))
+    time_s = run.time_s + time.monotonic() - began
+    return replace(run, time_s=time_s, exit_code=exit_code, second_results=second_results)
 
 
 def list_second_runs(failed: Sequence[Result]) -> list[str]:
@@ -55,12 +68,14 @@ def list_second_runs(failed: Sequence[Result]) -> list[str]:
     return list(dict.fromkeys(each.file if each.file.startswith(JOURNEYS) else each.test for each in failed))
 
 
-def run_pytest(*arguments: str) -> tuple[int, list[Result]]:
+def run_pytest(*arguments: str, holds_output: bool = False) -> tuple[int, list[Result]]:
     with tempfile.TemporaryDirectory() as folder:
         log = Path(folder, "results.json")
         plugin = ("-p", "tests.support.suite.result_log", f"--result-log={log}")
-        exit_code = subprocess.run([sys.executable, "-m", "pytest", *plugin, *arguments], check=False).returncode
-        return exit_code, read_results(log)
+        argv = [sys.executable, "-m", "pytest", *plugin, *arguments]
+        done = subprocess.run(argv, stdout=subprocess.PIPE if holds_output else None, errors="replace", check=False)
+        print(done.stdout or "", end="", flush=True)
+        return done.returncode, read_results(log)
 
 
 def measure_fixed_work_s() -> float:

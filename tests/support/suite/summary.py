@@ -29,12 +29,13 @@ def list_failures(runs: Sequence[PhaseRun]) -> list[str]:
     return failures
 
 
-def format_summary(runs: Sequence[PhaseRun]) -> str:
+def format_summary(runs: Sequence[PhaseRun], whole_time_s: float) -> str:
+    """The whole time is less than the sum, if phases have run at the same time."""
     repeated = [f"  {each.test}{' (failed again)' if each.failed else ''}" for each in list_repeated_tests(runs)]
     lines = [
         "    time   tests  fixed work  phase",
         *(f"{format_time(run.time_s)}  {len(run.results):6}  {run.fixed_work_s:8.2f} s  {run.name}" for run in runs),
-        f"{format_time(sum(run.time_s for run in runs))}  {sum(len(run.results) for run in runs):6}{'':14}all",
+        f"{format_time(whole_time_s)}  {sum(len(run.results) for run in runs):6}{'':14}all",
         "",
         "The slowest files, which run beside others:",
         *(f"{format_time(time_s)}  {file}" for file, time_s in list_slowest_files(runs)),
