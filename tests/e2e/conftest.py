@@ -43,13 +43,13 @@ def whole(whole_lab: Lab) -> Iterator[QuorateCli]:
     yield from run_daemon_with_backup(whole_lab)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def kubeadm_lab() -> Iterator[Lab]:
-    """Three members as kubeadm makes them, one lab for all modules: it takes the most time of all."""
+    """Three members as kubeadm makes them."""
     yield from run_lab("s", members=3, etcd="3.6", control_plane="static-pods")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def kubeadm(kubeadm_lab: Lab) -> Iterator[QuorateCli]:
     yield from run_daemon_with_backup(kubeadm_lab)
 
