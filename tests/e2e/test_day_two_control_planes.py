@@ -1,23 +1,15 @@
-"""The runbooks between two disasters with API servers: beside the members, on another machine, and under kubeadm."""
+"""The runbooks between two disasters with API servers: beside the members, and on another machine."""
 
 from collections.abc import Iterator
-from dataclasses import replace
-from typing import Any
 
 import pytest
 import yaml
 
-from deploy.lab import engine, pod_images
-from deploy.lab.binaries import ETCD, make_recipe
-from deploy.lab.https import Caller
-from deploy.lab.machine import NodeFile, pack_files
-from deploy.lab.ready import api_identity
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.e2e.rolling_work import list_members, on_node, override, run_runbook
+from tests.support.e2e.rolling_work import SYSTEM_MAPS, call_api, list_members, on_node, override, run_runbook
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
-SYSTEM_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 LISTED_SERVERS = r"tr '\0' '\n' </proc/$(pidof kube-apiserver)/cmdline | sed -n 's/^--etcd-servers=//p'"
 
 
@@ -37,11 +29,6 @@ def assert_api_server_lists_members(quorate: QuorateCli) -> None:
     members = list_members(quorate)
     listed = on_node(quorate, (quorate.lab.outside or members)[-1], LISTED_SERVERS)
     assert sorted(listed.split(",")) == sorted(each.client_url for each in members)
-
-
-def call_api(quorate: QuorateCli, method: str, path: str, body: object = None) -> Any:
-    url = (quorate.lab.outside or list_members(quorate))[0].api_url
-    return Caller(url, api_identity(quorate.lab), 30).call(method, path, body, (200, 201))
 
 
 def test_preflight_measures_members_that_serve_an_api(served: QuorateCli) -> None:
@@ -109,61 +96,3 @@ def test_api_servers_write_after_maintenance_and_upgrade(served: QuorateCli) -> 
     )
     result = work.upgrade(served, *work.name_release("3.7"))
     assert ("ready", "done") in {(step["id"], step["state"]) for step in result["steps"]}
-
-
-@pytest.fixture(scope="module")
-def stacked() -> Iterator[QuorateCli]:
-    yield from work.run_changing_lab("j", members=1, control_plane="static-pods", spares=3, sandbox=True)
-
-
-def import_etcd_image(quorate: QuorateCli, minor: str) -> None:
-    """Give every member the image of another version: a lab has no registry."""
-    spec, client = replace(quorate.lab.spec, etcd=minor), engine.connect_engine(print)
-    make_recipe(ETCD[minor], print)
-    (image,) = (each for each in pod_images.list_images(spec) if each.name == "etcd")
-    if not (archive := pod_images.get_archive(spec, image)).is_file():
-        pod_images.make_archive(client, "", image, archive)
-    for node in list_members(quorate):
-        client.containers.get(node.container).put_archive(
-            "/", pack_files([NodeFile("/etcd.tar", archive.read_bytes())])
-        )
-        on_node(quorate, node, "ctr --namespace k8s.io images import /etcd.tar")
-
-
-@pytest.mark.kubeadm
-def test_preflight_measures_a_static_pod_and_a_node_without_etcd(stacked: QuorateCli) -> None:
-    work.run_preflight(stacked, "dd")
-
-
-@pytest.mark.kubeadm
-def test_static_pod_is_neither_started_nor_renumbered_behind_kubeadm(stacked: QuorateCli) -> None:
-    node = list_members(stacked)[0]
-    assert work.list_refusals(stacked, "start-member", node.name) == ["not-failed"]
-    with work.temporary_inventory(stacked):
-        work.renumber(stacked, node)
-        assert "stacked" in work.list_refusals(stacked, "update-member", node.name)
-
-
-@pytest.mark.kubeadm
-def test_kubeadm_joins_new_nodes_and_old_ones_stop(stacked: QuorateCli) -> None:
-    work.grow(stacked, 2)
-    work.migrate(stacked, list_members(stacked)[1:2])
-    assert "endpoint" in work.list_refusals(stacked, "scale", *work.remove_options(list_members(stacked)[:2]))
-    work.shrink(stacked, list_members(stacked)[1:])
-
-
-@pytest.mark.kubeadm
-def test_kubeadm_signs_with_the_new_authority(stacked: QuorateCli) -> None:
-    work.rotate_authority(stacked)
-    renew = "kubeadm certs renew etcd-server --config /etc/kubernetes/kubeadm.yaml"
-    verify = "cd /etc/kubernetes/pki/etcd; openssl verify -CAfile ca.crt server.crt"
-    assert on_node(stacked, list_members(stacked)[0], f"{renew}; {verify}").endswith("OK")
-
-
-@pytest.mark.kubeadm
-def test_static_pod_is_upgraded_and_kubeadm_knows_its_image(stacked: QuorateCli) -> None:
-    import_etcd_image(stacked, "3.7")
-    work.upgrade(stacked, ETCD["3.7"].version)
-    node, config = list_members(stacked)[0], call_api(stacked, "GET", f"{SYSTEM_MAPS}/kubeadm-config")
-    assert f"imageTag: {ETCD['3.7'].version}-0" in config["data"]["ClusterConfiguration"]
-    assert on_node(stacked, node, "ls -A /etc/kubernetes/manifests | grep etcd") == "etcd.yaml"

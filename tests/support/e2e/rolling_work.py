@@ -21,8 +21,10 @@ import yaml
 from activities.adapters.etcd_client import GrpcEtcds
 from activities.adapters.local_secrets import LocalSecrets
 from deploy.lab.binaries import ETCD, make_recipe
+from deploy.lab.https import Caller
 from deploy.lab.lab import Node, node_exec
 from deploy.lab.quorate_yaml import build_member_entry
+from deploy.lab.ready import api_identity
 from quorate.errors import QuorateError
 from tests.support.e2e.lab_histories import record_history
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
@@ -45,6 +47,7 @@ def override(*gates: str) -> tuple[str, ...]:
     return (*(word for gate in gates for word in ("--override-gate", gate)), "--reason", "a test")
 
 
+SYSTEM_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 BUSY_MACHINE = override("disk-slow", "far")  # other labs share the disk and the processors
 
 
@@ -367,3 +370,8 @@ def run_preflight(quorate: QuorateCli, writer: str = "scratch etcd") -> None:
     }, figures
     assert on_node(quorate, new, "find /var/lib -path '/var/lib/etcd*' -type f; pidof etcd || true") == ""
     assert on_node(quorate, new, "find /var/lib -maxdepth 2 -name '*preflight*'") == ""
+
+
+def call_api(quorate: QuorateCli, method: str, path: str, body: object = None) -> Any:
+    url = (quorate.lab.outside or list_members(quorate))[0].api_url
+    return Caller(url, api_identity(quorate.lab), 30).call(method, path, body, (200, 201))
