@@ -34,17 +34,17 @@ def guarded() -> Iterator[QuorateCli]:
         "restore-sandbox",
         "member-loss",
         "quorum-loss",
-        *(
-            pytest.param(each, marks=pytest.mark.long)
-            for each in ("leader-failover", "network-partition", "data-loss", "bad-backup")
-        ),
+        "leader-failover",
+        "network-partition",
+        "data-loss",
+        "bad-backup",
     ],
 )
 def test_drill_scenario_passes_with_control_plane(guarded: QuorateCli, scenario: str) -> None:
     assert_drill_passes(guarded, scenario)
 
 
-@pytest.mark.parametrize("forward", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("forward", [False, True])
 def test_leader_loss_is_measured_through_api_server(guarded: QuorateCli, tmp_path: Path, forward: bool) -> None:
     """Also where etcd and the API servers are reached through their own nodes only."""
     scenario = write_short_scenario(tmp_path, "kill")
@@ -64,7 +64,6 @@ def test_operator_absent_drill_waits_for_api_servers(guarded: QuorateCli) -> Non
     assert result["clock"]["readyz"] >= result["clock"]["declared"]
 
 
-@pytest.mark.long
 def test_store_loss_drill_passes_with_control_plane(guarded: QuorateCli, tmp_path: Path) -> None:
     guarded.backup()
     with temporary_second_store(guarded, tmp_path):

@@ -51,7 +51,6 @@ def test_inspect_shows_other_nodes_when_one_hangs(whole: QuorateCli) -> None:
     wait_until_healthy(whole)
 
 
-@pytest.mark.long
 def test_inspect_answers_in_time_with_two_dead_nodes(whole: QuorateCli) -> None:
     """Where others have the machine too a start alone may take that long, and silence adds no more than its share."""
     wait_until_healthy(whole)
@@ -70,7 +69,6 @@ def timed(quorate: QuorateCli, exit_code: int) -> float:
     return time.monotonic() - began
 
 
-@pytest.mark.long
 def test_inspect_names_unknown_etcd_flag_as_cause_of_lost_member(whole: QuorateCli) -> None:
     made = whole.lab
     bad, told = made.nodes[1].name, made.nodes[2].name

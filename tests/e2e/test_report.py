@@ -51,7 +51,6 @@ def test_restore_report_agrees_with_nodes(bare: QuorateCli) -> None:
     assert all(each["destroyed"] for each in report["resources"] if not each["kind"].startswith("kept"))
 
 
-@pytest.mark.long
 def test_restore_report_contains_override_and_previous_restore(bare: QuorateCli) -> None:
     """Of a cluster whose quorum was healthy."""
     bare.backup()

@@ -31,14 +31,7 @@ def world() -> Iterator[World]:
 
 
 @pytest.mark.parametrize(
-    ("seed", "fault"),
-    [
-        (2, "kill-both"),
-        *(
-            pytest.param(*each, marks=pytest.mark.long)
-            for each in ((4, "reboot"), (3, "kill-daemon"), (3, "drop-ssh"), (8, "lose-state"))
-        ),
-    ],
+    ("seed", "fault"), [(2, "kill-both"), (4, "reboot"), (3, "kill-daemon"), (3, "drop-ssh"), (8, "lose-state")]
 )
 def test_restore_with_one_fault_ends_restored_or_unchanged(world: World, seed: int, fault: str) -> None:
     ran = run_case(world, draw_case(seed, fault))
@@ -47,9 +40,7 @@ def test_restore_with_one_fault_ends_restored_or_unchanged(world: World, seed: i
     assert not ran.spent
 
 
-@pytest.mark.parametrize(
-    ("fault", "at"), [("power-cycle", "rename:11"), pytest.param("drop-ssh", "called:20", marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize(("fault", "at"), [("power-cycle", "rename:11"), ("drop-ssh", "called:20")])
 def test_restore_survives_fault_at_rename_or_command(world: World, fault: str, at: str) -> None:
     """The eleventh rename is that of `swap` which gives the restored data the name of the live."""
     ran = run_case(world, next(list_cases(4, 1, fault, at)))

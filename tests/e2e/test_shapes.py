@@ -89,7 +89,7 @@ def test_cluster_is_restored_for_every_way_to_configure_etcd(alone: QuorateCli, 
         run_on_node(made, "systemctl start etcd")
 
 
-@pytest.mark.parametrize("shape", [pytest.param(as_environment, marks=pytest.mark.long), as_file])
+@pytest.mark.parametrize("shape", [as_environment, as_file])
 def test_etcd_setting_changed_since_backup_is_named_for_every_configuration(alone: QuorateCli, shape: object) -> None:
     made = alone.lab
     with told(made, *shape(flags(made))):  # type: ignore[operator]
@@ -113,7 +113,7 @@ def renamed(made: Lab, file: str, unit: str) -> Iterator[None]:
         run_on_node(made, "systemctl enable --now etcd")
 
 
-@pytest.mark.parametrize("shape", [pytest.param(as_environment, marks=pytest.mark.long), as_file, *RARER])
+@pytest.mark.parametrize("shape", [as_environment, as_file, *RARER])
 def test_init_drafts_same_inventory_for_running_and_stopped_etcd(
     alone: QuorateCli, tmp_path: Path, shape: object
 ) -> None:

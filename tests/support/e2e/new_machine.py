@@ -10,7 +10,6 @@ from deploy.demo.workstation import Workstation
 from deploy.lab.lab import Lab
 from tests.support.e2e.next_commands import TypedCommand
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.waiting import wait_until
 
 
 class NewMachine(Workstation):
@@ -27,7 +26,7 @@ class NewMachine(Workstation):
 
     def wait_for_backup(self, cluster: str) -> dict[str, Any]:
         """Return the row of the first backup."""
-        wait_until(lambda: bool(self.cli.json("snapshots", "ls", cluster)["snapshots"]), 90, 1)
+        self.wait_for_first_backup(cluster)
         first: dict[str, Any] = self.cli.json("snapshots", "ls", cluster)["snapshots"][0]
         return first
 
