@@ -168,11 +168,10 @@ def test_moment_of_the_change_log_is_browsed_and_proved(quorate: QuorateCli) -> 
     assert list_sandbox_leftovers(quorate) == []
 
 
+@pytest.mark.parametrize("quorate", ["systemd"], indirect=True)  # the flag is added to a unit
 def test_secret_of_a_kms_is_read_with_the_plugin_and_named_as_unread_without_it(
     quorate: QuorateCli, tmp_path: Path
 ) -> None:
-    if quorate.lab.spec.control_plane != "systemd":
-        pytest.skip("the flag is added to a unit")
     roots = (f"/proc/{get_container(quorate.lab, each).attrs['State']['Pid']}/root" for each in quorate.lab.nodes)
     words = ("snapshots", "extract", f"{quorate.cluster}/latest", "--namespace", "shop", "--on-member", "--to")
     with run_kms_plugin(*(f"{root}{KMS_SOCKET}" for root in roots)):
