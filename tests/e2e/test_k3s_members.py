@@ -1,5 +1,6 @@
 """Replace a server, maintain, prove, undelete and drill on real K3s."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from deploy.lab.k3s_files import DATA_DIR
 from deploy.lab.lab import READY_S, wreck
 from deploy.lab.ready import api_identity, await_ready
 from tests.support.e2e.drills import (
+    assert_drill_is_complete,
     assert_drill_passes,
     list_failed_checks,
     run_operator_absent_drill,
@@ -98,12 +100,22 @@ def test_encrypted_secret_is_undeleted_through_a_sandbox_on_a_member(k3s: Quorat
     assert (result["outcome"], read_secret(lab, lab.nodes[0], "deleted")) == ("undeleted", "comes back")
 
 
-@pytest.mark.parametrize(
-    "scenario", ["restore-sandbox", "bad-backup", "leader-failover", "network-partition", "member-loss"]
-)
+@pytest.mark.parametrize("scenario", ["restore-sandbox", "bad-backup", "leader-failover", "network-partition"])
 def test_drill_passes(k3s: QuorateCli, scenario: str) -> None:
     with temporary_cluster_fields(k3s, sandbox="member"):
         assert_drill_passes(k3s, scenario)
+
+
+def test_drill_of_a_lost_member_has_a_finding_only_if_it_wipes_the_first_server(k3s: QuorateCli) -> None:
+    """The drill takes a follower, so the last election decides which server it is."""
+    k3s.backup()
+    done = k3s.run("drill", "start", "member-loss", k3s.cluster, "--confirm", k3s.cluster, "-o", "json")
+    result = json.loads(done.stdout)
+    assert_drill_is_complete(k3s, result)
+    is_first = [each["place"] for each in result["resources"]] == [k3s.lab.nodes[0].name]
+    findings = ["founds a new cluster" in each for each in result["findings"]]
+    expected = (3, "passed-with-findings", [True]) if is_first else (0, "passed", [])
+    assert (done.returncode, result["outcome"], findings) == expected
 
 
 @pytest.mark.parametrize("scenario", ["quorum-loss", "data-loss", "store-away"])

@@ -135,11 +135,16 @@ def list_planned_restores(quorate: QuorateCli) -> set[str]:
 
 
 def assert_drill_passes(quorate: QuorateCli, scenario: str) -> None:
-    """All that was expected was seen, also through the API servers, and nothing of the drill is left."""
     quorate.backup()
     result = quorate.json("drill", "start", scenario, quorate.cluster, "--confirm", quorate.cluster)
-    assert (result["outcome"], list_failed_checks(result)) == ("passed", [])
-    if scenario not in {"restore-sandbox", "bad-backup"}:  # these two touch no node of the cluster
+    assert result["outcome"] == "passed"
+    assert_drill_is_complete(quorate, result)
+
+
+def assert_drill_is_complete(quorate: QuorateCli, result: dict[str, Any]) -> None:
+    """All that was expected was seen, also through the API servers, and nothing of the drill is left."""
+    assert list_failed_checks(result) == []
+    if result["scenario"] not in {"restore-sandbox", "bad-backup"}:  # these two touch no node of the cluster
         assert "every-apiserver" in " ".join(each["id"] for each in result["checks"])
         assert {each["surface"] for each in result["probed"]["tries"]} == {"etcd", "apiserver"}
     assert [line for lines in read_all_traces(quorate).values() for line in lines if "drill" in line] == []
