@@ -20,8 +20,9 @@ class DayTwoTests:
     has_sandbox = True
 
     @pytest.fixture(scope="class")
-    def quorate(self) -> Iterator[QuorateCli]:
-        shape = {"etcd": self.etcd, "shape": self.shape, "sandbox": self.has_sandbox}
+    @classmethod
+    def quorate(cls) -> Iterator[QuorateCli]:
+        shape = {"etcd": cls.etcd, "shape": cls.shape, "sandbox": cls.has_sandbox}
         for quorate in work.run_changing_lab("v", members=1, spares=3, **shape):
             work.name_authority(quorate)
             yield quorate

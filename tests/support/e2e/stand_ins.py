@@ -64,8 +64,9 @@ class StandInTests:
     stand_in: ClassVar[LabDistribution]
 
     @pytest.fixture(scope="class")
-    def quorate(self) -> Iterator[QuorateCli]:
-        for lab in run_lab(self.shape[0], shape=self.shape, control_plane="distribution"):
+    @classmethod
+    def quorate(cls) -> Iterator[QuorateCli]:
+        for lab in run_lab(cls.shape[0], shape=cls.shape, control_plane="distribution"):
             yield from run_daemon_with_backup(lab)
 
     def test_deleted_secret_is_undeleted_through_a_sandbox_on_a_member(self, quorate: QuorateCli) -> None:
