@@ -35,6 +35,7 @@ from tests.support.waiting import wait_until
 
 SEED = 25
 OPERATION_S = 1800.0
+DROP_IN = "/etc/systemd/system/etcd.service.d/test.conf"
 ChooseSteps = Callable[[list[str]], list[str]]
 
 
@@ -340,6 +341,16 @@ def rotate_authority(quorate: QuorateCli, kill: ChooseSteps | None = None) -> di
     with pytest.raises(QuorateError):
         read_status(replace(quorate.lab, etcd=replace(quorate.lab.etcd, **former)), list_members(quorate)[0])
     return result
+
+
+@contextmanager
+def start_only_if(quorate: QuorateCli, node: Node, condition: str) -> Iterator[None]:
+    text = f'[Service]\nExecStartPre=/bin/sh -c "{condition}"\n'
+    on_node(quorate, node, f"install -D -m 0644 /dev/stdin {DROP_IN} <<'EOF'\n{text}EOF\nsystemctl daemon-reload")
+    try:
+        yield
+    finally:
+        on_node(quorate, node, f"rm {DROP_IN}; systemctl daemon-reload")
 
 
 def fail_etcd(quorate: QuorateCli, node: Node) -> None:
