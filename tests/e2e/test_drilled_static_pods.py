@@ -2,7 +2,8 @@
 
 import pytest
 
-from deploy.lab.lab import wreck
+from deploy.lab.lab import READY_S, wreck
+from deploy.lab.ready import await_ready
 from deploy.lab.supervised import get_supervisor
 from tests.support.e2e.drills import assert_drill_passes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
@@ -24,6 +25,7 @@ def test_static_pod_member_is_replaced_with_program_of_its_image(kubeadm: Quorat
     assert_member_replaced(kubeadm, result, node, get_supervisor(made.spec).data_dir)
     assert writer.lost(node) == []
     assert run_on_node(made, f"sha256sum {MANIFEST}", number) == manifest
+    await_ready(made, READY_S)  # the API server of that node may need two minutes to connect to its member again
     assert kubeadm.json("inspect", made.name)["findings"] == []
 
 
