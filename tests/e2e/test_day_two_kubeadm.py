@@ -1,13 +1,10 @@
 """The runbooks between two disasters on a cluster of kubeadm."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 import pytest
 
-from deploy.lab import engine, pod_images
-from deploy.lab.binaries import ETCD, make_recipe
-from deploy.lab.machine import NodeFile, pack_files
+from deploy.lab.binaries import ETCD
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.rolling_work import SYSTEM_MAPS, call_api, list_members, on_node
@@ -17,21 +14,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
 
 @pytest.fixture(scope="module")
 def stacked() -> Iterator[QuorateCli]:
-    yield from work.run_changing_lab("j", members=1, control_plane="static-pods", spares=3, sandbox=True)
-
-
-def import_etcd_image(quorate: QuorateCli, minor: str) -> None:
-    """Give every member the image of another version: a lab has no registry."""
-    spec, client = replace(quorate.lab.spec, etcd=minor), engine.connect_engine(print)
-    make_recipe(ETCD[minor], print)
-    (image,) = (each for each in pod_images.list_images(spec) if each.name == "etcd")
-    if not (archive := pod_images.get_archive(spec, image)).is_file():
-        pod_images.make_archive(client, "", image, archive)
-    for node in list_members(quorate):
-        client.containers.get(node.container).put_archive(
-            "/", pack_files([NodeFile("/etcd.tar", archive.read_bytes())])
-        )
-        on_node(quorate, node, "ctr --namespace k8s.io images import /etcd.tar")
+    yield from work.run_changing_lab(
+        "j", members=1, control_plane="static-pods", spares=3, sandbox=True, next_etcd="3.7"
+    )
 
 
 def test_preflight_measures_a_static_pod_and_a_node_without_etcd(stacked: QuorateCli) -> None:
@@ -61,7 +46,6 @@ def test_kubeadm_signs_with_the_new_authority(stacked: QuorateCli) -> None:
 
 
 def test_static_pod_is_upgraded_and_kubeadm_knows_its_image(stacked: QuorateCli) -> None:
-    import_etcd_image(stacked, "3.7")
     work.upgrade(stacked, ETCD["3.7"].version)
     node, config = list_members(stacked)[0], call_api(stacked, "GET", f"{SYSTEM_MAPS}/kubeadm-config")
     assert f"imageTag: {ETCD['3.7'].version}-0" in config["data"]["ClusterConfiguration"]
