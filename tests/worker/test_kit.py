@@ -168,15 +168,24 @@ class TestExport:
         assert (site.root / "kit.zip").read_bytes() == before
 
     @pytest.mark.long
-    def test_kit_without_known_hosts_and_tools_has_findings(self, tmp_path: Path) -> None:
+    @pytest.mark.parametrize(
+        ("program", "finding"),
+        [
+            (b"of another size", "tools/3.6.14-x86_64/etcdutl is left out"),
+            (b"etcdutl 6.6.66", "the tools in the store of demo are missing"),
+        ],
+    )
+    def test_kit_without_known_hosts_and_tools_has_findings(
+        self, tmp_path: Path, program: bytes, finding: str
+    ) -> None:
         site = Site(tmp_path)
         (tmp_path / "state" / "known_hosts").unlink()
-        (tmp_path / "store" / "tools/3.6.14-x86_64/etcdutl.backup-1-1.zst").write_bytes(zstandard.compress(b"other"))
+        (tmp_path / "store" / "tools/3.6.14-x86_64/etcdutl.backup-1-1.zst").write_bytes(zstandard.compress(program))
         code, output = run("--config", str(site.config), "kit", "export", str(tmp_path / "kit.zip"))
         assert code == 3
         assert [str(each).split(":")[0] for each in output["findings"]] == [  # type: ignore[attr-defined]
             f"{tmp_path}/state/known_hosts is not in the kit",
-            "the tools in the store of demo are missing",
+            finding,
             "it contains no restore tool",
         ]
 

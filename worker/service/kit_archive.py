@@ -66,7 +66,9 @@ def export_kit(wiring: "Wiring", target: Path, now: datetime) -> ExportedKit:
         try:
             signed_tools, unsigned_names = list_kept_tools(wiring, name)
             contents |= read_tools(wiring.stores.at(wiring.settings.get_store(name)), signed_tools)
-            findings += [f"{each} is left out: no trusted key has signed it" for each in unsigned_names]
+            findings += [
+                f"{each} is left out: it is incomplete or has no trusted signature" for each in unsigned_names
+            ]
         except QuorateError as error:
             findings.append(f"the tools in the store of {name} are missing: {error}")
     if not any(name.startswith(f"{KIT_TOOLS_FOLDER}/") for name in contents):
