@@ -9,7 +9,8 @@ from deploy.lab.k3s_program import RELEASE
 from deploy.lab.lab import READY_S, Lab, digest, load, node_exec, wreck
 from deploy.lab.ready import ask_api, await_ready, etcd_healthy
 from quorate.inventory.parser import parse_inventory
-from tests.support.e2e.k3s_lab import K3S_MARKS, create_secret, read_secret, read_stored_secret
+from tests.support.e2e.k3s_lab import K3S_MARKS
+from tests.support.e2e.lab_secrets import create_secret, read_secret, read_stored_secret
 
 pytestmark = K3S_MARKS
 

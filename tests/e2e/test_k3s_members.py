@@ -18,7 +18,8 @@ from tests.support.e2e.drills import (
     temporary_second_store,
 )
 from tests.support.e2e.inventory_edits import temporary_cluster_fields
-from tests.support.e2e.k3s_lab import K3S_MARKS, SECRETS, create_secret, read_secret
+from tests.support.e2e.k3s_lab import K3S_MARKS
+from tests.support.e2e.lab_secrets import SECRETS, create_secret, read_secret
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.replaced_member import replace_member
 

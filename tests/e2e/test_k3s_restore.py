@@ -11,7 +11,8 @@ from deploy.lab.lab import READY_S, Lab, wreck
 from deploy.lab.ready import await_ready, has_ssh_banner
 from tests.support.e2e.backup_policy import temporary_backup_policy
 from tests.support.e2e.inventory_edits import temporary_cluster_fields
-from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS, create_secret, read_secret
+from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS
+from tests.support.e2e.lab_secrets import create_secret, read_secret
 from tests.support.e2e.pods import run_on_all_nodes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.replaced_member import replace_member

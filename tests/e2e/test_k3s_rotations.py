@@ -3,7 +3,8 @@
 from deploy.lab.k3s_files import CONFIG, ROOT
 from deploy.lab.lab import READY_S, Lab
 from deploy.lab.ready import await_ready
-from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS, create_secret, read_secret
+from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS
+from tests.support.e2e.lab_secrets import create_secret, read_secret
 from tests.support.e2e.pods import run_on_all_nodes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until

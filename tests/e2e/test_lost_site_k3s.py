@@ -13,15 +13,8 @@ from deploy.lab.ready import api_identity, api_ready
 from deploy.lab.wreck import run_checked
 from tests.support.e2e.backup_policy import change_backup_policy
 from tests.support.e2e.etcd_keys import find_highest_revision
-from tests.support.e2e.k3s_lab import (
-    HEALTHY,
-    K3S_MARKS,
-    SECRETS,
-    create_secret,
-    read_secret,
-    read_stored_secret,
-    run_k3s_lab,
-)
+from tests.support.e2e.k3s_lab import HEALTHY, K3S_MARKS, run_k3s_lab
+from tests.support.e2e.lab_secrets import SECRETS, create_secret, read_secret, read_stored_secret
 from tests.support.e2e.labs import run_daemon
 from tests.support.e2e.new_site import (
     check_undo_of_failed_swap,

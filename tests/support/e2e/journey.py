@@ -12,7 +12,7 @@ from deploy.lab.lab import Lab, wreck
 from quorate.errors import Busy
 from tests.support.e2e.backup_policy import find_stored_objects
 from tests.support.e2e.inventory_edits import write_fields
-from tests.support.e2e.k3s_lab import create_secret, read_secret
+from tests.support.e2e.lab_secrets import create_secret, read_secret
 from tests.support.e2e.new_machine import NewMachine, set_up_machine
 from tests.support.e2e.new_site import count_controllers
 from tests.support.e2e.next_commands import TypedCommand

@@ -13,7 +13,7 @@ from deploy.lab.lab import READY_S, Lab, wreck
 from deploy.lab.ready import api_identity, await_ready
 from tests.support.e2e.backup_policy import temporary_backup_policy
 from tests.support.e2e.drills import list_failed_checks
-from tests.support.e2e.k3s_lab import SECRETS, create_secret, read_secret
+from tests.support.e2e.lab_secrets import SECRETS, create_secret, read_secret
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.pods import run_on_all_nodes
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
