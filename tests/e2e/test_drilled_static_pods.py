@@ -44,7 +44,8 @@ def test_drill_scenario_on_static_pods_leaves_manifests_unchanged(kubeadm: Quora
     before = manifests(kubeadm)
     assert_drill_passes(kubeadm, scenario)
     assert manifests(kubeadm) == before
-    assert kubeadm.json("inspect", kubeadm.cluster)["findings"] == []
+    # A scheduler that loses its lease in the drill ends, and the kubelet starts it again after a pause.
+    assert kubeadm.json("inspect", kubeadm.cluster, "--wait")["findings"] == []
 
 
 def manifests(quorate: QuorateCli) -> list[str]:
