@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from activities.drill.sandbox_api_server import UNDECRYPTED_NOTE
 from deploy.lab.lab import Lab, node_exec
 from tests.support.e2e.api_servers import (
     ENCRYPTION_FILE,
@@ -55,7 +56,7 @@ for to in SANDBOX/22 NODE/6443 NODE/2379; do
   said=$(LC_ALL=C nsenter --net=/proc/$p/ns/net bash -c "exec 3<>/dev/tcp/$to" 2>&1) && echo "reached $to" ||
     echo "tried ${said##*: }"
 done
-find /var/lib/quorate/sandbox/data -maxdepth 1 -type d -perm /077 -printf 'readable %p\n'
+find /var/lib/quorate/sandbox/data -mindepth 1 -maxdepth 1 -type d -perm /077 -printf 'readable %p\n'
 find /var/lib/quorate/sandbox/data/*/api -type f ! -name '*.crt' -perm /077 -printf 'readable %p\n'
 ls -R /var/lib/quorate/sandbox/data | grep -c encryption-provider-config | sed 's/^/keys /'
 echo ready
@@ -221,7 +222,7 @@ def test_proof_without_bundle_names_unreadable_secrets(
         snapshot = encrypted.backup()["snapshot"]
         result = encrypted.json("snapshots", "verify", snapshot, "--restore", exit_code=3)
     assert (result["outcome"], result["facts"]["keys"]) == ("degraded", "its own")
-    assert result["notes"] == ["the backup has no bundle: the API server used keys of its own"]
+    assert result["notes"] == ["the backup has no bundle: the API server used keys of its own", UNDECRYPTED_NOTE]
     (finding,) = result["findings"]
     assert "its secrets cannot be read: it answers 500" in finding
     assert left_in_sandbox(encrypted.lab) == before
