@@ -9,7 +9,7 @@ import yaml
 
 from tests.support.deployment_tools import CHART, COMPOSE_FILE, WORKFLOW, run_tool
 
-pytestmark = [pytest.mark.slow, pytest.mark.long]
+pytestmark = pytest.mark.slow
 INVENTORY = "state_dir: /var/lib/quorate/state  # {{ .Values }}\nschedule: on\n"
 
 
@@ -26,6 +26,11 @@ def render_chart(folder: Path, **values: Any) -> dict[str, Any]:
 
 def test_actionlint_accepts_the_workflow() -> None:
     assert run_tool("actionlint", WORKFLOW).stdout == ""
+
+
+def test_compose_accepts_its_file() -> None:
+    listed = run_tool("docker-compose", "-f", COMPOSE_FILE, "config", "--services", env={"POSTGRES_PASSWORD": "any"})
+    assert {"daemon", "standby", "temporal"} <= set(listed.stdout.split())
 
 
 def test_compose_refuses_to_start_without_a_password() -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.e2e.remedies import assert_mended
 from tests.support.e2e.rolling_work import at_seeded_step, list_members, on_node
 
 pytestmark = pytest.mark.lab
@@ -37,6 +38,8 @@ def test_cluster_grows_to_three_starts_a_failed_member_and_shrinks_to_one(changi
     work.assert_whole(
         changing, work.run_runbook(changing, "start-member", stays.name, kill=at_seeded_step), "started"
     )
+    work.fail_etcd(changing, others[0])
+    assert_mended(changing, "process_failed", "started")
     work.shrink(changing, others)
 
 

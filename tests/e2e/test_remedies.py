@@ -1,7 +1,5 @@
 """The daemon mends real members by itself, and leaves alone what its guards forbid."""
 
-import asyncio
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
@@ -14,18 +12,16 @@ from deploy.lab.leaf_certificates import sign_again
 from quorate.diagnosis.cluster_size import FRAGMENTED_BYTES_MIN, is_fragmented
 from quorate.errors import QuorateError
 from quorate.remote.command import Ticket
-from tests.support.cluster_states import NO_ANSWER
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.cluster_health import wait_until_healthy
 from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.e2e.remedies import assert_mended, watch_for_an_hour
 from tests.support.e2e.replaced_member import etcd_target
 from tests.support.e2e.rolling_work import on_node
 from tests.support.full_etcd import fill
 from tests.support.waiting import wait_until
 from tests.support.webhook_server import run_webhook_server
-from worker.daemon.remedy_watch import RemedyWatch, ServerOperations
 from worker.inventory_file import load_settings
-from worker.runtime.operations_client import OperationsClient, connect_client
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
 
@@ -38,36 +34,6 @@ def mended() -> Iterator[QuorateCli]:
     for quorate in work.run_changing_lab("m", members=3, quota_mib=QUOTA_MIB, spares=1):
         work.name_authority(quorate)
         yield quorate
-
-
-def watch_for_an_hour(quorate: QuorateCli, **policy: str) -> RemedyWatch:
-    """Let a watch in this process survey three times in the hour up to now. The daemon carries out what it starts."""
-    with work.temporary_inventory(quorate):
-        with work.edit_cluster(quorate) as cluster:
-            cluster["remedies"] = {"default": "act", "data_lost": "act", **policy}
-        wiring = Wiring(load_settings(quorate.config), "test")
-    loop = asyncio.new_event_loop()
-    try:
-        client = OperationsClient(wiring.settings, loop.run_until_complete(connect_client(wiring.settings)))
-        watch = RemedyWatch(
-            wiring, ServerOperations(client, loop.run_until_complete, tuple), quorate.cluster, lambda: {"": NO_ANSWER}
-        )
-        for ago_s in (3600, 1800, 0):
-            watch.now = lambda ago_s=ago_s: time.time() - ago_s
-            watch.survey_if_due()
-    finally:
-        wiring.hosts.close()
-        loop.close()
-    return watch
-
-
-def assert_mended(quorate: QuorateCli, fault: str, outcome: str, **policy: str) -> None:
-    watch = watch_for_an_hour(quorate, **policy)
-    assert len(watch.start_notices) == 1, watch.notices
-    work.assert_whole(quorate, quorate.json("watch", watch.start_notices[0].operation), outcome)
-    assert {
-        each["actor"] for each in quorate.trail(watch.start_notices[0].operation) if each["event"] == "intent"
-    } == {f"remedy:{fault}"}
 
 
 def test_daemon_starts_a_failed_member_once_and_then_only_proposes(mended: QuorateCli) -> None:

@@ -14,10 +14,11 @@ from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.sandbox import left_in_sandbox
 from worker.service.setup.keys import read_signing_key
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
+FURTHER_KINDS = [pytest.param(kind, marks=[pytest.mark.long, pytest.mark.kubeadm]) for kind in ("static-pods", "k3s")]
 
 
-@pytest.fixture(params=["systemd", "static-pods", pytest.param("k3s", marks=pytest.mark.kubeadm)])
+@pytest.fixture(params=["systemd", *FURTHER_KINDS])
 def quorate(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
     shape = (
         {"shape": "k3s", "control_plane": "distribution"}

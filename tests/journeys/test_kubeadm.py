@@ -35,7 +35,9 @@ def test_undelete_brings_back_a_namespace_that_no_backup_has(protected):
     world.delete_blog(lab)
     protected.wait_for_change_log(protected.journal.write_keys())
 
-    protected.type(f"quorate undelete prod --namespace {world.BLOG} --on-member --confirm prod")
+    advice = protected.type(f"quorate changes prod --namespace {world.BLOG}").next
+    assert advice == f"quorate undelete prod --namespace {world.BLOG} --on-member"
+    protected.type(f"{advice} --confirm prod")
 
     assert world.read_blog(lab) == before
     assert protected.journal.take_lost_writes() == []
