@@ -1,5 +1,9 @@
-"""What the daemon tells of the operations that it sees."""
+"""What the daemon watches, and what it tells of the operations that it sees."""
 
+
+import pytest
+
+from tests.support.daemon_metrics import MonitoredCluster
 from worker.daemon.monitor import measure_failing_steps
 from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
@@ -19,3 +23,11 @@ def test_retried_steps_are_exported_with_attempt_and_next_try() -> None:
         ("quorate_step_attempt", ("demo", "restore", "b", "unreachable")): 3,
         ("quorate_step_next_attempt_timestamp_seconds", ("demo", "restore", "b")): 1795879809,
     }
+
+
+@pytest.mark.parametrize(("mode", "is_watched"), [("act", True), ("off", False)])
+def test_daemon_looks_for_faults_only_if_it_may_mend_them(tmp_path, mode, is_watched):
+    site = MonitoredCluster(tmp_path, f"    remedies: {mode}\n")
+    watched = site.exporter().monitor.watched_clusters["demo"]
+    surveys = [check.run for check in watched.checks if check.name == "remedies of demo"]
+    assert surveys == ([watched.remedies.survey_if_due] if is_watched else [])
