@@ -13,7 +13,7 @@ permissions:
   contents: read
 
 concurrency:
-  group: test-${{ github.event_name }}-${{ github.ref }}
+  group: test-${{ github.event_name }}-${{ github.event_name == 'push' && github.sha || github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -43,6 +43,10 @@ jobs:
         with:
           go-version: "1.26"
           cache: false
+      # The tests of Compose, Helm and this file take their programs from conda-forge, and are skipped without it.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - uses: actions/cache@v4
         with:
           path: ${{ env.QUORATE_LAB_CACHE }}
