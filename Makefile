@@ -55,7 +55,7 @@ types: setup  ## mypy
 	@$(BIN)/mypy
 
 fast: setup  ## the tests that need no server, no lab and no patience
-	@$(BIN)/pytest -q -n auto --dist worksteal -m "not lab and not server and not slow" tests
+	@$(BIN)/pytest -q -n auto --dist worksteal -m "not lab and not server and not slow and not long" tests
 
 tools: setup  ## install the programs that the tests need
 	@$(BIN)/python -m tests.support.machine_tools

@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 import threading
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -19,8 +20,9 @@ from tests.support.suite.long_tests import (
     read_durations_s,
     record_duration,
     run_two_at_once,
+    select_files_in_time,
 )
-from tests.support.suite.phases import Phase, PhaseRun, list_second_runs, run_phase
+from tests.support.suite.phases import Phase, PhaseRun, run_phase
 from tests.support.suite.result_log import Result
 from tests.support.suite.summary import format_summary, list_failures
 
@@ -34,6 +36,14 @@ def test_unsteady():
     has_run = marker.exists()
     marker.touch()
     assert has_run
+"""
+FAILS_AFTER_ANOTHER = """
+import pytest
+changes = []
+def test_first(): changes.append(1)
+def test_second(): assert not changes
+@pytest.mark.long
+def test_of_another_phase(): pass
 """
 
 
@@ -62,13 +72,13 @@ def test_long_files_run_two_at_once_and_those_with_kubelets_one_after_another():
 
 
 def test_turn_moves_with_the_commits_and_fits_into_fifteen_minutes():
-    turns = ["".join(choose_turn(DURATIONS_S, commits, lambda: 3600)) for commits in range(3)]
+    turns = ["".join(choose_turn(DURATIONS_S, commits)) for commits in range(3)]
     assert turns == ["abd", "ce", "abd"]
 
 
 def test_turn_starts_no_file_that_would_end_too_late():
     time_left_s = [800]
-    turn = choose_turn(DURATIONS_S, 0, lambda: time_left_s[0])
+    turn = select_files_in_time(choose_turn(DURATIONS_S, 0), lambda: time_left_s[0])
     assert next(turn) == "a"
     time_left_s[0] = 100  # the file took longer than its record says
     assert list(turn) == ["d"]
@@ -87,34 +97,52 @@ def test_only_a_file_whose_tests_have_all_passed_at_once_gets_a_new_duration(tmp
     assert read_durations_s(path) == {"good": 4, "repeated": 7, "other": 5}
 
 
-def test_second_run_repeats_a_whole_journey():
-    failed = [Result(f"tests/{file}.py::{test}") for file in ("journeys/one", "e2e/two") for test in "ab"]
-    assert list_second_runs(failed) == ["tests/journeys/one.py", "tests/e2e/two.py::a", "tests/e2e/two.py::b"]
-
-
 def test_every_recorded_file_exists_and_fits_into_a_turn():
     durations_s = read_durations_s()
     assert durations_s
     assert [file for file in durations_s if not (ROOT / file).is_file() or durations_s[file] > TURN_S] == []
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("is_on_labs", [True, False])
-def test_only_lab_tests_get_a_second_run(tmp_path, monkeypatch, is_on_labs):
-    (tmp_path / "test_one.py").write_text(f"{FAILS_ONCE}pytestmark = pytest.mark.{'lab' if is_on_labs else 'slow'}")
+@pytest.fixture
+def run_source(tmp_path, monkeypatch):
+    """Run a phase of one file in a folder `lab`, on two workers."""
+
+    def run(source, marker):
+        (tmp_path / "lab").mkdir()
+        (tmp_path / "lab/test_one.py").write_text(f"{source}pytestmark = pytest.mark.{marker}")
+        return run_phase(Phase("one", "not long", ["lab"], ("-p", "xdist", "-n", "2", "--dist", "loadfile")))
+
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    run = run_phase(Phase("one", "not long", ["test_one.py"]))
+    return run
+
+
+@pytest.mark.slow
+def test_lab_test_that_always_fails_after_an_earlier_one_fails_the_run(run_source):
+    run = run_source(FAILS_AFTER_ANOTHER, "lab")
+    assert [(each.test.partition("::")[2], each.failed) for each in run.second_results] == [
+        ("test_first", False),
+        ("test_second", True),
+    ]
+    assert "Failed in the second run: lab/test_one.py::test_second" in format_summary([run], 1).splitlines()
+    assert list_failures([run]) == ["the phase 'one' has failed"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_on_labs", [True, False])
+def test_only_lab_tests_get_a_second_run(run_source, is_on_labs):
+    run = run_source(FAILS_ONCE, "lab" if is_on_labs else "slow")
     assert (run.passed, [each.failed for each in run.results]) == (is_on_labs, [False, True])
-    assert ("  test_one.py::test_unsteady" in format_summary([run], 1).splitlines()) == is_on_labs
+    assert ("  lab/test_one.py::test_unsteady" in format_summary([run], 1).splitlines()) == is_on_labs
     assert list_failures([run]) == ([] if is_on_labs else ["the phase 'one' has failed"])
 
 
 @pytest.mark.parametrize(("files", "fails"), [(3, False), (4, True)])
 def test_second_runs_in_more_than_three_files_fail_the_run(files, fails):
     repeated = [Result(f"{number}.py::{test}") for number in range(files) for test in "ab"]
-    assert bool(list_failures([PhaseRun("labs", 1, 1, second_results=repeated)])) == fails
+    failed = [replace(each, failed=True) for each in repeated]
+    assert bool(list_failures([PhaseRun("labs", 1, 1, results=failed, second_results=repeated)])) == fails
 
 
 def test_summary_has_the_phases_and_the_ten_slowest_files():

@@ -24,7 +24,7 @@ LIST_FILES = f"find {LAID} ! -type d ! -name '.*' 2>/dev/null"
 WAIT_S = 240
 
 
-@pytest.fixture(params=["systemd-1-1", "systemd-1-3", "static-pods-1-1"])
+@pytest.fixture(params=["systemd-1-1", "systemd-1-3", pytest.param("static-pods-1-1", marks=pytest.mark.kubeadm)])
 def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
     """A control plane, the number of its members, and the number of spares, which have only the programs."""
     control_plane, members, spares = request.param.rsplit("-", 2)

@@ -10,7 +10,6 @@ import pytest
 
 from tests.support.suite import long_tests
 from tests.support.suite.phases import (
-    JOURNEYS,
     Phase,
     PhaseRun,
     measure_fixed_work_s,
@@ -21,7 +20,7 @@ from tests.support.suite.phases import (
 from tests.support.suite.summary import format_summary, list_failures
 
 # Every worker reads all files that it is given, so the phases on labs get only the folders that have such tests.
-LAB_FOLDERS = (JOURNEYS, "tests/e2e", "tests/contracts", "tests/lab")
+LAB_FOLDERS = ("tests/journeys", "tests/e2e", "tests/contracts", "tests/lab")
 BY_FILE = ("--dist", "loadfile", "--no-loadscope-reorder")
 # Tests wait much, so there are more workers than cores.
 PHASES = (
@@ -72,6 +71,7 @@ def run_long_tests(options: argparse.Namespace) -> list[PhaseRun]:
     with_kubelets, prepared = count_tests("long and kubeadm", files), prepare_machine()
 
     def run_file(file: str) -> PhaseRun:
+        print(f"starting {file}", flush=True)
         run = run_phase_once(Phase(file, "long", [file], holds_output=True))
         if options.record:
             long_tests.record_duration(run)
@@ -91,12 +91,13 @@ def count_tests(markers: str, paths: list[str]) -> Counter[str]:
 def run_turn(options: argparse.Namespace) -> list[PhaseRun]:
     deadline = time.monotonic() + options.within_s
     commits = int(subprocess.check_output(["git", "rev-list", "--count", "HEAD"]))
-    files = long_tests.choose_turn(long_tests.read_durations_s(), commits, lambda: deadline - time.monotonic())
+    turn = long_tests.choose_turn(long_tests.read_durations_s(), commits)
+    files = long_tests.select_files_in_time(turn, lambda: deadline - time.monotonic())
     runs = [run_phase(Phase(file, "long", [file])) for file in files]
-    if runs:
-        print(f'\nTo repeat these long tests: make test-long FILES="{" ".join(run.name for run in runs)}"')
-    else:
-        print("No long test fits into the time that is left.")
+    if done := [run.name for run in runs]:
+        print(f'\nTo repeat these long tests: make test-long FILES="{" ".join(done)}"')
+    if left_out := [file for file in turn if file not in done]:
+        print(f'The time was too short for these long tests: make test-long FILES="{" ".join(left_out)}"')
     return runs
 
 

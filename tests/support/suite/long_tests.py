@@ -86,10 +86,15 @@ def divide_into_turns(durations_s: Mapping[str, int]) -> list[list[str]]:
     return turns
 
 
-def choose_turn(durations_s: Mapping[str, int], commits: int, get_time_left_s: Callable[[], float]) -> Iterator[str]:
-    """Yield the files of this commit's turn. The time that is left is read anew before each file."""
+def choose_turn(durations_s: Mapping[str, int], commits: int) -> dict[str, int]:
+    """Return the files of this commit's turn, with their durations."""
     turns = divide_into_turns(durations_s)
-    return (file for file in turns[commits % len(turns)] if durations_s[file] <= get_time_left_s())
+    return {file: durations_s[file] for file in turns[commits % len(turns)]}
+
+
+def select_files_in_time(turn: Mapping[str, int], get_time_left_s: Callable[[], float]) -> Iterator[str]:
+    """Yield the files that would end in time. The time that is left is read anew before each file."""
+    return (file for file, duration_s in turn.items() if duration_s <= get_time_left_s())
 
 
 def read_durations_s(path: Path = DURATIONS) -> dict[str, int]:

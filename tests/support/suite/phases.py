@@ -1,4 +1,4 @@
-"""Run tests in phases. A phase is one run of pytest, and a second run of the lab tests that have failed in it."""
+"""Run tests in phases. A phase is one run of pytest, and a second run of the files whose lab tests have failed."""
 
 import json
 import subprocess
@@ -13,8 +13,9 @@ import pytest
 
 from tests.support.suite.result_log import Result, read_results
 
-JOURNEYS = "tests/journeys"
 FIXED_WORK_ROUNDS = 20_000
+# A test that hangs prints its stack, and ends the run of pytest.
+TIME_LIMIT = ("-o", "faulthandler_timeout=1800", "-o", "faulthandler_exit_on_timeout=true")
 
 
 @dataclass(frozen=True)
@@ -34,6 +35,7 @@ class PhaseRun:
     exit_code: int = pytest.ExitCode.OK
     results: Sequence[Result] = ()  # of the first run
     second_results: Sequence[Result] = ()
+    markers: str = ""
 
     @property
     def passed(self) -> bool:
@@ -49,30 +51,29 @@ def run_phase_once(phase: Phase) -> PhaseRun:
     exit_code, results = run_pytest(
         *phase.options, "-m", phase.markers, *phase.paths, holds_output=phase.holds_output
     )
-    return PhaseRun(phase.name, time.monotonic() - began, fixed_work_s, exit_code, results)
+    return PhaseRun(phase.name, time.monotonic() - began, fixed_work_s, exit_code, results, markers=phase.markers)
 
 
 def repeat_failed_lab_tests(run: PhaseRun) -> PhaseRun:
-    """A lab test may fail because others share the machine. It runs once more alone, and that run counts."""
+    """A lab test may fail because the machine is busy. Its file runs once more alone, and that run counts.
+
+    The whole file is repeated, because a test that passes on a new lab may still fail after the earlier ones.
+    """
     failed, began = [each for each in run.results if each.failed], time.monotonic()
     if run.exit_code != pytest.ExitCode.TESTS_FAILED or not failed or not all(each.is_on_lab for each in failed):
         return run
-    print(f"once more, one by one, what has failed in '{run.name}'", flush=True)
-    exit_code, second_results = run_pytest(*list_second_runs(failed))
+    files = dict.fromkeys(each.file for each in failed)
+    print(f"once more, alone: {' '.join(files)}", flush=True)
+    exit_code, second_results = run_pytest("-m", run.markers, *files)
     time_s = run.time_s + time.monotonic() - began
     return replace(run, time_s=time_s, exit_code=exit_code, second_results=second_results)
-
-
-def list_second_runs(failed: Sequence[Result]) -> list[str]:
-    """A journey is repeated whole: a stage that passes alone may still fail after the earlier ones."""
-    return list(dict.fromkeys(each.file if each.file.startswith(JOURNEYS) else each.test for each in failed))
 
 
 def run_pytest(*arguments: str, holds_output: bool = False) -> tuple[int, list[Result]]:
     with tempfile.TemporaryDirectory() as folder:
         log = Path(folder, "results.json")
         plugin = ("-p", "tests.support.suite.result_log", f"--result-log={log}")
-        argv = [sys.executable, "-m", "pytest", *plugin, *arguments]
+        argv = [sys.executable, "-m", "pytest", *plugin, *TIME_LIMIT, *arguments]
         done = subprocess.run(argv, stdout=subprocess.PIPE if holds_output else None, errors="replace", check=False)
         print(done.stdout or "", end="", flush=True)
         return done.returncode, read_results(log)

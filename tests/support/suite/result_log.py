@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+ON_LAB = ("place", "lab")
+
 
 @dataclass
 class Result:
@@ -32,7 +34,7 @@ class ResultLog:
         result.time_s += report.duration
         result.failed |= report.failed
         result.skipped |= report.skipped
-        result.is_on_lab = "lab" in report.keywords
+        result.is_on_lab = ON_LAB in report.user_properties
 
     def pytest_sessionfinish(self) -> None:
         self.path.write_text(json.dumps([asdict(each) for each in self.results.values()]))
@@ -45,6 +47,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if not hasattr(config, "workerinput"):  # the first process gets the reports of all workers
         config.pluginmanager.register(ResultLog(config.getoption("result_log")))
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.get_closest_marker("lab"):  # the keywords of a report would also have the name of the folder `lab`
+        item.user_properties.append(ON_LAB)
 
 
 def read_results(path: Path) -> list[Result]:

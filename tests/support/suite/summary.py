@@ -18,7 +18,8 @@ def list_slowest_files(runs: Sequence[PhaseRun]) -> list[tuple[str, float]]:
 
 
 def list_repeated_tests(runs: Sequence[PhaseRun]) -> list[Result]:
-    return [result for run in runs for result in run.second_results]
+    """Return the tests whose failure has led to a second run."""
+    return [result for run in runs if run.second_results for result in run.results if result.failed]
 
 
 def list_failures(runs: Sequence[PhaseRun]) -> list[str]:
@@ -31,7 +32,7 @@ def list_failures(runs: Sequence[PhaseRun]) -> list[str]:
 
 def format_summary(runs: Sequence[PhaseRun], whole_time_s: float) -> str:
     """The whole time is less than the sum, if phases have run at the same time."""
-    repeated = [f"  {each.test}{' (failed again)' if each.failed else ''}" for each in list_repeated_tests(runs)]
+    repeated = [f"  {each.test}" for each in list_repeated_tests(runs)]
     lines = [
         "    time   tests  fixed work  phase",
         *(f"{format_time(run.time_s)}  {len(run.results):6}  {run.fixed_work_s:8.2f} s  {run.name}" for run in runs),
@@ -41,6 +42,7 @@ def format_summary(runs: Sequence[PhaseRun], whole_time_s: float) -> str:
         *(f"{format_time(time_s)}  {file}" for file, time_s in list_slowest_files(runs)),
         "",
         *(["These lab tests needed a second run:", *repeated] if repeated else ["No lab test needed a second run."]),
+        *(f"Failed in the second run: {each.test}" for run in runs for each in run.second_results if each.failed),
         *(f"Skipped: {each.test}" for run in runs for each in run.results if each.skipped),
         *(f"FAILED: {failure}" for failure in list_failures(runs)),
     ]
