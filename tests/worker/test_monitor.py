@@ -1,6 +1,5 @@
 """What the daemon watches, and what it tells of the operations that it sees."""
 
-
 import pytest
 
 from tests.support.daemon_metrics import MonitoredCluster
