@@ -24,13 +24,18 @@ SEEN_S = 120
 
 @pytest.fixture(scope="module")
 def watched(bare_lab: Lab) -> Iterator[QuorateCli]:
-    """With what figures are about that a lab has not: a schedule, a retention, a copy, and somebody who is told."""
+    """The inventory gets what the series are about: a schedule, a change log, a retention, a copy and a webhook."""
     product = QuorateCli(bare_lab, Path(bare_lab.config))
     before = product.config.read_text()
     text = yaml.safe_load(before)
     text["stores"]["here"] = {"directory": str(product.config.parent / "copies")}
     (product.config.parent / "copies").mkdir()
-    text["clusters"][bare_lab.name]["backup"] |= {"schedule": "on", "retention": {"last": 9}, "copies": ["here"]}
+    text["clusters"][bare_lab.name]["backup"] |= {
+        "schedule": "on",
+        "continuous": "on",
+        "retention": {"last": 9},
+        "copies": ["here"],
+    }
     text["clusters"][bare_lab.name]["objectives"] |= {"restore_proof": "1d"}
     text["clusters"][bare_lab.name]["drills"] = {"scenarios": {"restore-sandbox": "1d"}}
     held = product.state / "operations" / "drill-01M8MSVM5FQJEXAK1SFXAHZPVG"
