@@ -83,7 +83,8 @@ def make_debian_etcd(client: DockerClient, image: str, say: Say) -> None:
         for stale in (beside, folder):
             shutil.rmtree(stale, ignore_errors=True)
         with tarfile.open(fileobj=io.BytesIO(fetch_packaged_programs(client, image))) as unpacked:
-            unpacked.extractall(beside, filter="data")
+            unpacked.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12's Python has no filters
+            unpacked.extractall(beside)
         folder.parent.mkdir(parents=True, exist_ok=True)
         (beside / "bin").rename(folder)
 
