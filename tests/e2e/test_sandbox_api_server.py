@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from activities.drill.sandbox_api_server import UNDECRYPTED_NOTE
 from deploy.lab.lab import Lab, node_exec
 from tests.support.e2e.api_servers import (
     ENCRYPTION_FILE,
@@ -222,7 +221,10 @@ def test_proof_without_bundle_names_unreadable_secrets(
         snapshot = encrypted.backup()["snapshot"]
         result = encrypted.json("snapshots", "verify", snapshot, "--restore", exit_code=3)
     assert (result["outcome"], result["facts"]["keys"]) == ("degraded", "its own")
-    assert result["notes"] == ["the backup has no bundle: the API server used keys of its own", UNDECRYPTED_NOTE]
+    assert result["notes"] == [
+        "the backup has no bundle: the API server used keys of its own",
+        "the API server cannot decrypt, because it lacks a key or the KMS plugin: it serves only the rest",
+    ]
     (finding,) = result["findings"]
     assert "its secrets cannot be read: it answers 500" in finding
     assert left_in_sandbox(encrypted.lab) == before
