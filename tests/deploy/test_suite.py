@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.repository import ROOT
-from tests.support.suite.__main__ import LAB_FOLDERS
+from tests.support.suite.__main__ import BY_FILE, LAB_FOLDERS
 from tests.support.suite.long_tests import (
     TURN_S,
     Part,
@@ -24,7 +24,7 @@ from tests.support.suite.long_tests import (
 )
 from tests.support.suite.phases import Phase, PhaseRun, run_phase
 from tests.support.suite.result_log import Result
-from tests.support.suite.summary import format_summary, list_failures
+from tests.support.suite.summary import format_summary, format_turn_commands, list_failures
 
 DURATIONS_S = {"a": 500, "b": 300, "c": 200, "d": 90, "e": 600}
 FAILS_ONCE = """
@@ -84,6 +84,14 @@ def test_turn_starts_no_file_that_would_end_too_late():
     assert list(turn) == ["d"]
 
 
+def test_turn_ends_with_the_commands_for_the_files_that_it_ran_and_left_out():
+    runs = [PhaseRun(file, 1, 1) for file in "ad"]
+    assert format_turn_commands("ad", runs) == ['To repeat these long tests: make test-long FILES="a d"']
+    assert format_turn_commands("abd", runs)[1:] == [
+        'The time was too short for these long tests: make test-long FILES="b"'
+    ]
+
+
 def test_only_a_file_whose_tests_have_all_passed_at_once_gets_a_new_duration(tmp_path):
     path = tmp_path / "durations.json"
     path.write_text(json.dumps({"good": 99, "repeated": 7, "other": 5}))
@@ -110,7 +118,7 @@ def run_source(tmp_path, monkeypatch):
     def run(source, marker):
         (tmp_path / "lab").mkdir()
         (tmp_path / "lab/test_one.py").write_text(f"{source}pytestmark = pytest.mark.{marker}")
-        return run_phase(Phase("one", "not long", ["lab"], ("-p", "xdist", "-n", "2", "--dist", "loadfile")))
+        return run_phase(Phase("one", "not long", ["lab"], ("-p", "xdist", "-n", "2", *BY_FILE)))
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
@@ -136,6 +144,14 @@ def test_only_lab_tests_get_a_second_run(run_source, is_on_labs):
     assert (run.passed, [each.failed for each in run.results]) == (is_on_labs, [False, True])
     assert ("  lab/test_one.py::test_unsteady" in format_summary([run], 1).splitlines()) == is_on_labs
     assert list_failures([run]) == ([] if is_on_labs else ["the phase 'one' has failed"])
+
+
+@pytest.mark.slow
+def test_lab_test_that_hangs_prints_its_stack_and_fails_the_run(run_source, monkeypatch, capfd):
+    monkeypatch.setattr("tests.support.suite.phases.TEST_TIMEOUT_S", 0.5)
+    run = run_source("import pytest, threading\ndef test_hanging(): threading.Event().wait(60)\n", "lab")
+    assert list_failures([run]) == ["the phase 'one' has failed"]
+    assert capfd.readouterr().err.count("line 2 in test_hanging") == 1
 
 
 @pytest.mark.parametrize(("files", "fails"), [(3, False), (4, True)])

@@ -17,11 +17,12 @@ from tests.support.suite.phases import (
     run_phase,
     run_phase_once,
 )
-from tests.support.suite.summary import format_summary, list_failures
+from tests.support.suite.summary import format_summary, format_turn_commands, list_failures
 
 # Every worker reads all files that it is given, so the phases on labs get only the folders that have such tests.
 LAB_FOLDERS = ("tests/journeys", "tests/e2e", "tests/contracts", "tests/lab")
-BY_FILE = ("--dist", "loadfile", "--no-loadscope-reorder")
+# A new worker would get the test that has ended the former one, and hang in it again.
+BY_FILE = ("--dist", "loadfile", "--no-loadscope-reorder", "--max-worker-restart=0")
 # Tests wait much, so there are more workers than cores.
 PHASES = (
     Phase("without a lab", "not lab and not long", ["tests"], ("-n", "5", "--dist", "worksteal")),
@@ -94,10 +95,7 @@ def run_turn(options: argparse.Namespace) -> list[PhaseRun]:
     turn = long_tests.choose_turn(long_tests.read_durations_s(), commits)
     files = long_tests.select_files_in_time(turn, lambda: deadline - time.monotonic())
     runs = [run_phase(Phase(file, "long", [file])) for file in files]
-    if done := [run.name for run in runs]:
-        print(f'\nTo repeat these long tests: make test-long FILES="{" ".join(done)}"')
-    if left_out := [file for file in turn if file not in done]:
-        print(f'The time was too short for these long tests: make test-long FILES="{" ".join(left_out)}"')
+    print("", *format_turn_commands(list(turn), runs), sep="\n")
     return runs
 
 

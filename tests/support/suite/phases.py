@@ -14,8 +14,7 @@ import pytest
 from tests.support.suite.result_log import Result, read_results
 
 FIXED_WORK_ROUNDS = 20_000
-# A test that hangs prints its stack, and ends the run of pytest.
-TIME_LIMIT = ("-o", "faulthandler_timeout=1800", "-o", "faulthandler_exit_on_timeout=true")
+TEST_TIMEOUT_S = 30 * 60  # a test that takes longer prints its stack, and ends its process
 
 
 @dataclass(frozen=True)
@@ -73,7 +72,8 @@ def run_pytest(*arguments: str, holds_output: bool = False) -> tuple[int, list[R
     with tempfile.TemporaryDirectory() as folder:
         log = Path(folder, "results.json")
         plugin = ("-p", "tests.support.suite.result_log", f"--result-log={log}")
-        argv = [sys.executable, "-m", "pytest", *plugin, *TIME_LIMIT, *arguments]
+        time_limit = ("-o", f"faulthandler_timeout={TEST_TIMEOUT_S}", "-o", "faulthandler_exit_on_timeout=true")
+        argv = [sys.executable, "-m", "pytest", *plugin, *time_limit, *arguments]
         done = subprocess.run(argv, stdout=subprocess.PIPE if holds_output else None, errors="replace", check=False)
         print(done.stdout or "", end="", flush=True)
         return done.returncode, read_results(log)

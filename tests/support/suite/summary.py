@@ -49,6 +49,18 @@ def format_summary(runs: Sequence[PhaseRun], whole_time_s: float) -> str:
     return "\n".join(lines)
 
 
+def format_turn_commands(turn: Sequence[str], runs: Sequence[PhaseRun]) -> list[str]:
+    """Return the commands that run the files of a turn: those that it ran, and those that it left out."""
+    done = [run.name for run in runs]
+    files_by_caption = {
+        "To repeat these long tests": done,
+        "The time was too short for these long tests": [file for file in turn if file not in done],
+    }
+    return [
+        f'{caption}: make test-long FILES="{" ".join(files)}"' for caption, files in files_by_caption.items() if files
+    ]
+
+
 def format_time(time_s: float) -> str:
     minutes, seconds = divmod(round(time_s), 60)
     return f"{minutes:5}:{seconds:02}"
