@@ -13,7 +13,6 @@ import pytest
 from temporalio import activity
 from temporalio.common import RawValue
 from temporalio.testing import WorkflowEnvironment
-from temporalio.worker import Worker
 
 from activities.engine.decisions import DecisionActivities
 from activities.engine.registration import collect_activities
@@ -43,8 +42,8 @@ from tests.support.released import (
 )
 from tests.support.released_cli import ReleasedCli
 from tests.support.released_log import serve_snapshot
+from tests.support.temporal_worker import build_worker
 from worker.daemon.registry import WORKFLOWS
-from worker.daemon.replay_check import WORKFLOW_SANDBOX
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from worker.service.signed_approvals import RecordedApproval
 from workflows.admission import AdmissionInterceptor
@@ -171,7 +170,7 @@ async def retry_held_operation(cli: ReleasedCli, temporal_binary: Path) -> tuple
         async with (
             server,
             asyncio.timeout(120),
-            Worker(
+            build_worker(
                 server.client,
                 task_queue=STEPS_QUEUE,
                 workflows=WORKFLOWS,
@@ -179,7 +178,6 @@ async def retry_held_operation(cli: ReleasedCli, temporal_binary: Path) -> tuple
                 activity_executor=pool,
                 max_concurrent_activities=4,
                 interceptors=[AdmissionInterceptor()],
-                workflow_runner=WORKFLOW_SANDBOX,
                 debug_mode=True,  # a busy machine is no deadlock
             ),
         ):

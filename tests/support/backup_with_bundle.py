@@ -12,7 +12,6 @@ from uuid import uuid4
 import zstandard
 from pyrage import decrypt, x25519
 from temporalio.client import Client, WorkflowHandle
-from temporalio.worker import Worker
 
 from activities.backup.bundle_upload import BundleActivities
 from activities.engine.error_mapping import ErrorInterceptor
@@ -28,6 +27,7 @@ from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun, filled_cluster, seal_record
 from tests.support.journal import MemoryJournal
 from tests.support.queues import STREAMS_QUEUE
+from tests.support.temporal_worker import build_worker
 from workflows.backup import Backup
 
 ETCD_CA, OTHER_CA = create_authority("etcd-ca"), create_authority("another")
@@ -138,8 +138,8 @@ async def run_bundle_backup(
         tuple(steps) or (*snapshot_steps(bundle_backup), bundle_backup.bundling.bundle),
     )
     with ThreadPoolExecutor(4) as pool:
-        flows = Worker(client, task_queue=queue, workflows=[Backup])
-        streams = Worker(
+        flows = build_worker(client, task_queue=queue, workflows=[Backup])
+        streams = build_worker(
             client,
             task_queue=STREAMS_QUEUE,
             activities=activities,

@@ -13,7 +13,6 @@ from typing import TypeVar
 from temporalio import activity
 from temporalio.client import Client
 from temporalio.service import RPCError
-from temporalio.worker import Worker
 
 from activities.backup.backup_removal import PruneActivities
 from activities.backup.backup_verification import VerifyActivities
@@ -25,6 +24,7 @@ from quorate.inventory.parser import parse_inventory
 from tests.support.backup_steps import BackupRun, seal_record
 from tests.support.demo_cluster import INVENTORY
 from tests.support.queues import PLACES_QUEUE, SCHEDULED_QUEUE, STEPS_QUEUE, STREAMS_QUEUE
+from tests.support.temporal_worker import build_worker
 from worker.inventory_file import Settings
 from worker.runtime.temporal_connection import order_search_attributes
 from workflows.backup import Backup
@@ -56,9 +56,9 @@ async def run_daemon_workers(client: Client, backup_run: BackupRun) -> AsyncIter
         PreflightActivities(order_search_attributes).situation,
     )
     with ThreadPoolExecutor(4) as pool:
-        on_nodes = Worker(client, task_queue=STEPS_QUEUE, workflows=flows, activities=[situation])
+        on_nodes = build_worker(client, task_queue=STEPS_QUEUE, workflows=flows, activities=[situation])
         streams, due = (
-            Worker(
+            build_worker(
                 client,
                 task_queue=queue,
                 workflows=flows,
@@ -68,7 +68,7 @@ async def run_daemon_workers(client: Client, backup_run: BackupRun) -> AsyncIter
             )
             for queue in (STREAMS_QUEUE, SCHEDULED_QUEUE)
         )
-        places = Worker(
+        places = build_worker(
             client,
             task_queue=PLACES_QUEUE,
             activities=[PreflightActivities(order_search_attributes).place],

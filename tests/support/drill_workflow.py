@@ -10,7 +10,6 @@ from typing import Any
 from temporalio import activity, workflow
 from temporalio.client import Client, WorkflowHandle
 from temporalio.exceptions import ApplicationError
-from temporalio.worker import Worker
 
 from activities.engine.error_mapping import ErrorInterceptor
 from quorate.converge import Receipt
@@ -38,6 +37,7 @@ from quorate.schedule.due_runs import ScheduleSituation as Server
 from tests.support.demo_cluster import INVENTORY
 from tests.support.prove_workflow import ProveActivities
 from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE
+from tests.support.temporal_worker import build_worker
 from worker.scenarios import find_scenario
 from workflows.drill import Drill
 from workflows.prove import Prove
@@ -221,14 +221,14 @@ class DrillActivities:
         self, client: Client, what: DrillRequest | None = None
     ) -> AsyncIterator[WorkflowHandle[Drill, DrillResult]]:
         prove_steps = ProveActivities()
-        flows = Worker(
+        flows = build_worker(
             client,
             task_queue=STEPS_QUEUE,
             workflows=[Drill, Prove, FailingBackup, FakeLay],
             activities=self.activities(),
             interceptors=[ErrorInterceptor()],
         )
-        streams = Worker(
+        streams = build_worker(
             client,
             task_queue=STREAMS_QUEUE,
             activities=prove_steps.activities(),

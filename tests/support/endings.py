@@ -14,7 +14,6 @@ from typing import Any
 from uuid import uuid4
 
 from temporalio.client import WorkflowFailureError, WorkflowHandle
-from temporalio.worker import Worker
 
 from activities.backup.backup_removal import PruneActivities
 from activities.engine.audited import AuditedStores
@@ -54,6 +53,7 @@ from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE
 from tests.support.restore_commands import KEEP_DATA, START_ETCD, STOP_ETCD
 from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold, wait_for_phase
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
+from tests.support.temporal_worker import build_worker
 from tests.support.two_backups import TwoBackups
 from worker.service.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
@@ -283,7 +283,7 @@ async def backup_due_skipped(fakes: RestoreOnFakes) -> Handle:
     """Another operation has the cluster."""
     async with (
         run_daemon_workers(fakes.client, BackupRun(name="demo")),
-        Worker(fakes.client, task_queue=SLEEPING_QUEUE, workflows=[SleepingWorkflow]),
+        build_worker(fakes.client, task_queue=SLEEPING_QUEUE, workflows=[SleepingWorkflow]),
     ):
         holder = await fakes.client.start_workflow(
             SleepingWorkflow.run, id="quorate/demo/op", task_queue=SLEEPING_QUEUE, memo={"operation": "restore-1"}
@@ -322,8 +322,8 @@ async def in_vault(kind: str, outcome: str, fakes: RestoreOnFakes) -> Handle:
         backups.request if kind == "verify" else PruneRequest("prune-1", "prod", STORE_SETTINGS, "ada", retention)
     )
     with ThreadPoolExecutor(4) as pool:
-        flows = Worker(fakes.client, task_queue=STEPS_QUEUE, workflows=[Verify, Prune], max_cached_workflows=0)
-        streams = Worker(
+        flows = build_worker(fakes.client, task_queue=STEPS_QUEUE, workflows=[Verify, Prune], max_cached_workflows=0)
+        streams = build_worker(
             fakes.client,
             task_queue=STREAMS_QUEUE,
             activities=activities,
@@ -369,7 +369,7 @@ async def drill_cancelled(fakes: RestoreOnFakes) -> Handle:
 
 async def drill_due(fakes: RestoreOnFakes) -> Handle:
     drill_steps = DrillActivities()
-    flows = Worker(
+    flows = build_worker(
         fakes.client,
         task_queue=STEPS_QUEUE,
         workflows=[ScheduledDrill, Drill, Prove, FailingBackup, FakeLay],
@@ -378,7 +378,9 @@ async def drill_due(fakes: RestoreOnFakes) -> Handle:
         max_cached_workflows=0,
     )
     activities = [*ProveActivities().activities(), drill_steps.probe()]
-    streams = Worker(fakes.client, task_queue=STREAMS_QUEUE, activities=activities, interceptors=[ErrorInterceptor()])
+    streams = build_worker(
+        fakes.client, task_queue=STREAMS_QUEUE, activities=activities, interceptors=[ErrorInterceptor()]
+    )
     async with flows, streams:
         handle = await fakes.client.start_workflow(
             ScheduledDrill.run, DueDrill(drill_request()), id=f"drill-due-{uuid4()}", task_queue=STEPS_QUEUE

@@ -8,7 +8,6 @@ from typing import Any
 
 from temporalio import activity
 from temporalio.client import Client, WorkflowHandle
-from temporalio.worker import Worker
 
 from activities.engine.error_mapping import ErrorInterceptor
 from quorate.engine.decisions import Decision
@@ -27,6 +26,7 @@ from quorate.runbooks.prove import (
 from tests.support.backup_steps import STORE_SETTINGS
 from tests.support.demo_cluster import SSH
 from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE
+from tests.support.temporal_worker import build_worker
 from workflows.prove import Prove
 
 SANDBOX_NODE = Node("attic", "10.9.9.9", SSH, "/var/lib/quorate", "sandbox")
@@ -113,8 +113,8 @@ class ProveActivities:
     async def run_workflow(
         self, client: Client, request: ProveRequest = PROVE_REQUEST
     ) -> AsyncIterator[WorkflowHandle[Prove, ProveResult]]:
-        flows = Worker(client, task_queue=STEPS_QUEUE, workflows=[Prove])
-        streams = Worker(
+        flows = build_worker(client, task_queue=STEPS_QUEUE, workflows=[Prove])
+        streams = build_worker(
             client, task_queue=STREAMS_QUEUE, activities=self.activities(), interceptors=[ErrorInterceptor()]
         )
         async with flows, streams:

@@ -15,7 +15,6 @@ from uuid import uuid4
 from temporalio import activity
 from temporalio.common import RawValue
 from temporalio.exceptions import ApplicationError
-from temporalio.worker import Worker
 
 from quorate.converge import Receipt
 from quorate.engine.approval import ApprovalVerdict
@@ -28,6 +27,7 @@ from tests.support.endings import Ending, Handle, decided, ended
 from tests.support.queues import STEPS_QUEUE
 from tests.support.released import HISTORIES, RELEASED, read_json
 from tests.support.restore_on_fakes import RestoreOnFakes
+from tests.support.temporal_worker import build_worker
 from worker.daemon.registry import WORKFLOWS
 
 SUCCESSES = {
@@ -66,7 +66,7 @@ async def end_recorded_plan(runbook: str, ending: str, fakes: RestoreOnFakes) ->
         return {f"plan.{runbook}": plan, "approvals.check": ApprovalVerdict(request.actor)}.get(name, Receipt())
 
     approved = "0" * 64 if ending == "refused" else plan.chosen.digest()
-    async with Worker(
+    async with build_worker(
         fakes.client, task_queue=STEPS_QUEUE, workflows=WORKFLOWS, activities=[answer_step], max_cached_workflows=0
     ):
         handle = await fakes.client.start_workflow(

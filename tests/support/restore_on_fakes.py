@@ -50,6 +50,7 @@ from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, LIVE, inventory
 from tests.support.demo_plans import plan, plan_from_member, snapshot_ref
 from tests.support.queues import STEPS_QUEUE
 from tests.support.services import memory_services
+from tests.support.temporal_worker import build_worker
 from workflows.freeze import Freeze
 from workflows.lay import Lay
 from workflows.maintain import Maintain
@@ -236,7 +237,7 @@ class RestoreOnFakes:
     async def worker(self, *, cached: int = 100) -> AsyncIterator[Worker]:
         """With nothing in its cache every workflow task is a replay, which takes eight times the processor time."""
         with ThreadPoolExecutor(16) as pool:
-            worker = Worker(
+            worker = build_worker(
                 self.client,
                 task_queue=STEPS_QUEUE,
                 workflows=[

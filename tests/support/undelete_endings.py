@@ -10,7 +10,6 @@ from uuid import uuid4
 from temporalio import activity
 from temporalio.common import RawValue
 from temporalio.exceptions import ApplicationError
-from temporalio.worker import Worker
 
 from quorate.converge import Receipt
 from quorate.engine.approval import ApprovalVerdict
@@ -23,6 +22,7 @@ from tests.support.queues import STEPS_QUEUE
 from tests.support.recorded_plans import decode_payload
 from tests.support.released import RELEASED, read_json
 from tests.support.restore_on_fakes import RestoreOnFakes
+from tests.support.temporal_worker import build_worker
 from worker.daemon.registry import WORKFLOWS
 
 FAILING_VERBS = {"refused": "", "incomplete": "", "undone": WAIT_STEP.verb, "aborted": CREATE_STEP.verb}
@@ -52,7 +52,7 @@ async def end_undelete(ending: str, fakes: RestoreOnFakes) -> Handle:
         return answers.get(name, Receipt())
 
     approved = "0" * 64 if ending == "refused" else plan.chosen.digest()
-    async with Worker(
+    async with build_worker(
         fakes.client, task_queue=STEPS_QUEUE, workflows=WORKFLOWS, activities=[answer_step], max_cached_workflows=0
     ):
         handle = await fakes.client.start_workflow(

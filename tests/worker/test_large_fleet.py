@@ -16,7 +16,6 @@ from datetime import timedelta
 import pytest
 from temporalio import activity
 from temporalio.common import RawValue
-from temporalio.worker import Worker
 
 from activities.backup.preflight import PreflightActivities
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
@@ -32,6 +31,7 @@ from tests.support.daemon_metrics import (
 )
 from tests.support.daemon_workers import wait_for_answer
 from tests.support.queues import PLACES_QUEUE, SCHEDULED_QUEUE
+from tests.support.temporal_worker import build_worker
 from tests.support.waiting import wait_until
 from worker.daemon.first_backup import FirstBackups
 from worker.daemon.machine_checks import raise_descriptor_limit
@@ -39,7 +39,6 @@ from worker.daemon.metrics_server import serve_metrics
 from worker.daemon.monitor import DaemonMonitor
 from worker.daemon.periodic_checks import THREADS, PeriodicCheck
 from worker.daemon.record_summary import RecordSummary, update_summary
-from worker.daemon.replay_check import WORKFLOW_SANDBOX
 from worker.daemon.schedule_watch import UNCHANGED_AT_ONCE, ScheduleWatch
 from worker.daemon.schedules import reconcile_schedules
 from worker.daemon.task_queues import SCHEDULED_BACKUPS
@@ -293,15 +292,14 @@ async def test_scheduled_backup_waits_for_those_that_advance_but_not_for_those_t
 
     places = PreflightActivities(order_search_attributes, stalled_s=3.0)
     async with (
-        Worker(
+        build_worker(
             client, task_queue=PLACES_QUEUE, activities=[places.place], max_concurrent_activities=SCHEDULED_BACKUPS
         ),
-        Worker(
+        build_worker(
             client,
             task_queue=SCHEDULED_QUEUE,
             workflows=[ScheduledBackup, Backup],
             activities=[choose_member],
-            workflow_runner=WORKFLOW_SANDBOX,
             max_heartbeat_throttle_interval=timedelta(seconds=0.2),
         ),
     ):

@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 from temporalio import workflow
 from temporalio.client import Client
-from temporalio.worker import Worker
 
 from quorate.errors import Busy, Refusal
 from quorate.inventory.parser import parse_inventory
@@ -18,6 +17,7 @@ from quorate.schedule.temporal_names import (
 )
 from tests.support.daemon_workers import wait_for_answer
 from tests.support.demo_cluster import INVENTORY
+from tests.support.temporal_worker import build_worker
 from worker.daemon.namespace import build_worker_identity, claim_names
 from worker.daemon.schedules import reconcile_schedules
 from worker.inventory_file import Settings
@@ -175,7 +175,7 @@ class TestPollers:
             """Daemons of other tests are remembered for minutes."""
             return identity in await operations.list_pollers(ours.names)
 
-        async with Worker(client, task_queue="quorate-steps", workflows=[Held], identity=identity):
+        async with build_worker(client, task_queue="quorate-steps", workflows=[Held], identity=identity):
             await wait_for_answer(polls)
             with pytest.raises(Refusal, match=r"its daemon is \d+@"):
                 await claim_names(second, operations, prepare_ownership(second))

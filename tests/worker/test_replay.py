@@ -11,20 +11,22 @@ from temporalio.worker import Replayer
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
 from tests.support.released import HISTORIES, VERSIONS, mark_middle_versions, read_json, sample
+from worker.daemon import replay_check
 from worker.daemon.registry import WORKFLOWS
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from workflows.admission import AdmissionInterceptor
 
 pytestmark = pytest.mark.slow
 
-STRICT = SandboxedWorkflowRunner()  # the daemon's lets the workflows' own files through
+# It has the SDK's restrictions, and imports only the replayed workflow. The daemon's lets our own modules through.
+STRICT = replay_check.TestedWorkflowRunner()
 
 
-def build_replayer() -> Replayer:
+def build_replayer(runner: SandboxedWorkflowRunner = STRICT) -> Replayer:
     return Replayer(
         workflows=WORKFLOWS,
         data_converter=DATA_CONVERTER,
-        workflow_runner=STRICT,
+        workflow_runner=runner,
         interceptors=[AdmissionInterceptor()],
     )
 
@@ -38,6 +40,12 @@ async def test_recorded_history_replays(path: Path) -> None:
     history = WorkflowHistory.from_json(path.name, read_json(path))
     replayer = build_replayer()
     await replayer.replay_workflow(history)
+
+
+async def test_all_workflows_pass_the_trial_of_the_sdk_that_the_daemon_skips() -> None:
+    history = WorkflowHistory.from_json("any", read_json(HISTORIES[0]))
+    result = await build_replayer(SandboxedWorkflowRunner()).replay_workflow(history)
+    assert result.replay_failure is None
 
 
 @pytest.mark.parametrize("version", VERSIONS)

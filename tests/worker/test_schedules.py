@@ -22,7 +22,6 @@ from temporalio.client import (
     WorkflowHandle,
 )
 from temporalio.service import RPCError, RPCStatusCode
-from temporalio.worker import Worker
 
 from quorate.backup.catalogue import load_manifests
 from quorate.backup.marks import Mark, MarkKind, write_mark
@@ -52,6 +51,7 @@ from tests.support.demo_cluster import INVENTORY, SSH
 from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
 from tests.support.signing import SIGNING_KEY
+from tests.support.temporal_worker import build_worker
 from worker.daemon.schedules import ORPHANED_NOTE, reconcile_schedule, reconcile_schedules
 from worker.inventory_file import Settings
 from worker.runtime.temporal_connection import read_search_attributes
@@ -585,7 +585,7 @@ class TestDue:
         backup_run = BackupRun(name="demo")
         async with (
             run_daemon_workers(client, backup_run),
-            Worker(client, task_queue=SLEEPING_QUEUE, workflows=[SleepingWorkflow]),
+            build_worker(client, task_queue=SLEEPING_QUEUE, workflows=[SleepingWorkflow]),
         ):
             holder = await client.start_workflow(
                 SleepingWorkflow.run,

@@ -69,6 +69,7 @@ from tests.support.backup_steps import (
 from tests.support.demo_cluster import inventory
 from tests.support.etcd_processes import ETCD_CLIENTS, MINORS, run_etcd, run_restored_etcd
 from tests.support.queues import STREAMS_QUEUE
+from tests.support.temporal_worker import build_worker
 from workflows.backup import Backup
 
 pytestmark = pytest.mark.slow
@@ -633,8 +634,8 @@ def workers(temporal: WorkflowEnvironment, backup_run: BackupRun) -> Iterator[tu
     snapshots = backup_run.snapshots
     with ThreadPoolExecutor(4) as pool:
         yield (
-            Worker(temporal.client, task_queue="backup-tests", workflows=[Backup], max_cached_workflows=0),
-            Worker(
+            build_worker(temporal.client, task_queue="backup-tests", workflows=[Backup], max_cached_workflows=0),
+            build_worker(
                 temporal.client,
                 task_queue=STREAMS_QUEUE,
                 activities=collect_activities(snapshots, seal_record),

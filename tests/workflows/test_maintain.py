@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 from temporalio.testing import WorkflowEnvironment
-from temporalio.worker import Worker
 
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import HoldChoice
@@ -13,6 +12,7 @@ from quorate.runbooks import get_exit_code
 from tests.support.maintenance_on_fakes import MaintenanceOnFakes, backup_request
 from tests.support.restore_on_fakes import resolve_hold, wait_for_hold
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
+from tests.support.temporal_worker import build_worker
 
 pytestmark = [pytest.mark.slow, pytest.mark.server]
 
@@ -115,7 +115,7 @@ async def test_scheduled_maintenance_without_a_backup_that_counts_is_undone(worl
 async def test_scheduled_maintenance_waits_for_a_backup_and_leaves_out_its_turn_beside_other_operations(
     world: MaintenanceOnFakes, slot: str, holder: str, outcome: str, reason: str
 ) -> None:
-    async with world.worker(), Worker(world.client, task_queue=SLEEPING_QUEUE, workflows=[SleepingWorkflow]):
+    async with world.worker(), build_worker(world.client, task_queue=SLEEPING_QUEUE, workflows=[SleepingWorkflow]):
         other = await world.client.start_workflow(
             SleepingWorkflow.run,
             id=f"quorate/demo/{slot}",

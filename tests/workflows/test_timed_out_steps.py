@@ -9,12 +9,12 @@ from temporalio.client import WorkflowFailureError
 from temporalio.exceptions import TimeoutError as TimedOut
 from temporalio.exceptions import TimeoutType
 from temporalio.testing import WorkflowEnvironment
-from temporalio.worker import Worker
 
 from quorate.engine.operation_records import RecordFile
 from quorate.inventory.stores import Store
 from quorate.runbooks.prune import PruneRequest, PruneStepInput
 from tests.support.queues import STREAMS_QUEUE
+from tests.support.temporal_worker import build_worker
 from workflows.prune import Prune
 
 pytestmark = pytest.mark.server
@@ -32,7 +32,7 @@ async def test_step_that_times_out_leaves_a_failed_outcome(temporal: WorkflowEnv
         sealed.append(entry)
 
     request = PruneRequest("prune-1", "demo", Store(directory="/store"))
-    async with Worker(temporal.client, task_queue=STREAMS_QUEUE, workflows=[Prune], activities=[judge, seal]):
+    async with build_worker(temporal.client, task_queue=STREAMS_QUEUE, workflows=[Prune], activities=[judge, seal]):
         with pytest.raises(WorkflowFailureError):
             await temporal.client.execute_workflow(
                 Prune.run, request, id=f"quorate/{uuid.uuid4().hex}", task_queue=STREAMS_QUEUE

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from temporalio import activity
 from temporalio.testing import WorkflowEnvironment
-from temporalio.worker import Worker
 
 from activities.backup.backup_removal import PruneActivities
 from activities.engine.error_mapping import ErrorInterceptor
@@ -28,6 +27,7 @@ from tests.support.backup_steps import STORE_SETTINGS
 from tests.support.manifests import BACKUP_TIME, prod_manifest
 from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE
 from tests.support.signing import SIGNING_KEY
+from tests.support.temporal_worker import build_worker
 from tests.support.two_backups import TwoBackups
 from workflows.prune import Prune
 from workflows.verify import Verify
@@ -165,8 +165,8 @@ async def test_verify_and_prune_workflows_leave_records(
     activities = collect_activities(backups.verifying, pruning, sealed)
     with ThreadPoolExecutor(4) as pool:
         async with (
-            Worker(temporal.client, task_queue=STEPS_QUEUE, workflows=[Verify, Prune], max_cached_workflows=0),
-            Worker(
+            build_worker(temporal.client, task_queue=STEPS_QUEUE, workflows=[Verify, Prune], max_cached_workflows=0),
+            build_worker(
                 temporal.client,
                 task_queue=STREAMS_QUEUE,
                 activities=activities,
