@@ -7,6 +7,6 @@ from functools import partial
 
 from temporalio.worker import Worker
 
-from worker.daemon.replay_check import WORKFLOW_SANDBOX
+from worker.runtime.workflow_sandbox import WORKFLOW_SANDBOX
 
 build_worker = partial(Worker, workflow_runner=WORKFLOW_SANDBOX)

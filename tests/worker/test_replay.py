@@ -11,15 +11,15 @@ from temporalio.worker import Replayer
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
 from tests.support.released import HISTORIES, VERSIONS, mark_middle_versions, read_json, sample
-from worker.daemon import replay_check
 from worker.daemon.registry import WORKFLOWS
+from worker.runtime import workflow_sandbox
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from workflows.admission import AdmissionInterceptor
 
 pytestmark = pytest.mark.slow
 
 # It has the SDK's restrictions, and imports only the replayed workflow. The daemon's lets our own modules through.
-STRICT = replay_check.TestedWorkflowRunner()
+STRICT = workflow_sandbox.TestedWorkflowRunner()
 
 
 def build_replayer(runner: SandboxedWorkflowRunner = STRICT) -> Replayer:

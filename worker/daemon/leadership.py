@@ -21,8 +21,8 @@ from temporalio.worker import Worker
 
 from quorate.errors import Busy, Unreachable
 from quorate.schedule.temporal_names import ServerNames
-from worker.daemon.replay_check import WORKFLOW_SANDBOX
 from worker.runtime.temporal_connection import RPC_TIMEOUT
+from worker.runtime.workflow_sandbox import WORKFLOW_SANDBOX
 from workflows.active_daemon import HEARTBEAT_TIMEOUT, HOLD, ActiveDaemon
 
 HEARTBEAT_S = 2.0

@@ -11,7 +11,6 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.client import WorkflowHistory
 from temporalio.service import RPCError
 from temporalio.worker import Replayer
-from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner, SandboxRestrictions
 
 from quorate.advice import Advice
 from quorate.errors import OtherVersion
@@ -24,20 +23,9 @@ from worker.runtime.operations_client import (
     get_version,
 )
 from worker.runtime.temporal_connection import DATA_CONVERTER, build_refused_error
+from worker.runtime.workflow_sandbox import WORKFLOW_SANDBOX
 from workflows.admission import AdmissionInterceptor
 
-
-class TestedWorkflowRunner(SandboxedWorkflowRunner):
-    """Skip the SDK's trial of every workflow at start: tests replay each, and it costs a daemon a second."""
-
-    def prepare_workflow(self, defn: object) -> None:
-        pass
-
-
-# Do not import workflows again for every run: files that are replaced under a running daemon are of another version.
-WORKFLOW_SANDBOX = TestedWorkflowRunner(
-    restrictions=SandboxRestrictions.default.with_passthrough_modules("quorate", "workflows", "yaml")
-)
 BEGUN_EVENT = EventType.EVENT_TYPE_WORKFLOW_TASK_COMPLETED
 REPLAY_ERROR = re.compile(r'message: "(?:\[TMPRL1100\] )?(.+?)", source')
 log = structlog.get_logger("quorate.daemon")

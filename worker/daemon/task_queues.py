@@ -29,12 +29,12 @@ from worker.daemon.registry import (
     list_step_activities,
     list_stream_activities,
 )
-from worker.daemon.replay_check import WORKFLOW_SANDBOX
 from worker.daemon.task_threads import ThreadPerTask
 from worker.daemon.worker_group import OwnLoopWorker, WorkerGroup
 from worker.runtime.namespace_ownership import NamespaceOwnership
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
+from worker.runtime.workflow_sandbox import WORKFLOW_SANDBOX
 from workflows.admission import AdmissionInterceptor
 from workflows.scheduled_backup import ScheduledBackup
 
