@@ -166,6 +166,9 @@ class CachedModels(JSONFileLoader):
         return self.parsed(file_path)
 
 
+MODELS = CachedModels()
+
+
 @dataclass(frozen=True, slots=True)
 class S3Stores:
     """Clients by store, shared by threads. Changed keys take effect at once.
@@ -174,7 +177,6 @@ class S3Stores:
     """
 
     secrets: SecretResolver
-    models: CachedModels = field(default_factory=CachedModels)
     made: dict[str, "CachedClient"] = field(default_factory=dict)
     abilities: dict[str, StoreFeatures] = field(default_factory=dict)  # by bucket and endpoint
 
@@ -214,7 +216,7 @@ class S3Stores:
 
     def _session(self) -> botocore.session.Session:
         core = botocore.session.Session()
-        core.register_component("data_loader", Loader(file_loader=self.models))
+        core.register_component("data_loader", Loader(file_loader=MODELS))
         core.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=parse_answer_time)
         return core
 
