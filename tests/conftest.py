@@ -2,7 +2,7 @@
 
 import gc
 import signal
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Generator
 from pathlib import Path
 
 import hypothesis
@@ -52,10 +52,16 @@ async def temporal(temporal_binary: Path) -> AsyncIterator[WorkflowEnvironment]:
         yield environment
 
 
-def pytest_collection_finish() -> None:
-    """What was loaded and collected stays to the end: looking for garbage in it takes a sixth of the fast tests."""
-    gc.freeze()
-    gc.set_threshold(YOUNG)
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """What is loaded and collected stays to the end: looking for garbage in it takes a sixth of the fast tests."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(YOUNG)
+        gc.enable()
 
 
 @pytest.fixture(scope="session")
