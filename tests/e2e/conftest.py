@@ -9,8 +9,9 @@ import pytest
 from deploy.lab.lab import Lab
 from deploy.lab.process import poll_until
 from tests.support.e2e.k3s_lab import run_k3s_lab
-from tests.support.e2e.labs import run_daemon_with_backup, run_lab
+from tests.support.e2e.labs import run_daemon, run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.e2e.rolling_work import name_authority
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
 from worker.runtime.temporal_server import find_free_port, is_port_open
 
@@ -24,6 +25,15 @@ def bare_lab() -> Iterator[Lab]:
 @pytest.fixture(scope="module")
 def bare(bare_lab: Lab) -> Iterator[QuorateCli]:
     yield from run_daemon_with_backup(bare_lab)
+
+
+@pytest.fixture(scope="module")
+def without_backup() -> Iterator[QuorateCli]:
+    """Three members, two spares and a sandbox. The first runbook has to take a backup itself."""
+    for lab in run_lab("k", members=3, etcd="3.6", control_plane="none", spares=2, sandbox=True):
+        for quorate in run_daemon(lab):
+            name_authority(quorate)
+            yield quorate
 
 
 @pytest.fixture(scope="module")

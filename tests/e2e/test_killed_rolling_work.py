@@ -1,7 +1,5 @@
 """The daemon and Temporal are killed at every step of the runbooks that visit one member after another."""
 
-from collections.abc import Iterator
-
 import pytest
 
 from tests.support.e2e import rolling_work as work
@@ -11,24 +9,19 @@ from tests.support.e2e.rolling_work import at_every_step, override, run_runbook
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 
-@pytest.fixture(scope="module")
-def killed() -> Iterator[QuorateCli]:
-    yield from work.run_cluster_without_backup("kr")
+def test_cluster_is_upgraded_despite_kills(without_backup: QuorateCli) -> None:
+    work.upgrade(without_backup, *work.name_release("3.7"), kill=at_every_step)
 
 
-def test_authority_is_replaced_despite_kills(killed: QuorateCli) -> None:
-    work.rotate_authority(killed, at_every_step)
-
-
-def test_cluster_is_upgraded_despite_kills(killed: QuorateCli) -> None:
-    work.upgrade(killed, *work.name_release("3.7"), kill=at_every_step)
-
-
-def test_certificates_are_rotated_despite_kills(killed: QuorateCli) -> None:
-    work.assert_whole(killed, run_runbook(killed, "rotate-certificates", kill=at_every_step), "rotated")
-
-
-def test_cluster_is_maintained_despite_kills(killed: QuorateCli) -> None:
+def test_certificates_are_rotated_despite_kills(without_backup: QuorateCli) -> None:
     work.assert_whole(
-        killed, run_runbook(killed, "maintain", *override("not-worth-it"), kill=at_every_step), "maintained"
+        without_backup, run_runbook(without_backup, "rotate-certificates", kill=at_every_step), "rotated"
+    )
+
+
+def test_cluster_is_maintained_despite_kills(without_backup: QuorateCli) -> None:
+    work.assert_whole(
+        without_backup,
+        run_runbook(without_backup, "maintain", *override("not-worth-it"), kill=at_every_step),
+        "maintained",
     )

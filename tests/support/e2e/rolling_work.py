@@ -27,7 +27,7 @@ from deploy.lab.quorate_yaml import build_member_entry
 from deploy.lab.ready import api_identity
 from quorate.errors import QuorateError
 from tests.support.e2e.lab_histories import record_history
-from tests.support.e2e.labs import run_daemon, run_daemon_with_backup, run_lab
+from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
 from tests.support.e2e.replaced_member import etcd_target, hash_all_members, read_status
 from tests.support.fast_command import QUORATE
@@ -115,14 +115,6 @@ def name_authority(quorate: QuorateCli) -> None:
     pki = quorate.lab.folder / "pki"
     with edit_cluster(quorate) as cluster:
         cluster["etcd"]["authority"] = {"cert": f"file:{pki}/ca.crt", "key": f"file:{pki}/ca.key"}
-
-
-def run_cluster_without_backup(name: str, *, spares: int = 0) -> Iterator[QuorateCli]:
-    """Three members and a daemon. The first runbook has to take a backup itself."""
-    for lab in run_lab(name, members=3, etcd="3.6", control_plane="none", spares=spares, sandbox=True):
-        for quorate in run_daemon(lab):
-            name_authority(quorate)
-            yield quorate
 
 
 def name_release(minor: str) -> tuple[str, ...]:
