@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.repository import ROOT
-from tests.support.suite.__main__ import BY_FILE, LAB_FOLDERS
+from tests.support.suite.__main__ import BY_FILE, LAB_FOLDERS, find_test_files
 from tests.support.suite.long_tests import (
     TURN_S,
     Part,
@@ -48,9 +48,8 @@ def test_of_another_phase(): pass
 
 
 def test_parts_have_each_file_once_and_similar_durations():
-    counts = dict.fromkeys([*DURATIONS_S, "unrecorded"], 2)
-    parts = [choose_part(counts, DURATIONS_S, Part(number, 3)) for number in (1, 2, 3)]
-    assert parts == [["e"], ["a", "d"], ["b", "c", "unrecorded"]]
+    parts = [choose_part([*DURATIONS_S, "unrecorded"], DURATIONS_S, Part(number, 3)) for number in (1, 2, 3)]
+    assert parts == [["unrecorded"], ["e", "c", "d"], ["a", "b"]]
 
 
 @pytest.mark.parametrize("text", ["", "2", "0/8", "9/8", "a/b", "1/0"])
@@ -105,10 +104,11 @@ def test_only_a_file_whose_tests_have_all_passed_at_once_gets_a_new_duration(tmp
     assert read_durations_s(path) == {"good": 4, "repeated": 7, "other": 5}
 
 
-def test_every_recorded_file_exists_and_fits_into_a_turn():
+@pytest.mark.slow
+def test_every_file_with_long_tests_is_recorded_and_fits_into_a_turn():
     durations_s = read_durations_s()
-    assert durations_s
-    assert [file for file in durations_s if not (ROOT / file).is_file() or durations_s[file] > TURN_S] == []
+    assert set(durations_s) == find_test_files("long", ["tests"]), 'record a file: make test-long RECORD=1 FILES="…"'
+    assert [file for file in durations_s if durations_s[file] > TURN_S] == []
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ import argparse
 import subprocess
 import sys
 import time
-from collections import Counter
 
 import pytest
 
@@ -63,13 +62,13 @@ def prepare_machine() -> PhaseRun:
 
 def run_long_tests(options: argparse.Namespace) -> list[PhaseRun]:
     """Run each file in a process of its own, as a turn does: so its duration has the start of all its labs."""
-    test_counts = count_tests("long", options.files)
-    if not test_counts:
+    long_files = find_test_files("long", options.files)
+    if not long_files:
         sys.exit(f"there is no long test in {' '.join(options.files)}")
-    files = long_tests.choose_part(test_counts, long_tests.read_durations_s(), options.part)
+    files = long_tests.choose_part(long_files, long_tests.read_durations_s(), options.part)
     if not files:
         return []
-    with_kubelets, prepared = count_tests("long and kubeadm", files), prepare_machine()
+    with_kubelets, prepared = find_test_files("long and kubeadm", files), prepare_machine()
 
     def run_file(file: str) -> PhaseRun:
         print(f"starting {file}", flush=True)
@@ -81,12 +80,12 @@ def run_long_tests(options: argparse.Namespace) -> list[PhaseRun]:
     return [prepared, *map(repeat_failed_lab_tests, long_tests.run_two_at_once(files, with_kubelets, run_file))]
 
 
-def count_tests(markers: str, paths: list[str]) -> Counter[str]:
+def find_test_files(markers: str, paths: list[str]) -> set[str]:
     argv = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", markers, *paths]
     listing = subprocess.run(argv, capture_output=True, text=True, check=False)
     if listing.returncode not in {pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED}:
         sys.exit(f"cannot list the tests of {' '.join(paths)}:\n{listing.stdout}{listing.stderr}")
-    return Counter(line.partition("::")[0] for line in listing.stdout.splitlines() if "::test_" in line)
+    return {line.partition("::")[0] for line in listing.stdout.splitlines() if "::test_" in line}
 
 
 def run_turn(options: argparse.Namespace) -> list[PhaseRun]:

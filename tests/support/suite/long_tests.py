@@ -7,7 +7,7 @@ import json
 import math
 import threading
 from collections import deque
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,7 +18,6 @@ from tests.support.suite.phases import PhaseRun
 
 DURATIONS = ROOT / "tests/long_durations.json"
 TURN_S = 15 * 60
-UNRECORDED_TEST_S = 45  # a guess, for a test in a file without a recorded duration
 RECORDING = threading.Lock()
 T = TypeVar("T")
 
@@ -37,12 +36,12 @@ class Part:
         return cls(int(number), int(of))
 
 
-def choose_part(test_counts: Mapping[str, int], durations_s: Mapping[str, int], part: Part) -> list[str]:
+def choose_part(files: Iterable[str], durations_s: Mapping[str, int], part: Part) -> list[str]:
     """Give each file, the longest first, to the part that has least. Return the files of one part in that order."""
-    times_s = {file: durations_s.get(file, count * UNRECORDED_TEST_S) for file, count in test_counts.items()}
+    times_s = {file: durations_s.get(file, TURN_S) for file in files}  # a new file has no duration yet
     parts: list[list[str]] = [[] for _ in range(part.of)]
     for file in sorted(times_s, key=lambda file: (-times_s[file], file)):
-        min(parts, key=lambda files: sum(times_s[each] for each in files)).append(file)
+        min(parts, key=lambda taken: sum(times_s[each] for each in taken)).append(file)
     return parts[part.number - 1]
 
 
