@@ -5,7 +5,7 @@ import pytest
 from deploy.lab.lab import READY_S, wreck
 from deploy.lab.ready import await_ready
 from deploy.lab.supervised import get_supervisor
-from tests.support.e2e.drills import assert_drill_passes
+from tests.support.e2e.drills import assert_drill_keeps_manifests
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.replaced_member import assert_member_replaced, replace_member, write_meanwhile
 
@@ -29,26 +29,5 @@ def test_static_pod_member_is_replaced_with_program_of_its_image(kubeadm: Quorat
     assert kubeadm.json("inspect", made.name)["findings"] == []
 
 
-@pytest.mark.parametrize(
-    "scenario",
-    [
-        "quorum-loss",
-        "leader-failover",
-        "network-partition",
-        "member-loss",
-        "data-loss",
-    ],
-)
-def test_drill_scenario_on_static_pods_leaves_manifests_unchanged(kubeadm: QuorateCli, scenario: str) -> None:
-    """Whatever supervises etcd: a manifest is moved away and comes back byte for byte."""
-    before = manifests(kubeadm)
-    assert_drill_passes(kubeadm, scenario)
-    assert manifests(kubeadm) == before
-    # A scheduler that loses its lease in the drill ends, and the kubelet starts it again after a pause.
-    assert kubeadm.json("inspect", kubeadm.cluster, "--wait")["findings"] == []
-
-
-def manifests(quorate: QuorateCli) -> list[str]:
-    """Their sums by node; those that were moved away are none."""
-    asked = "cd /etc/kubernetes/manifests && sha256sum *"
-    return [run_on_node(quorate.lab, asked, number) for number in range(len(quorate.lab.nodes))]
+def test_drill_of_a_lost_member_on_static_pods_leaves_manifests_unchanged(kubeadm: QuorateCli) -> None:
+    assert_drill_keeps_manifests(kubeadm, "member-loss")

@@ -9,7 +9,7 @@ from typing import Any
 from deploy.lab.lab import Lab, node_exec
 from deploy.robustness.acknowledged import hash_value
 from tests.support.e2e.inventory_edits import temporary_cluster_fields, temporary_fields
-from tests.support.e2e.quorate_cli import QuorateCli
+from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
 
@@ -150,3 +150,17 @@ def assert_drill_is_complete(quorate: QuorateCli, result: dict[str, Any]) -> Non
     assert [line for lines in read_all_traces(quorate).values() for line in lines if "drill" in line] == []
     if any(each.startswith("restore-") for each in result["operations"]):
         quorate.json("tidy", quorate.cluster, "--older-than", "1s", "--confirm", quorate.cluster)
+
+
+def assert_drill_keeps_manifests(quorate: QuorateCli, scenario: str) -> None:
+    """The manifest of a static pod is moved away, and comes back byte for byte."""
+    before = hash_manifests(quorate.lab)
+    assert_drill_passes(quorate, scenario)
+    assert hash_manifests(quorate.lab) == before
+    # A scheduler that loses its lease in the drill ends, and the kubelet starts it again after a pause.
+    assert quorate.json("inspect", quorate.cluster, "--wait")["findings"] == []
+
+
+def hash_manifests(lab: Lab) -> list[str]:
+    script = "cd /etc/kubernetes/manifests && sha256sum *"
+    return [run_on_node(lab, script, number) for number in range(len(lab.nodes))]

@@ -6,6 +6,7 @@ A file is never divided, because its tests share a lab.
 import json
 import math
 import threading
+from argparse import ArgumentTypeError
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -32,7 +33,7 @@ class Part:
         """Read `2/8`."""
         number, _, of = text.partition("/")
         if not (number.isdecimal() and of.isdecimal() and 1 <= int(number) <= int(of)):
-            raise ValueError(text)
+            raise ArgumentTypeError(f"{text!r} is no part: write 2/8 for the second of eight parts")
         return cls(int(number), int(of))
 
 

@@ -38,7 +38,7 @@ def format_summary(runs: Sequence[PhaseRun], whole_time_s: float) -> str:
         *(f"{format_time(run.time_s)}  {len(run.results):6}  {run.fixed_work_s:8.2f} s  {run.name}" for run in runs),
         f"{format_time(whole_time_s)}  {sum(len(run.results) for run in runs):6}{'':14}all",
         "",
-        "The slowest files, which run beside others:",
+        "The slowest files:",
         *(f"{format_time(time_s)}  {file}" for file, time_s in list_slowest_files(runs)),
         "",
         *(["These lab tests needed a second run:", *repeated] if repeated else ["No lab test needed a second run."]),
