@@ -54,7 +54,13 @@ class Journey:
 
     def start_daemon(self) -> None:
         """Start the daemon after it was killed. Its lock may stay for a moment."""
-        wait_until(lambda: self.machine.cli.run("up", "--detach").returncode == 0, poll_s=0.5)
+        wait_until(lambda: self.try_command("up", "--detach") == 0, poll_s=0.5)
+
+    def try_command(self, *words: str) -> int:
+        """Run a command that may have to be repeated, and return its exit code."""
+        done = self.machine.cli.run(*words)
+        print(TypedCommand(" ".join(("quorate", *words)), done.returncode, done.stdout + done.stderr))  # noqa: T201
+        return done.returncode
 
     def protect(self) -> None:
         """Type `init` and `up`, unless an earlier stage has done that."""
@@ -83,9 +89,9 @@ class Journey:
         """
 
         def is_backed_up() -> bool:
-            done = self.machine.cli.run("backup", "prod")
-            assert done.returncode in {0, Busy.exit_code}, done.stdout + done.stderr
-            return done.returncode == 0
+            exit_code = self.try_command("backup", "prod")
+            assert exit_code in {0, Busy.exit_code}
+            return exit_code == 0
 
         with self.journal.keep_writing():
             self.wait_for_change_log(self.journal.wait_for_writes(1))

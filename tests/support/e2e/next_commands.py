@@ -30,7 +30,7 @@ class TypedCommand:
         return found[-1].strip() if found else ""
 
     def __str__(self) -> str:
-        return f"$ {self.command}\n{self.said.strip()[-2500:]}\n[exit {self.exit_code}]"
+        return f"$ {self.command}\n{self.said.strip()}\n[exit {self.exit_code}]"
 
 
 def type_command(product: QuorateCli, command: str) -> TypedCommand:
