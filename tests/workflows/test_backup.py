@@ -657,6 +657,7 @@ class TestWorkflow:
         assert result.outcome == "verified"
         assert result.snapshot == backup_run.manifest().id
         assert progress == BackupProgress("backup-1", "publish", "Publish the manifest", 5, 6)
+        assert any("store get" in act and "snapshot.db" in act for act in backup_run.notes.acts)
 
     async def test_backup_workflow_error_keeps_its_kind(self, temporal: WorkflowEnvironment) -> None:
         cluster = filled_cluster()
