@@ -43,7 +43,7 @@ setup: .venv/.done  ## make .venv with .venv/bin/quorate
 	@$(BIN)/python -m compileall -q -j 0 .venv/lib quorate activities workflows worker  # pip would use one core
 	@touch $@
 
-check: lint  ## lint, types and the fast tests (about 50 s on two idle cores)
+check: lint  ## lint, types and the fast tests
 	@$(MAKE) --no-print-directory -j2 types fast
 
 lint: setup  ## formatting, ruff and the import contracts
@@ -63,7 +63,7 @@ tools: setup  ## install the programs that the tests need
 # The servers that tests start are Go programs with small heaps: they may use more memory, and collect less often.
 test test-long test-turn: export GOGC := 400
 
-test: setup tools  ## every promise of the README, on real clusters (docs/tests.md has the times)
+test: setup tools  ## the promises of the README, also on real clusters (docs/tests.md has the times)
 	@$(BIN)/python -m tests.support.suite test
 
 test-long: setup tools  ## the further examples: PART=2/8 runs an eighth, FILES= only these files, RECORD=1 records their durations
