@@ -1,5 +1,7 @@
 """The life of a cluster that kubeadm has made, from `init` to the loss of its site."""
 
+from itertools import pairwise
+
 import pytest
 
 from deploy.demo import world
@@ -48,10 +50,13 @@ def test_wiped_member_is_replaced_under_a_writer(protected):
     serving, _, wiped = lab.nodes
     before = read_member_ids(lab, serving)
     with journal.keep_writing():
+        first = journal.wait_for_writes()
         wreck(lab, "wipe", wiped.name)
         protected.type(f"quorate replace-member prod {wiped.name} --confirm prod")
         journal.wait_for_writes()
 
+    times = [write.acknowledged_at for write in journal.writes if write.revision >= first.revision]
+    assert max(later - earlier for earlier, later in pairwise(times)) <= 15
     after = read_member_ids(lab, serving)
     assert after.keys() == before.keys()
     assert [name for name in after if after[name] != before[name]] == [wiped.name]

@@ -57,6 +57,8 @@ def test_init_and_up_protect_the_cluster(protected):
 
 
 def test_schedule_takes_a_backup_without_a_command(protected):
+    schedules = protected.machine.cli.json("schedule", "ls")["schedules"]
+    assert [each["timing"] for each in schedules if each["schedule"].endswith("/backup")] == ["every 1h"]
     last = protected.journal.write_keys()
 
     def has_backup_of_last_write():
@@ -87,8 +89,9 @@ def test_restore_to_a_moment_under_a_writer_takes_back_exactly_the_later_writes(
     with journal.keep_writing():
         moment = journal.wait_for_writes()
         protected.wait_for_change_log(journal.wait_for_writes())
-        protected.type(f"quorate restore prod --revision {moment.revision} {OVERRIDE} --confirm prod")
+        restore = protected.type(f"quorate restore prod --revision {moment.revision} {OVERRIDE} --confirm prod")
         journal.wait_for_writes()
+    assert f"revision {moment.revision}" in restore.said.partition("what will be lost:")[2].partition("\n\n")[0]
     restarted_at = moment.revision + 10**9  # a restore raises the revision by that much
     unwanted = [write for write in journal.writes if moment.revision < write.revision < restarted_at]
     assert journal.writes[-1].revision > restarted_at
