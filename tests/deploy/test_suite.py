@@ -108,7 +108,7 @@ def test_only_a_file_whose_tests_have_all_passed_at_once_gets_a_new_duration(tmp
 @pytest.mark.slow
 def test_files_with_long_tests_are_recorded_and_fit_into_a_turn():
     durations_s = read_durations_s()
-    long_files = find_test_files("long", ["tests"]) - {"tests/e2e/test_demo.py"}  # it can take longer than a turn
+    long_files = find_test_files("long", ["tests"])
     assert set(durations_s) == long_files, 'record a file: make test-long RECORD=1 FILES="…"'
     assert [file for file in durations_s if durations_s[file] > TURN_S] == []
 
