@@ -13,6 +13,7 @@ from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
 from quorate.etcd.revision_clock import RevisionSample
+from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
@@ -221,6 +222,15 @@ class EtcdClient(Protocol):
     def get(self, key: str) -> bytes | None: ...
 
     def read(self, key: str) -> KeyValue | None: ...
+
+    def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
+        """Yield the keys under a prefix, all as of one revision; Failed if that revision is compacted."""
+
+    def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
+        """Read those of the keys that exist, all as of one revision; Failed if that revision is compacted."""
+
+    def commit(self, write: GuardedWrite) -> int:
+        """Carry out one transaction and return its revision; 0 if a guard does not hold, and nothing is written."""
 
     def delete(self, key: str) -> int: ...
 
@@ -538,7 +548,7 @@ class ApiServerClients(Protocol):
 
 
 class KubeObjectClient(Protocol):
-    """Client of one kube-apiserver for objects of any kind. It can neither replace nor delete an object.
+    """Client of one kube-apiserver for objects of any kind.
 
     Refusal if the server rejects a write, and Unreachable if it does not answer. No error quotes a Secret.
     """
@@ -551,6 +561,15 @@ class KubeObjectClient(Protocol):
 
     def patch_object(self, path: str, patch: Mapping[str, Any]) -> dict[str, Any]:
         """Apply a merge patch. A uid or a resource version in it must be that of the object."""
+
+    def replace_object(self, path: str, manifest: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
+        """Replace the object if it has the resource version of the manifest, and return the result."""
+
+    def delete_object(self, path: str, uid: str) -> None:
+        """Delete the object; Refusal if it has another uid, or does not exist."""
+
+    def list_objects(self, collection: str, *, only_metadata: bool = False) -> Iterator[dict[str, Any]]:
+        """List a collection page by page. The server decrypts and decodes each object, also for its metadata."""
 
     def is_allowed(self, attributes: Mapping[str, str]) -> bool:
         """Tell whether this user may do what the resource attributes of an access review say."""

@@ -13,9 +13,12 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.engine.undeletion import UndeletedObjects
     from quorate.runbooks.undelete import (
+        COMPARE_STEP,
         CREATE_STEP,
+        PAUSE_STEP,
         READING_S,
         RUNBOOK,
+        WRITE_STEP,
         UndeleteStepInput,
         add_undeleted_objects,
         get_choice,
@@ -35,7 +38,7 @@ class Undelete(PlannedOperation):
         return await super().run(request)
 
     async def make_plan(self) -> Plan:
-        """Plan with the time that the sandbox needs, and without a look at the nodes."""
+        """Plan with the time that reading a backup needs."""
         self.title = "Read the objects from the backup"
         options = timeouts.build_step_options(READING_S)
         plan: Plan = await workflow.execute_activity("plan.undelete", self.request, result_type=Plan, **options)
@@ -50,7 +53,7 @@ class Undelete(PlannedOperation):
         return refusal
 
     async def add_comparison(self, plan: Plan, result: OperationResult) -> OperationResult:  # noqa: ARG002
-        """Compare nothing: no node is changed, and the pods of the deletion would count as lost."""
+        """Compare nothing: the steps compare the objects, and the pods of the deletion would count as lost."""
         return result
 
     async def run_at_place(
@@ -63,6 +66,7 @@ class Undelete(PlannedOperation):
             request=replace(self.request, shown=None),
             undeletion=self.plan.chosen.undeletion,
             is_repeated=self.hold_count > 0,
+            paused_at=sum(each.started + each.duration_s for each in self.list_receipts(PAUSE_STEP.key)),
         )
         return await super().run_at_place(task, verb, key, step)
 
@@ -70,7 +74,8 @@ class Undelete(PlannedOperation):
         """Count the time of both plans too, which is most of an undelete. The wait for an approval is left out."""
         asked_at = workflow.info().workflow_start_time.timestamp() - get_choice(self.request).planning_s
         result = super().build_result(plan, outcome, asked_at + self.approval_wait_s)
-        return add_undeleted_objects(result, plan, self.list_receipts(CREATE_STEP.key))
+        receipts = [each for step in (CREATE_STEP, WRITE_STEP, COMPARE_STEP) for each in self.list_receipts(step.key)]
+        return add_undeleted_objects(result, plan, receipts)
 
     def build_refusal(self, error: OperationError) -> OperationResult:
         result = super().build_refusal(replace(error, next=error.next or str(advise("page", RUNBOOK.name))))

@@ -1,7 +1,8 @@
 """A gRPC client for one etcd member, with our own messages (etcd_rpc.proto) instead of a client library."""
 
 import re
-from collections.abc import Callable, Iterator
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import ModuleType
@@ -44,6 +45,7 @@ from quorate.etcd.members import (
     parse_vendor_version,
     rename_members,
 )
+from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.ports import EtcdClient, SecretResolver
 
 R = TypeVar("R", bound=Message)
@@ -59,6 +61,7 @@ BEAT_S = 1.0
 # Measured through a tunnel to three members on two cores: 3,300 puts a second with 500, 3,900 with 1,000, 4,100 with
 # 2,000 in flight. One at a time, each would cost a round trip and an fsync.
 IN_FLIGHT = 1_000
+PAGE_RECORDS = 64  # a value may have 1.5 MiB
 
 
 # A restarted member has lost its tokens.
@@ -264,6 +267,41 @@ class GrpcEtcd:
     def read(self, key: str) -> KeyValue | None:
         answer = self._call("KV/Range", rpc.RangeRequest(key=key.encode()), rpc.RangeResponse, self.call_s)
         return next((KeyValue(each.value, each.mod_revision) for each in answer.kvs), None)
+
+    def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
+        request = rpc.RangeRequest(
+            key=prefix, range_end=get_range_end(prefix), limit=PAGE_KEYS, revision=revision, keys_only=True
+        )
+        while True:
+            answer = self._call("KV/Range", request, rpc.RangeResponse, SCAN_S)
+            yield from (each.key for each in answer.kvs)
+            if not answer.more:
+                return
+            request.key, request.revision = answer.kvs[-1].key + b"\0", request.revision or answer.header.revision
+
+    def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
+        """Read neighbouring keys as one range. A transaction of reads can crash an old etcd if it is cut off."""
+        ordered, done, records = sorted(set(keys)), 0, dict[bytes, StoredRecord]()
+        while page := ordered[done : done + PAGE_RECORDS]:
+            request = rpc.RangeRequest(key=page[0], range_end=page[-1] + b"\0", limit=len(page), revision=revision)
+            answer = self._call("KV/Range", request, rpc.RangeResponse, SCAN_S)
+            for each in answer.kvs:
+                if each.key in page:
+                    records[each.key] = StoredRecord(each.value, each.mod_revision, each.create_revision, each.lease)
+            revision = revision or answer.header.revision
+            done = bisect_right(ordered, answer.kvs[-1].key if answer.more else page[-1])
+        return records
+
+    def commit(self, write: GuardedWrite) -> int:
+        request = rpc.TxnRequest()
+        for key, revision in write.guards.items():
+            request.compare.add(target=rpc.Compare.MOD, key=key, mod_revision=revision)
+        for key, record in write.puts.items():
+            request.success.add(request_put=rpc.PutRequest(key=key, value=record.value, lease=record.lease))
+        for key in write.deletes:
+            request.success.add(request_delete_range=rpc.DeleteRangeRequest(key=key))
+        answer = self._call("KV/Txn", request, rpc.TxnResponse, self.call_s)
+        return answer.header.revision if answer.succeeded else 0
 
     def delete(self, key: str) -> int:
         request = rpc.DeleteRangeRequest(key=key.encode())

@@ -2,7 +2,7 @@
 
 import json
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -12,9 +12,10 @@ import urllib3
 
 from activities.adapters.kubeconfig_files import read_kubeconfig
 from activities.adapters.memory_file import open_memory_file
-from quorate.errors import AlreadyThere, Denied, Forbidden, Refusal, Unreachable
+from quorate.errors import AlreadyThere, Denied, Failed, Forbidden, Refusal, Unreachable
 from quorate.kubernetes.kubeconfig import Kubeconfig
 from quorate.kubernetes.readiness import describe_failed_checks
+from quorate.kubernetes.stored_objects import PROTOBUF_MARK, encode_stored_object
 from quorate.kubernetes.taints import format_taint, parse_taint
 from quorate.ports import ApiServerClient, ControllerLease, KubeNode, KubeObjectClient, SecretResolver
 from quorate.undelete.rejections import describe_rejection
@@ -37,6 +38,7 @@ NEEDED_RIGHTS = (  # verb, group, resource, namespace
 KUBEADM_RESOURCE = {"group": "", "resource": "configmaps", "namespace": "kube-system", "name": "kubeadm-config"}
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 MERGE_PATCH = "application/merge-patch+json"
+PROTOBUF = "application/vnd.kubernetes.protobuf"
 INTERNAL_ERROR = 500
 REJECTION_STATUSES = frozenset({400, 403, 404, 405, 409, 413, 422, INTERNAL_ERROR})  # 500: a webhook does not answer
 REFUSAL_STATUSES = {401: Denied, 403: Forbidden}
@@ -194,6 +196,23 @@ class KubeApi:
     def patch_object(self, path: str, patch: Mapping[str, Any]) -> dict[str, Any]:
         return self._write_object("PATCH", f"{path}?fieldManager=quorate", patch)
 
+    def replace_object(self, path: str, manifest: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
+        return self._write_object("PUT", f"{path}?fieldManager=quorate{'&dryRun=All' * dry_run}", manifest)
+
+    def delete_object(self, path: str, uid: str) -> None:
+        self._write_object("DELETE", path, {"preconditions": {"uid": uid}})
+
+    def list_objects(self, collection: str, *, only_metadata: bool = False) -> Iterator[dict[str, Any]]:
+        more, accept = "", METADATA_ONLY if only_metadata else "application/json"
+        while True:
+            status, answer = self._ask("GET", f"{collection}?limit=500&continue={quote(more)}", accept=accept)
+            if status == INTERNAL_ERROR:  # the message may quote a record
+                raise Failed(f"{self.url} cannot list {collection}: it answers with status {status}")
+            page = {} if status == 404 else self._understood("GET", collection, status, answer)
+            yield from page.get("items") or ()
+            if not (more := page.get("metadata", {}).get("continue", "")):
+                return
+
     def _write_object(self, method: str, path: str, body: Mapping[str, Any]) -> dict[str, Any]:
         status, answer = self._ask(method, path, body)
         if status not in REJECTION_STATUSES:
@@ -209,8 +228,12 @@ class KubeApi:
         return None if status == fine else self._understood(method, path, status, said)
 
     def _ask(self, method: str, path: str, body: object = None, accept: str = "application/json") -> tuple[int, str]:
-        data = json.dumps(body).encode() if body is not None else None
-        content_type = MERGE_PATCH if method == "PATCH" else "application/json"
+        if isinstance(body, dict) and PROTOBUF_MARK in body and method != "PATCH":
+            data: bytes | None = encode_stored_object(body)
+            content_type = PROTOBUF
+        else:
+            data = json.dumps(body).encode() if body is not None else None
+            content_type = MERGE_PATCH if method == "PATCH" else "application/json"
         headers = {"Accept": accept, **self.credential, **({"Content-Type": content_type} if data else {})}
         try:
             answer = self.pool.request(method, self.dialled + path, body=data, headers=headers)

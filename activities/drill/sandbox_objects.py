@@ -33,7 +33,7 @@ RELATED_KINDS = {
     "Endpoints": ObjectKind("", "v1", "services", "Service"),
     "StatefulSet": ObjectKind("", "v1", "persistentvolumeclaims", "PersistentVolumeClaim"),
 }
-ELSEWHERE = "another API server serves it, and its data is not in this etcd"
+ELSEWHERE = "another API server serves it, so the sandbox cannot read it; its objects may be in the backup"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,9 @@ class NamespaceObjects:
         claims = any(each["kind"] == "PersistentVolumeClaim" for each in objects)
         volumes = {each["metadata"]["name"]: each for each in self._iterate_items(VOLUMES)} if claims else {}
         unread = tuple(remark for _, remark in answers if remark)
-        return NamespaceContents(home, objects, volumes, definitions, unread, () if asked else elsewhere), asked
+        return NamespaceContents(
+            home, objects, volumes, definitions, unread, () if asked else elsewhere, (*built_in, *custom)
+        ), asked
 
     def _read_namespace(self, name: str) -> KubeObject:
         answer = self.backup.get(f"{NAMESPACES}/{name}")

@@ -13,6 +13,7 @@ from quorate.converge import ActRun, ActsDone, Clock, Heartbeat
 from quorate.errors import Failed
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
+from quorate.etcd.transactions import GuardedWrite, StoredRecord
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
@@ -195,6 +196,15 @@ class AuditedEtcd:
 
     def read(self, key: str) -> KeyValue | None:
         return self.etcd.read(key)
+
+    def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
+        return self.etcd.list_keys(prefix, revision)
+
+    def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
+        return self.etcd.read_records(keys, revision)
+
+    def commit(self, write: GuardedWrite) -> int:
+        return self.writer.record_call(("etcd", "txn", *write.list_words()), lambda: self.etcd.commit(write))
 
     def delete(self, key: str) -> int:
         return self.writer.record_call(("etcd", "delete", key), lambda: self.etcd.delete(key))

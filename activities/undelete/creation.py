@@ -1,6 +1,7 @@
 """Create the approved objects, bind their volumes, and give them their owners. Every part can be repeated."""
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from activities.engine.audited import AuditWriter
@@ -10,8 +11,9 @@ from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects, Un
 from quorate.errors import AlreadyThere, Refusal
 from quorate.kubernetes.claim_volumes import give_up_volume, is_claim_of
 from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.manifest_cleanup import drop_service_addresses
-from quorate.kubernetes.recreation import RecreatedObject, Recreation
+from quorate.kubernetes.manifest_cleanup import drop_fields, list_address_fallbacks
+from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_foreign_finalizers
+from quorate.kubernetes.stored_objects import PROTOBUF_MARK
 from quorate.undelete.comparison import (
     CLAIM_KIND,
     CREATING_MANAGER,
@@ -19,6 +21,7 @@ from quorate.undelete.comparison import (
     build_reservation_patch,
     find_volume_obstacle,
     has_other_addresses,
+    has_written_status,
     index_bound_claims,
     index_objects,
     is_terminating,
@@ -28,6 +31,7 @@ from quorate.undelete.comparison import (
     name_volume,
 )
 from quorate.undelete.rejections import ADDRESS_TAKEN
+from quorate.undelete.selection import has_custom_status
 
 # A new definition, service account or quota needs a moment before the API server accepts what depends on it.
 ROUND_PAUSES_S = (0.0, 1.0, 2.0, 4.0)
@@ -56,8 +60,14 @@ class ObjectCreation:
 
     def run(self) -> UndeletedObjects:
         """Create all objects without owners, then add the owners: the garbage collector never sees a former uid."""
+        self.create_objects()
+        return self.complete_objects()
+
+    def create_objects(self) -> None:
+        self._repeat_for_all(self.undeletion.creates, self._create_object)
+
+    def complete_objects(self) -> UndeletedObjects:
         undeletion = self.undeletion
-        self._repeat_for_all(undeletion.creates, self._create_object)
         ours = [name for name in undeletion.creates if name not in self.failures and name not in self.foreign]
         self._repeat_for_all((*ours, *undeletion.completes), self._complete_object)
         ours = [name for name in ours if name not in self.vanished]
@@ -97,10 +107,20 @@ class ObjectCreation:
             self._keep_object(name, each, present)
             return
         manifest = self._prepare_claim(name, volume) if name in self.claims else each.manifest
+        is_service = (name.group, name.kind) == ("", "Service")
         try:
-            self._post_manifest(name, manifest)
+            self._post_manifest(name, manifest, *(list_address_fallbacks(manifest) if is_service else ()))
         except AlreadyThere as error:
             raise Refusal("another object took its name at the same time") from error  # the next round keeps it
+        self._write_status(name, each)
+
+    def _write_status(self, name: ObjectName, each: RecreatedObject) -> None:
+        """Give a custom resource its status, unless its operator has been faster. The comparison names a failure."""
+        if has_custom_status(each) and (present := self.live.read_object(name)) and not has_written_status(present):
+            path = f"{self.live.format_path(name)}/status"
+            patch = {"metadata": {"uid": present["metadata"]["uid"]}, "status": each.former["status"]}
+            with suppress(Refusal):
+                self._record_write("set-status", name, lambda: self.live.client.patch_object(path, patch))
 
     def _require_dependents(self, name: ObjectName, each: RecreatedObject) -> None:
         """Hold back an object whose controller would put something empty in the place of a rejected object."""
@@ -116,9 +136,15 @@ class ObjectCreation:
             raise Refusal("an object of this name is being deleted")
         if each.is_default_account and is_untouched_account(present):
             version = {"resourceVersion": present["metadata"]["resourceVersion"]}
-            self._patch_object("fill", name, {**each.manifest, "metadata": each.manifest["metadata"] | version})
+            self._patch_object(
+                "fill",
+                name,
+                {**drop_fields(each.manifest, {PROTOBUF_MARK}), "metadata": each.manifest["metadata"] | version},
+            )
             self.created[name] = present["metadata"]["uid"]
-        elif not (self.is_repeated or is_unfinished(present)):
+        elif is_unfinished(present):
+            self._write_status(name, each)
+        elif not self.is_repeated:
             self.foreign.append(name)
 
     def _prepare_claim(self, claim: ObjectName, volume: KubeObject | None) -> KubeObject:
@@ -135,16 +161,16 @@ class ObjectCreation:
             self._patch_object("reserve", name_volume(former.volume), build_reservation_patch(claim, volume))
         return former.manifest
 
-    def _post_manifest(self, name: ObjectName, manifest: KubeObject) -> None:
+    def _post_manifest(self, name: ObjectName, manifest: KubeObject, *fallbacks: KubeObject) -> None:
         collection, client = self.live.format_collection(name), self.live.client
         try:
             self.created[name] = self._record_write(
                 "create", name, lambda: client.create_object(collection, manifest, CREATING_MANAGER)
             )
         except Refusal as error:
-            if str(error) != ADDRESS_TAKEN or (plain := drop_service_addresses(manifest)) == manifest:
+            if str(error) != ADDRESS_TAKEN or not fallbacks:
                 raise
-            self._post_manifest(name, plain)
+            self._post_manifest(name, *fallbacks)
 
     def _complete_object(self, name: ObjectName) -> None:
         """Give an object that an undelete has created its owners, with their present uids, and its field managers."""
@@ -166,6 +192,9 @@ class ObjectCreation:
             elif owner in self.failures:
                 raise Refusal(f"it is created, but its owner {owner} is not")
         metadata = each.build_metadata_patch(uids)["metadata"]
+        if finalizers := list_foreign_finalizers(each.former):
+            metadata["finalizers"] = list(dict.fromkeys((*present["metadata"].get("finalizers", ()), *finalizers)))
+            metadata["resourceVersion"] = present["metadata"]["resourceVersion"]
         self._patch_object("complete", name, {"metadata": {**metadata, "uid": present["metadata"]["uid"]}})
 
     def _patch_object(self, verb: str, name: ObjectName, patch: KubeObject) -> None:
@@ -173,8 +202,7 @@ class ObjectCreation:
 
     def _record_write(self, verb: str, name: ObjectName, write: Callable[[], KubeObject]) -> str:
         """Write with a record in the audit trail, and return the uid of the object."""
-        scope = ("--namespace", name.namespace) if name.namespace else ()
-        answer = self.audit.record_call((verb, str(name), *scope), lambda: f"uid {write()['metadata']['uid']}")
+        answer = self.audit.record_call((verb, *name.arguments), lambda: f"uid {write()['metadata']['uid']}")
         return answer.removeprefix("uid ")
 
     def _list_omissions(self, reasons: dict[ObjectName, str]) -> tuple[Omission, ...]:

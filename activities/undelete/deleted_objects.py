@@ -6,23 +6,45 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from secrets import randbits
-from typing import Any
+from typing import Any, Generic, TypeVar
 
-from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SandboxSession
-from activities.undelete.cluster_scoped import read_cluster_objects
 from activities.undelete.handover import ObjectHandover
+from activities.undelete.served_objects import read_served_objects
 from quorate.converge import Heartbeat
 from quorate.engine.operation import OperationRequest
-from quorate.engine.undeletion import UndeleteChoice
-from quorate.errors import BadInput
+from quorate.engine.undeletion import FormerState, UndeleteChoice
 from quorate.inventory.models import Inventory
-from quorate.kubernetes.recreation import Recreation, plan_recreation
+from quorate.kubernetes.recreation import Recreation
 from quorate.operation_ids import format_operation_id
 from quorate.runbooks.prove import build_reading_request
 from quorate.runbooks.undelete import get_choice
+from quorate.undelete.comparison import name_object
+from quorate.undelete.selection import merge_recreations
 
 KEPT_S = 900.0  # after a longer wait for an approval, the objects are read again
+
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class KeptReadings(Generic[T]):
+    """What was read for each open operation."""
+
+    values: dict[tuple[str, UndeleteChoice], T] = field(default_factory=dict, repr=False)
+
+    def read(self, request: OperationRequest, read_anew: Callable[[], T]) -> T:
+        key = (request.operation, get_choice(request))
+        if (value := self.values.get(key)) is None:
+            value = self.values[key] = read_anew()
+            timer = threading.Timer(KEPT_S, self.forget, (request,))
+            timer.daemon = True
+            timer.start()
+        return value
+
+    def forget(self, request: OperationRequest) -> None:
+        self.values.pop((request.operation, get_choice(request)), None)
 
 
 @dataclass(frozen=True)
@@ -33,46 +55,41 @@ class DeletedObjects:
     open_session: Callable[[Heartbeat], SandboxSession]
     record_outcome: Callable[[str, str, dict[str, Any]], AbstractContextManager[None]]
     handover: ObjectHandover
-    kept: dict[tuple[str, UndeleteChoice], Recreation] = field(default_factory=dict, repr=False)
+    kept: KeptReadings[Recreation] = field(default_factory=KeptReadings)
 
     def read(self, request: OperationRequest, tick: Heartbeat) -> Recreation:
-        key = (request.operation, get_choice(request))
-        if (recreation := self.kept.get(key)) is None:
-            recreation = self.handover.take_objects(request) or self.read_in_session(self.open_session(tick), request)
-            self.kept[key] = recreation
-            timer = threading.Timer(KEPT_S, self.forget, (request,))
-            timer.daemon = True
-            timer.start()
-        return recreation
+        return self.kept.read(
+            request,
+            lambda: self.handover.take_objects(request) or self.read_in_session(self.open_session(tick), request),
+        )
 
     def read_in_session(self, session: SandboxSession, request: OperationRequest) -> Recreation:
+        return merge_recreations(
+            [self._read_state(session, request, each) for each in get_choice(request).list_states()]
+        )
+
+    def _read_state(self, session: SandboxSession, request: OperationRequest, state: FormerState) -> Recreation:
         """Read as an operation of its own: a sandbox takes no command of an operation that has released it."""
-        operation = format_operation_id("browse", time.time_ns() // 1_000_000, randbits(80))
-        fields = {"cluster": request.cluster, "snapshot": get_choice(request).snapshot, "exit": 0}
-        with self.record_outcome(operation, "browsed", {**fields, "undelete": request.operation}):
-            return read_recreation(session, self.get_inventory(), replace(request, operation=operation))
-
-    def forget(self, request: OperationRequest) -> None:
-        self.kept.pop((request.operation, get_choice(request)), None)
-
-
-def read_recreation(session: SandboxSession, inventory: Inventory, request: OperationRequest) -> Recreation:
-    """Serve the chosen state and read its objects. BadInput if it does not have them."""
-    choice = get_choice(request)
-    reading = build_reading_request(
-        inventory, request.cluster, request.operation, request.actor, store=request.store, on_member=choice.on_member
-    )
-    with (
-        session.served(replace(reading, snapshot=choice.snapshot, moment=choice.moment)) as backup,
-        session.track_step("read"),
-    ):
-        if choice.namespace:
-            contents, wanted = NamespaceObjects(backup).read(choice.namespace, choice.selectors)
-        else:
-            contents, wanted = read_cluster_objects(backup, choice.selectors)
-        recreation = plan_recreation(contents, wanted)
-        if secrets := [f"secret/{choice.namespace}/{name}" for name in recreation.secrets]:
-            backup.record("memory", ("read", *secrets), lambda: len(secrets))
-    if not (recreation.objects or recreation.unread):
-        raise BadInput(f"this backup has no {', '.join(choice.selectors)} that has to be created again")
-    return recreation
+        choice, operation = (
+            get_choice(request),
+            format_operation_id("browse", time.time_ns() // 1_000_000, randbits(80)),
+        )
+        fields = {"cluster": request.cluster, "snapshot": state.snapshot, "exit": 0, "undelete": request.operation}
+        reading = build_reading_request(
+            self.get_inventory(),
+            request.cluster,
+            operation,
+            request.actor,
+            store=request.store,
+            on_member=choice.on_member,
+        )
+        with (
+            self.record_outcome(operation, "browsed", fields),
+            session.served(replace(reading, snapshot=state.snapshot, moment=state.moment)) as backup,
+            session.track_step("read"),
+        ):
+            recreation = read_served_objects(backup, choice.namespace, state)
+            names = (name_object(each.manifest) for each in recreation.objects if each.is_secret)
+            if secrets := [f"secret/{each.namespace}/{each.name}" for each in names]:
+                backup.record("memory", ("read", *secrets), lambda: len(secrets))
+        return recreation

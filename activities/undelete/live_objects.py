@@ -1,8 +1,8 @@
 """Read the present objects of a cluster by name, and ask which rights the user of its kubeconfig lacks."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from urllib.parse import quote
 
 from activities.cluster.tunnels import Tunnels, tunnel_to_api_server
@@ -11,17 +11,20 @@ from quorate.engine.undeletion import ObjectName, UndeleteChoice, Undeletion, Un
 from quorate.errors import Denied, Refusal, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.object_content import FieldDifference, build_replacement, compare_content
 from quorate.kubernetes.recreation import RecreatedObject, Recreation
 from quorate.ports import KubeObjectClient, KubeObjectClients
 from quorate.remote.command import build_node
 from quorate.undelete.comparison import (
     DEFINITION_KIND,
+    LiveState,
     Resource,
     compare_objects,
     index_objects,
     is_terminating,
     list_compared_names,
     list_defined_resources,
+    name_object,
     name_owners,
     name_volume,
 )
@@ -42,13 +45,16 @@ class LiveObjects:
         """Compare the objects of a backup with the cluster, and list the rights that their creation lacks."""
         objects, names = index_objects(recreation), list_compared_names(recreation)
         unreadable = {name: right for name in names if (right := self.lacks_right("get", name))}
-        present = {name: found for name in names if name not in unreadable and (found := self.read_object(name))}
+        present = self.read_objects(names)
+        undeletion, untouched = compare_objects(choice, recreation, present, self.list_unserved(objects, present))
+        return undeletion, untouched, {*unreadable.values(), *self.find_missing_write_rights(undeletion, objects)}
+
+    def list_unserved(self, objects: Mapping[ObjectName, RecreatedObject], present: LiveState) -> list[ObjectName]:
+        """List the objects whose kind the cluster does not serve in their version, even with its definition."""
         for name, each in objects.items():
             if name.kind == DEFINITION_KIND and (name not in present or is_terminating(present[name])):
                 self.expect_definition(each.manifest)
-        unserved = [name for name in objects if not self.find_resource(name)]
-        undeletion, untouched = compare_objects(choice, recreation, present, unserved)
-        return undeletion, untouched, {*unreadable.values(), *self.find_missing_write_rights(undeletion, objects)}
+        return [name for name in objects if not self.find_resource(name)]
 
     def expect_definition(self, definition: KubeObject) -> None:
         """Know the kinds of a definition that is not in the cluster yet."""
@@ -75,6 +81,33 @@ class LiveObjects:
 
     def read_object(self, name: ObjectName) -> KubeObject | None:
         return self.client.read_object(self.format_path(name)) if self.find_resource(name) else None
+
+    def read_objects(self, names: Iterable[ObjectName]) -> LiveState:
+        """Read those objects that exist, and that this user may read."""
+        return {
+            name: found for name in names if not self.lacks_right("get", name) and (found := self.read_object(name))
+        }
+
+    def list_metadata(self, names: Iterable[ObjectName]) -> dict[ObjectName, KubeObject]:
+        """List the metadata of all objects that have the kind and the namespace of one of these."""
+        return {
+            replace(kind, name=each["metadata"]["name"]): each
+            for kind in {ObjectName(name.api_version, name.kind, name.namespace, "") for name in names}
+            if self.find_resource(kind)
+            for each in self.client.list_objects(self.format_collection(kind), only_metadata=True)
+        }
+
+    def try_replacement(self, former: KubeObject, stored: KubeObject) -> list[FieldDifference]:
+        """Ask the API server what the former content would change. Nothing is written; Refusal if it is rejected."""
+        path = self.format_path(name_object(former))
+        if (present := self.client.read_object(path)) is None:
+            raise Refusal("it is deleted")
+        stored = stored | {
+            "metadata": stored["metadata"] | {"resourceVersion": present["metadata"]["resourceVersion"]}
+        }
+        return compare_content(
+            self.client.replace_object(path, build_replacement(former, stored), dry_run=True), present
+        )
 
     def build_right(self, verb: str, name: ObjectName) -> Right | None:
         """Return the right to do this with objects of the kind; None if the cluster does not serve it."""
@@ -132,10 +165,10 @@ class LiveClusters:
     tunnels: Tunnels
 
     @contextmanager
-    def open_cluster(self, cluster: str, settings: Cluster) -> Iterator[LiveObjects]:
+    def open_cluster(self, cluster: str, settings: Cluster, only_url: str = "") -> Iterator[LiveObjects]:
         assert settings.kubernetes, "the request was checked"
         nodes, reasons = [build_node(cluster, settings, member) for member in settings.members], list[str]()
-        for url in settings.kubernetes.api_urls:
+        for url in (only_url,) if only_url else settings.kubernetes.api_urls:
             with ExitStack() as stack:
                 try:
                     dial = stack.enter_context(tunnel_to_api_server(self.tunnels, url, nodes))
@@ -148,5 +181,6 @@ class LiveClusters:
                     continue
                 yield LiveObjects(url, client)
                 return
-        message = f"no API server of {cluster} is ready, so no object can be created: {'; '.join(reasons)}"
+        subject = f"an API server of {cluster} is not ready" if only_url else f"no API server of {cluster} is ready"
+        message = f"{subject}: {'; '.join(reasons)}"
         raise Unreachable(message, next=advise("inspect", cluster))

@@ -1,7 +1,7 @@
-"""The plan and the steps of an undelete."""
+"""The plan and the steps of an undelete through the API, and what the steps of all its ways share."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from temporalio import activity
 
@@ -11,20 +11,29 @@ from activities.streams.pipeline import run_with_heartbeat
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import DeletedObjects
 from activities.undelete.live_objects import LiveClusters, LiveObjects
+from activities.undelete.object_check import ObjectCheck
 from quorate.advice import Advice
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.converge import Clock, Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
+from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.undeletion import ObjectName
 from quorate.errors import DidNotConverge
 from quorate.kubernetes.recreation import Recreation
 from quorate.ports import ObjectStores
 from quorate.remote.command import Ticket
-from quorate.runbooks.undelete import UndeleteStepInput, encode_undeleted_objects, get_choice, plan_undelete
+from quorate.runbooks.undelete import (
+    UndeleteStepInput,
+    encode_undeleted_objects,
+    get_choice,
+    list_undelete_gates,
+    plan_undelete,
+)
 from quorate.undelete.comparison import (
     convert_remarks,
     is_terminating,
+    list_compared_names,
 )
 
 POLL_S = 1.0
@@ -52,24 +61,20 @@ class UndeleteActivities:
     def compare(self, request: OperationRequest, manifest: Manifest, recreation: Recreation) -> Plan:
         with self.clusters.open_cluster(request.cluster, request.settings) as live:
             undeletion, untouched, missing = live.compare(get_choice(request), recreation)
+            check = ObjectCheck(request.cluster, undeletion, recreation, manifest.revision, live, live.read_objects)
+            untouched = check.complete_plan(untouched, live.read_objects(list_compared_names(recreation)))
         unread = tuple(convert_remarks(recreation.unread))
-        return plan_undelete(request, manifest, undeletion, untouched, missing_rights=missing, unread=unread)
+        return plan_undelete(request, manifest, undeletion, untouched, list_undelete_gates(missing, unread))
 
     @activity.defn(name="undelete.wait", no_thread_cancel_exception=True)
     def wait_for_deletion(self, task: UndeleteStepInput) -> Receipt:
         """Wait until no object that is to be created is still terminating. Quorate removes no finalizer."""
-        return self._run_step(lambda tick: self._wait_for_deletion(task, tick))
+        return run_step(self.services, lambda tick: self._wait_for_deletion(task, tick))
 
     @activity.defn(name="undelete.create", no_thread_cancel_exception=True)
     def create_objects(self, task: UndeleteStepInput) -> Receipt:
-        ticket = Ticket(task.operation, task.turn, activity.info().attempt, task.step, task.actor)
-        return self._run_step(lambda tick: self._create_objects(task, ticket, tick))
-
-    def _run_step(self, work: Callable[[Heartbeat], dict[str, str]]) -> Receipt:
-        clock = self.services.clock
-        started, began = clock.time(), clock.monotonic()
-        facts = run_with_heartbeat(work, self.services.tick)
-        return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts)
+        ticket = build_ticket(task)
+        return run_step(self.services, lambda tick: self._create_objects(task, ticket, tick))
 
     def _wait_for_deletion(self, task: UndeleteStepInput, tick: Heartbeat) -> dict[str, str]:
         with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
@@ -82,7 +87,12 @@ class UndeleteActivities:
             audit = AuditWriter(self.services.journals(task.operation), ticket, live.url, self.services.clock)
             is_repeated = task.is_repeated or ticket.attempt > 1
             done = ObjectCreation(task.undeletion, recreation, live, audit, tick, is_repeated).run()
-        self.deleted.forget(task.request)
+            # This is no step of its own, so that the plans of open operations keep their digest.
+            check = ObjectCheck(
+                task.cluster, task.undeletion, recreation, task.snapshot.revision, live, live.read_objects
+            )
+            done = replace(done, lost=(*done.lost, *check.compare_when_settled(self.services.clock, tick)))
+        self.deleted.kept.forget(task.request)
         return encode_undeleted_objects(done)
 
 
@@ -99,8 +109,19 @@ def wait_until_gone(
 
 
 def build_stuck_error(name: ObjectName, waited_s: float) -> DidNotConverge:
-    scope = ("--namespace", name.namespace) if name.namespace else ()
     return DidNotConverge(
         f"{name} is still terminating after {waited_s:.0f} s, and nothing was created",
-        next=Advice("kubectl describe", (str(name), *scope), "shows what the deletion waits for"),
+        next=Advice("kubectl describe", name.arguments, "shows what the deletion waits for"),
     )
+
+
+def build_ticket(task: ClusterStepInput) -> Ticket:
+    return Ticket(task.operation, task.turn, activity.info().attempt, task.step, task.actor)
+
+
+def run_step(services: Services, work: Callable[[Heartbeat], dict[str, str] | None]) -> Receipt:
+    """Run the work of a step with heartbeats. It returns the facts of the receipt."""
+    clock = services.clock
+    started, began = clock.time(), clock.monotonic()
+    facts = run_with_heartbeat(work, services.tick)
+    return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts or {})

@@ -110,6 +110,10 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
         "heartbeats": ("the followers of idle clusters", partial(heartbeats.measure_heartbeats, sizes=sizes)),
         "moment": (f"a moment, {mib} MiB", partial(moment.measure_moment, sizes=sizes)),
         "undelete": (f"a deleted namespace, {small.mib} MiB", partial(undelete.measure_undelete, sizes=small)),
+        "undelete-many": (
+            f"a large deleted namespace, {mib} MiB",
+            partial(undelete.measure_undelete, sizes=sizes, objects=undelete.MANY_OBJECTS),
+        ),
         "k3s": (f"K3s, three servers, {small.mib} MiB", partial(k3s.measure_k3s, sizes=small)),
         "lost-site": (f"a lost site, {small.mib} MiB", partial(lost_site.measure_lost_site, sizes=small)),
         "open-pages": (f"open pages, {small.mib} MiB", partial(open_pages.measure_open_pages, sizes=small)),

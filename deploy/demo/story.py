@@ -78,7 +78,7 @@ def undelete_namespace(teller: Teller, lab: Lab, workstation: Workstation) -> No
     world.create_blog(lab)
     before = world.read_blog(lab)
     world.delete_blog(lab)
-    workstation.show_command(f"quorate undelete {NAME} --namespace {world.BLOG} --on-member --confirm {NAME}")
+    workstation.show_command(f"quorate undelete {NAME} --namespace {world.BLOG} --confirm {NAME}")
     teller.check_equal("the Secret, the ConfigMap and the Service are as before", before, world.read_blog(lab))
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
+from hashlib import sha256
 from typing import TYPE_CHECKING
 
 import yaml
@@ -22,6 +24,7 @@ INITIALISED = "/etc/kubernetes/.initialised"  # kubeadm.service makes it last
 PATCHES = "/etc/kubernetes/patches"
 MOVED_DATA_DIR = "/var/lib/etcd-from-backup"  # on the node; the pod still sees /var/lib/etcd
 # As a person would find such a node: etcd's own tools are in its image alone.
+ENCRYPTION_FILE = f"{KUBE_PKI}/encryption.yaml"
 PROGRAMS = {"kubelet": ("kubelet", "kubeadm"), "kubernetes": ("kubectl",), "crictl": ("crictl",)}
 # A lab stands on somebody's own disk, which may be nearly full: no eviction, no image thrown away.
 DISK_PRESSURE = ("imagefs.available", "imagefs.inodesFree", "nodefs.available", "nodefs.inodesFree")
@@ -36,6 +39,7 @@ def kubeadm_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Tr
     return [
         *(packaged_programs() if spec.shape == "kubeadm" else program_links("/usr/local/bin")),
         *(moved_files() if spec.shape == "moved" else ()),
+        *([build_encryption_file(trust)] if spec.encrypts_secrets else ()),
         *authority_files(f"{KUBE_PKI}/ca", trust.kubernetes.pair),
         *authority_files(f"{KUBE_PKI}/front-proxy-ca", trust.front_proxy.pair),
         *authority_files(f"{KUBE_PKI}/etcd/ca", trust.etcd.pair),
@@ -43,6 +47,14 @@ def kubeadm_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Tr
         NodeFile(f"{KUBE_PKI}/sa.key", trust.service_accounts.key, 0o600),
         NodeFile(CONFIG, format_init_config(spec, nodes[number - 1], nodes).encode(), 0o600),
     ]
+
+
+def build_encryption_file(trust: Trust) -> NodeFile:
+    """The key is derived from another secret that all nodes share."""
+    key = {"name": "key1", "secret": b64encode(sha256(trust.service_accounts.key).digest()).decode()}
+    resources = [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [key]}}, {"identity": {}}]}]
+    config = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources}
+    return NodeFile(ENCRYPTION_FILE, yaml.safe_dump(config).encode(), 0o600)
 
 
 def blank_files() -> list[NodeFile]:
@@ -110,6 +122,8 @@ def format_init_config(spec: LabSpec, node: Node, nodes: tuple[Node, ...], *, fo
         "networking": {"serviceSubnet": SERVICE_NETWORK},
         "etcd": {"local": {"imageTag": etcd_tag(spec), "extraArgs": format_extra_args(arguments)}},
     }
+    if spec.encrypts_secrets:
+        cluster["apiServer"] = {"extraArgs": format_extra_args({"encryption-provider-config": ENCRYPTION_FILE})}
     if spec.spares:
         cluster["controlPlaneEndpoint"] = f"{nodes[0].address}:6443"
     documents = [

@@ -47,6 +47,7 @@ class LabSpec:
     quota_mib: int = 8192  # of etcd's database
     spares: int = 0  # machines that are prepared to become members
     next_etcd: str | None = None  # a second version to upgrade to: its release is built, and nodes have its image
+    encrypts_secrets: bool = False  # for kubeadm; K3s always does
 
     def __post_init__(self) -> None:
         check_name(self.name)

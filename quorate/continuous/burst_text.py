@@ -1,10 +1,11 @@
 """A burst of changes in words. It has names of keys, and never a value."""
 
 from quorate.continuous.bursts import Burst, BurstAction
+from quorate.continuous.object_keys import name_key
 from quorate.text.quantities import format_seconds
 
 GROUPS_SHOWN = 6
-NAMES_SHOWN = 3
+NAMES_SHOWN, WRITTEN_NAMES_SHOWN = 3, 20
 
 
 def describe_burst(burst: Burst) -> str:
@@ -18,6 +19,8 @@ def describe_burst(burst: Burst) -> str:
     verb = "wrote" if place.action is BurstAction.WRITTEN else "deleted"
     if place.is_bulk:
         return f"{verb} {amount}{span or ' at once'}"
+    if place.prefix is None and burst.namespaces - {place.namespace, ""}:
+        return f"{verb} {burst.names[0]} and what followed: {amount}{span}"
     if place.prefix is None:
         return (
             f"{verb} {amount} {f'of namespace {place.namespace}' if place.namespace else 'without a namespace'}{span}"
@@ -27,8 +30,8 @@ def describe_burst(burst: Burst) -> str:
 
 def describe_keys(burst: Burst) -> str:
     """Name a few keys, and count many by their resource or prefix."""
-    if burst.total <= NAMES_SHOWN:
-        return ", ".join(burst.names)
+    if burst.total <= (NAMES_SHOWN if burst.is_deletion else WRITTEN_NAMES_SHOWN):
+        return ", ".join(name_key(key, burst.place.namespace) for key in burst.keys)
     counts = burst.list_counts()
     rest = sum(count for _, count in counts[GROUPS_SHOWN:])
     shown = (f"{group or 'no prefix'} ({count})" for group, count in counts[:GROUPS_SHOWN])

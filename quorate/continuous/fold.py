@@ -1,7 +1,7 @@
 """Fold a backup and the changes after it into an ordinary snapshot: what etcd's own compaction would leave."""
 
 from array import array
-from collections.abc import Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import Protocol
 
 from quorate.continuous.changes import TransactionReader
@@ -19,6 +19,7 @@ from quorate.database.last_revision import ReadAt
 from quorate.database.page_reader import COMPACTION_KEYS
 from quorate.database.records import (
     TOMBSTONE_MARK,
+    decode_key_value,
     encode_key_value,
     encode_lease,
     encode_lease_name,
@@ -27,6 +28,7 @@ from quorate.database.records import (
 )
 from quorate.database.tree_writer import BucketContent, SnapshotWriter, build_bucket_content
 from quorate.errors import Corrupt
+from quorate.etcd.transactions import StoredRecord
 
 SHORTEST_LEASE_S = 1  # etcd raises it to its own minimum, which follows from the election timeout
 
@@ -90,6 +92,15 @@ class Fold:
         """List the live keys, in the order in which they were last written."""
         return (key for key, entry in zip(self._keys, self._entries, strict=True) if ENTRY.unpack(entry)[3])
 
+    def read_records(self, keys: Iterable[bytes]) -> dict[bytes, StoredRecord]:
+        """Read those of the keys that are live."""
+        records = dict[bytes, StoredRecord]()
+        for data in self._read_records(frozenset(keys)):
+            key, create_revision, revision, version, lease, start, stop = decode_key_value(data)
+            if version:
+                records[key] = StoredRecord(data[start:stop], revision, create_revision, lease)
+        return records
+
     def count_keys(self, prefix: bytes = b"") -> int:
         return sum(key.startswith(prefix) for key in self.list_keys())
 
@@ -113,11 +124,13 @@ class Fold:
             **{name: build_bucket_content(each, index.sequences.get(name, 0)) for name, each in others.items()},
         }
 
-    def _read_records(self) -> Iterator[bytes]:
+    def _read_records(self, only: Container[bytes] | None = None) -> Iterator[bytes]:
         """Read the records that stay. The log is read a second time only for values that the cache lacks."""
         transactions = read_revisions(self._read_transactions, self.backup_revision, self.revision, self._tick)
         transaction = None
         for key, entry in zip(self._keys, self._entries, strict=True):
+            if only is not None and key not in only:
+                continue
             revision, position, create_revision, version, lease, size, offset = ENTRY.unpack(entry)
             if revision <= self.backup_revision:
                 yield self._read(offset, size)
@@ -132,5 +145,7 @@ class Fold:
                     raise Corrupt(f"revision {revision} of the change log has changed while it was folded")
                 value = change.value
             yield encode_key_value(key, create_revision, revision, version, lease, value)
-        if transaction:  # it is the last one, which always has a record; let the reader run its last checks
+        if (
+            transaction and only is None
+        ):  # it is the last one, which always has a record; let the reader run its last checks
             next(transactions, None)

@@ -1,18 +1,18 @@
-"""The Kubernetes object behind a key of the change log, and whether a put marks it as terminating."""
+"""The Kubernetes object behind a key of the change log."""
 
-import json
 import re
 from dataclasses import dataclass
-from datetime import datetime
 
-from quorate.database.wal import read_protobuf_fields, read_protobuf_message
-from quorate.kubernetes.storage_names import name_resource
+from quorate.kubernetes.storage_names import DERIVED_KINDS, REGISTRY_PREFIX, RESOURCE_NAMES, name_resource
 
 # A kind has two parts if the first is an API group, which has a dot, and for services and their endpoints.
 OBJECT_KEY = re.compile(r"/registry/((?:[^/]*\.[^/]*/|services/)?[^/]+)/(?:([^/]+)/)?([^/]+)")
-NAMESPACES = "namespaces"
-PROTOBUF_PREFIX, ENCRYPTED_PREFIX = b"k8s\x00", b"k8s:enc:"
-RAW_FIELD, METADATA_FIELD, DELETION_TIMESTAMP_FIELD = 2, 1, 9  # of `Unknown`, of any object, and of `ObjectMeta`
+NAMESPACES, DEFINITIONS = "namespaces", "customresourcedefinitions"
+STORED_KINDS = {resource: kind for kind, resource in RESOURCE_NAMES.items()}
+DERIVED_RESOURCES = frozenset(
+    {*DERIVED_KINDS, "endpoints", "volumeattachments", "ciliumendpoints.cilium.io", "ciliumidentities.cilium.io"}
+)
+HELM_RELEASE_PREFIX = "sh.helm.release.v1."
 SHORT_NAMES = {
     "cj": "cronjobs",
     "cm": "configmaps",
@@ -50,21 +50,69 @@ class ObjectKey:
     namespace: str
     name: str
 
+    def __str__(self) -> str:
+        return f"{self.resource}/{self.name}"
+
     @property
     def is_namespace(self) -> bool:
         return self.resource == NAMESPACES
+
+    @property
+    def is_derived(self) -> bool:
+        """Whether controllers usually create and delete objects of this kind."""
+        return self.resource in DERIVED_RESOURCES
+
+    @property
+    def is_custom(self) -> bool:
+        return "." in self.resource
+
+    @property
+    def is_helm_release(self) -> bool:
+        return self.resource in {"secrets", "configmaps"} and self.name.startswith(HELM_RELEASE_PREFIX)
+
+    @property
+    def container_keys(self) -> tuple[bytes, ...]:
+        """The keys of the namespace and the definition without which the object cannot exist."""
+        containers = ((NAMESPACES, self.namespace), (DEFINITIONS, self.resource * self.is_custom))
+        return tuple(format_object_key(resource, "", name) for resource, name in containers if name)
 
     @property
     def scope(self) -> str:
         """The namespace that the object is in, or that it is."""
         return self.name if self.is_namespace else self.namespace
 
+    def is_selected(self, namespace: str, selector: str) -> bool:
+        """Whether `KIND` or `KIND/NAME` selects the object."""
+        kind, _, name = selector.partition("/")
+        return namespace in {self.namespace, self.scope} and name in {"", self.name} and self.has_kind(kind)
+
+    def may_be_selected(self, namespace: str, selector: str) -> bool:
+        """Like `is_selected`, but a short word may be the short name of a custom kind, which no key shows."""
+        kind, _, name = selector.partition("/")
+        may_be_short = (
+            self.is_custom and kind.isalnum() and not is_built_in_word(kind) and is_abbreviation(kind, self.resource)
+        )
+        return self.is_selected(namespace, f"{self.resource}/{name}" if may_be_short else selector)
+
     def has_kind(self, word: str) -> bool:
         """Whether a word names the kind: `deploy`, `Deployment`, `deployments.apps`, `widget.example.com`."""
         kind, _, group = word.lower().partition(".")
         plural, _, own_group = self.resource.partition(".")
         plurals = (SHORT_NAMES.get(kind), kind, f"{kind}s", f"{kind}es", f"{kind.removesuffix('y')}ies")
-        return plural in plurals and (not group or not own_group or group == own_group)
+        return plural in plurals and (not group or group == own_group or (not own_group and is_built_in_group(group)))
+
+
+def is_built_in_group(group: str) -> bool:
+    return "." not in group or group.endswith(".k8s.io")
+
+
+def is_built_in_word(word: str) -> bool:
+    return any(ObjectKey(each, "", "").has_kind(word) for each in (*SHORT_NAMES.values(), "jobs", "roles", "secrets"))
+
+
+def is_abbreviation(word: str, name: str) -> bool:
+    letters = iter(name.partition(".")[0])
+    return all(letter in letters for letter in word.lower())
 
 
 def decode_key(key: bytes) -> str:
@@ -77,20 +125,16 @@ def parse_object_key(key: bytes) -> ObjectKey | None:
     return ObjectKey(name_resource(match[1]), match[2] or "", match[3]) if match else None
 
 
-def is_encrypted(value: bytes) -> bool:
-    """Whether the API server has encrypted an object, so that its fields are unknown."""
-    return value.startswith(ENCRYPTED_PREFIX)
+def format_object_key(resource: str, namespace: str, name: str) -> bytes:
+    """Return the key of an object. `resource` is as in `ObjectKey`."""
+    plural, _, group = resource.partition(".")
+    kind = STORED_KINDS.get(resource) or (f"{group}/{plural}" if group else plural)
+    return "/".join(filter(None, (f"{REGISTRY_PREFIX}{kind}", namespace, name))).encode()
 
 
-def read_deletion_time(value: bytes) -> float | None:
-    """Return `metadata.deletionTimestamp` of a stored object; None if it has none, or if it cannot be read."""
-    if value.startswith(PROTOBUF_PREFIX):
-        metadata = read_protobuf_message(read_protobuf_message(value[4:], RAW_FIELD), METADATA_FIELD)
-        timestamp = dict(read_protobuf_fields(read_protobuf_message(metadata, DELETION_TIMESTAMP_FIELD)))
-        return seconds if isinstance(seconds := timestamp.get(1), int) else None
-    if b'"deletionTimestamp"' not in value:
-        return None
-    try:
-        return datetime.fromisoformat(json.loads(value)["metadata"]["deletionTimestamp"]).timestamp()
-    except (ValueError, KeyError, TypeError, RecursionError):
-        return None
+def name_key(key: bytes, namespace: str = "") -> str:
+    """Name an object as kubectl does, with its namespace if that is another one. Any other key is its own name."""
+    found = parse_object_key(key)
+    if found is None:
+        return decode_key(key)
+    return str(found) if found.namespace in {"", namespace} else f"{found} in {found.namespace}"

@@ -8,6 +8,7 @@ api/mvccpb/kv.proto and server/lease/leasepb/lease.proto.
 import struct
 
 from quorate.errors import Corrupt
+from quorate.protobuf import encode_varint
 
 RECORD_NAME = struct.Struct(">QcQ")
 NAME_SEPARATOR, TOMBSTONE_MARK = b"_", b"t"
@@ -36,16 +37,16 @@ def encode_key_value(
 ) -> bytes:
     """Encode a record as etcd does. A tombstone, whose version is 0, has only its key."""
     if not version:
-        return b"\x0a%b%b" % (_encode_varint(len(key)), key)
+        return b"\x0a%b%b" % (encode_varint(len(key)), key)
     return b"\x0a%b%b\x10%b\x18%b\x20%b%b%b%b" % (
-        _encode_varint(len(key)),
+        encode_varint(len(key)),
         key,
-        _encode_varint(create_revision),
-        _encode_varint(revision),
-        _encode_varint(version),
-        b"\x2a" + _encode_varint(len(value)) if value else b"",
+        encode_varint(create_revision),
+        encode_varint(revision),
+        encode_varint(version),
+        b"\x2a" + encode_varint(len(value)) if value else b"",
         value,
-        b"\x30" + _encode_varint(lease & UINT64_MASK) if lease else b"",
+        b"\x30" + encode_varint(lease & UINT64_MASK) if lease else b"",
     )
 
 
@@ -92,16 +93,7 @@ def encode_lease_name(lease: int) -> bytes:
 
 
 def encode_lease(lease: int, granted_s: int) -> bytes:
-    return b"\x08%b\x10%b" % (_encode_varint(lease & UINT64_MASK), _encode_varint(granted_s))
-
-
-def _encode_varint(number: int) -> bytes:
-    digits = []
-    while number > 0x7F:
-        digits.append(number & 0x7F | 0x80)
-        number >>= 7
-    digits.append(number)
-    return bytes(digits)
+    return b"\x08%b\x10%b" % (encode_varint(lease & UINT64_MASK), encode_varint(granted_s))
 
 
 def _decode_varint(data: bytes, at: int) -> tuple[int, int]:

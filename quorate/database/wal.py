@@ -9,6 +9,7 @@ before a restore. A torn end counts as the end.
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from quorate.protobuf import read_protobuf_integers, read_protobuf_message
 from quorate.remote.command import Command
 
 METADATA_RECORD, ENTRY_RECORD, STATE_RECORD = 1, 2, 3
@@ -90,41 +91,3 @@ def parse_frame(head: bytes | bytearray) -> tuple[int, int]:
     field = int.from_bytes(head, "little")
     padding = (field >> 56) & 0x7 if field >> 63 else 0
     return field & ~(0xFF << 56), padding
-
-
-def read_protobuf_integers(data: bytes) -> dict[int, int]:
-    """Read the integers of a protobuf message by field number."""
-    return {number: value for number, value in read_protobuf_fields(data) if isinstance(value, int)}
-
-
-def read_protobuf_message(data: bytes, wanted: int) -> bytes:
-    return next(
-        (value for number, value in read_protobuf_fields(data) if number == wanted and isinstance(value, bytes)), b""
-    )
-
-
-def read_protobuf_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """Read the fields of a protobuf message as far as possible; these messages have only varints and lengths."""
-    at = 0
-    while at < len(data):
-        tag, at = read_varint(data, at)
-        value, at = read_varint(data, at)
-        match tag & 7:
-            case 0:
-                yield tag >> 3, value
-            case 2:
-                yield tag >> 3, data[at : at + value]
-                at += value
-            case _:
-                return
-
-
-def read_varint(data: bytes, at: int) -> tuple[int, int]:
-    value = shift = 0
-    while at < len(data):
-        byte = data[at]
-        value |= (byte & 0x7F) << shift
-        at, shift = at + 1, shift + 7
-        if not byte & 0x80:
-            break
-    return value, at

@@ -359,7 +359,10 @@ def build_kubernetes_entries(given: DraftInput, rows: tuple[MemberDraft, ...]) -
             decide="" if all(row.met for row in rows) else "Check these URLs. Some nodes could not be inspected.",
         ),
     )
-    return (InventoryEntry("kubernetes", fields=fields),)
+    distribution = find_distribution(node := rows[0].all[0])
+    can_pause = distribution.id == "k3s" if distribution else find_supervisor(node, program="kube-controller-manager")
+    way = InventoryEntry("undelete", "exact", source="Deleted records are written back into etcd. Or: through-api.")
+    return (InventoryEntry("kubernetes", fields=(*fields, way) if can_pause else fields),)
 
 
 def build_external_api_entries(given: DraftInput) -> tuple[InventoryEntry, ...]:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from quorate.database.wal import read_protobuf_fields
+from quorate.protobuf import read_protobuf_fields
 
 NODES_PREFIX = b"/registry/minions/"
 PROTOBUF_MAGIC = b"k8s\0"

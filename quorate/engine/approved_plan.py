@@ -7,6 +7,7 @@ from typing import Any, Literal
 from quorate.audit import canonical_json
 from quorate.cluster.data_source import MemberSource
 from quorate.continuous.changes import Moment
+from quorate.engine.reversion import Reversion
 from quorate.engine.site_move import SiteMove
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.undeletion import Undeletion
@@ -45,7 +46,9 @@ ADDED_TO_CHOSEN = (
     "replaced",
     "bundle",
     "undeletion",
+    "reversion",
 )
+ADDED_TO_UNDELETION = ("is_exact", "through_api", "later_revisions", "prefix", "keys")
 ADDED_TO_CLIENTS = ("outgoing",)
 ADDED_TO_SNAPSHOT = ("recipients", "identities")
 ADDED_TO_REHEARSAL = ("release", "minor_version")
@@ -216,7 +219,8 @@ class ApprovedPlan:
     rehearsal: MemberSource | None = None  # on whose node etcd runs on a copy of staged data, to test the login
     replaced: MemberReplacement | None = None  # only in `replace-member`; such a plan is never rolled back
     bundle: BundleRef | None = None  # the bundle of `snapshot`, if its files are laid
-    undeletion: Undeletion | None = None  # only in `undelete`; such a plan is never rolled back
+    undeletion: Undeletion | None = None  # only in `undelete`
+    reversion: Reversion | None = None  # only in `revert`
     moment: MomentSource | None = None  # the step `fold` makes its snapshot; `snapshot` then only describes it
 
     def digest(self) -> str:
@@ -234,6 +238,8 @@ class ApprovedPlan:
             data["rehearsal"]["scratch"] = drop_empty_fields(data["rehearsal"]["scratch"], ADDED_TO_REHEARSAL)
         if self.replaced:
             data["replaced"] = drop_empty_fields(data["replaced"], ADDED_TO_REPLACEMENT)
+        if self.undeletion:
+            data["undeletion"] = drop_empty_fields(data["undeletion"], ADDED_TO_UNDELETION)
         if self.moment:  # times are measured: two daemons that store one revision note different ones
             del data["moment"]["moment"]["not_before"], data["moment"]["moment"]["not_after"]
         data["shares"] = [self._select_approved_fields(share) for share in data["shares"]]

@@ -22,6 +22,7 @@ from quorate.engine.options import (
     build_options,
 )
 from quorate.engine.plan import HoldChoice, Plan
+from quorate.engine.reversion import Reversion, RevertedItems
 from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.machines import Authority
@@ -119,6 +120,7 @@ class RequestPayload:
     timeout_s: float = 0.0
     undelete: UndeleteChoice | None = None
     moment: MomentChoice | None = None
+    revert: Reversion | None = None
 
 
 COMMON_FIELDS = tuple(each.name for each in fields(OperationRequest) if each.name != "options")
@@ -278,6 +280,7 @@ class OperationResult:
     previous_id_from_snapshot: bool = False  # the cluster's own id was unknown, so `previous_cluster_id` is that one
     moment: Moment | None = None  # of the change log; `snapshot` is then the backup that it was folded from
     undeleted: UndeletedObjects | None = None  # only in `undelete`
+    reverted: RevertedItems | None = None  # only in `revert`
 
 
 def find_resolution_refusal(resolution: HoldResolution, hold: Hold | None) -> str:

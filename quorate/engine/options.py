@@ -9,6 +9,7 @@ from typing import Any, Self, TypeVar
 from quorate.backup.catalogue import LATEST
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
+from quorate.engine.reversion import Reversion
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.inventory.machines import Authority
 
@@ -113,6 +114,13 @@ class UndeleteOptions(Options):
     undelete: UndeleteChoice | None = None  # every request has one; the payload's field is empty for other runbooks
 
 
+@dataclass(frozen=True, slots=True)
+class RevertOptions(Options):
+    """The objects or keys that get a former version."""
+
+    revert: Reversion | None = None  # the command fills it in when it has compared the versions
+
+
 OPTIONS_BY_RUNBOOK: dict[str, type[Options]] = {
     "restore": RestoreOptions,
     "lay": LayOptions,
@@ -126,6 +134,7 @@ OPTIONS_BY_RUNBOOK: dict[str, type[Options]] = {
     "rotate-authority": CertificateOptions,
     "tidy": TidyOptions,
     "undelete": UndeleteOptions,
+    "revert": RevertOptions,
 }
 
 

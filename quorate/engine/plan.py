@@ -132,6 +132,10 @@ class Plan:
         """Return why a hold at this step cannot be rolled back; "" if it can, since no client can have written."""
         if self.chosen.replaced:
             return "no rollback: a removed member cannot rejoin under its old id, only as a new member"
+        if self.chosen.reversion:
+            return "no rollback: after `abort`, another revert takes back what was written"
+        if self.chosen.undeletion and self.chosen.undeletion.is_exact:
+            return "no rollback: controllers and clients may already use what was written"
         if self.chosen.undeletion:
             return "no rollback: an undelete deletes nothing. After `abort`, the same command creates the rest"
         if any(each.verb == "nodes.settle" for each in self.list_steps_through(step)):

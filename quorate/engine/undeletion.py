@@ -6,6 +6,16 @@ from quorate.continuous.changes import Moment
 
 
 @dataclass(frozen=True, slots=True)
+class FormerState:
+    """A state of the cluster, and what an undelete takes from it."""
+
+    snapshot: str
+    moment: Moment | None
+    selectors: tuple[str, ...] = ()
+    deleted: tuple[str, ...] = ()  # the keys of the deletion that followed; empty if the log was not asked
+
+
+@dataclass(frozen=True, slots=True)
 class UndeleteChoice:
     """What a person wants back, and from which state of the cluster."""
 
@@ -16,6 +26,13 @@ class UndeleteChoice:
     on_member: bool = False  # the node of a follower is the sandbox
     origin: str = ""  # why the command has chosen this state, for people
     planning_s: float = 0.0  # the time that the command needed for its plan; the result counts it
+    is_exact: bool = False  # write the former records into etcd
+    prefix: str = ""  # of keys that are not Kubernetes'
+    deletion: int = 0  # the first revision of the entry of `quorate changes` that is undone
+    states: tuple[FormerState, ...] = ()  # one for each deletion, the newest first; the last is that of `snapshot`
+
+    def list_states(self) -> tuple[FormerState, ...]:
+        return self.states or (FormerState(self.snapshot, self.moment, self.selectors),)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -33,6 +50,11 @@ class ObjectName:
     @property
     def group(self) -> str:
         return self.api_version.rpartition("/")[0]
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The words that name the object in a command."""
+        return str(self), *(("--namespace", self.namespace) if self.namespace else ())
 
     def format_outside(self, namespace: str) -> str:
         """Format the name, with its namespace if that is another one."""
@@ -53,6 +75,8 @@ class Omission:
 
     subject: str
     reason: str
+    fields: tuple[str, ...] = ()  # that differ, if the subject exists
+    next: str = ""  # the command that mends it
 
     def __str__(self) -> str:
         return f"{self.subject}: {self.reason}"
@@ -68,10 +92,15 @@ class Undeletion:
     creates: tuple[ObjectName, ...]
     binds: tuple[VolumeBinding, ...]
     completes: tuple[ObjectName, ...]  # an interrupted undelete has created them, and not yet set their owners
+    is_exact: bool = False
+    through_api: tuple[ObjectName, ...] = ()  # those of `creates` that the exact way does not write into etcd
+    later_revisions: tuple[int, ...] = ()  # of the further states, if named objects were deleted at different times
+    prefix: str = ""
+    keys: tuple[str, ...] = ()  # under `prefix`; they are written in place of objects
 
     @property
     def is_empty(self) -> bool:
-        return not (self.creates or self.completes)
+        return not (self.creates or self.completes or self.keys)
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +110,7 @@ class Untouched:
     existing: tuple[ObjectName, ...] = ()
     left_out: tuple[Omission, ...] = ()  # nobody needs them again, or a controller creates them
     lost: tuple[Omission, ...] = ()
+    effects: tuple[Omission, ...] = ()  # what an object sets off when it is back
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,3 +123,5 @@ class UndeletedObjects:
     existing: tuple[ObjectName, ...] = ()
     lost: tuple[Omission, ...] = ()
     failed: tuple[Omission, ...] = ()  # the plan named them, and the cluster did not accept them
+    left_out: tuple[Omission, ...] = ()
+    keys: tuple[str, ...] = ()  # that were written, with `--prefix`

@@ -2,6 +2,7 @@
 
 OWN_PREFIX = "quorate/"
 PREFLIGHT_PREFIX = f"{OWN_PREFIX}preflight/"
+UNDO_KEY = f"{OWN_PREFIX}undo".encode()  # in a transaction that removes what an undelete has written
 
 
 def build_canary_key(operation: str) -> str:

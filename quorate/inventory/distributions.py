@@ -12,7 +12,7 @@ API_PORT = 6443
 JOINING_RUNBOOKS = ("scale", "migrate", "replace-member", "update-member")  # by hand, each lets a server join
 
 # The runbooks that Quorate runs on K3s, RKE2 and k0s, of those that change nodes. All others are refused.
-SERVER_RUNBOOKS = frozenset({"freeze", "maintain", "replace-member", "restore", "thaw", "tidy", "undelete"})
+SERVER_RUNBOOKS = frozenset({"freeze", "maintain", "replace-member", "restore", "revert", "thaw", "tidy", "undelete"})
 
 
 @dataclass(frozen=True, slots=True)

@@ -333,3 +333,4 @@ class Kubernetes(StrictModel):
     api_urls: tuple[OriginUrl, ...] = Field(min_length=1)
     api_servers: tuple[ApiServer, ...] = Field(default=(), exclude_if=is_unset)
     drain_members: bool = Field(default=True, exclude_if=bool)
+    undelete: Literal["exact", "through-api"] | None = Field(default=None, exclude_if=is_unset)

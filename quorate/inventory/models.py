@@ -118,6 +118,11 @@ class Cluster(StrictModel):
         return self.kubernetes.api_servers if self.kubernetes else ()
 
     @property
+    def undeletes_exactly(self) -> bool:
+        """Whether `undelete` takes the exact way by default."""
+        return bool(self.kubernetes and self.kubernetes.undelete == "exact")
+
+    @property
     def api_processes(self) -> tuple[str, ...]:
         """The units and manifests of API servers, on any machine."""
         beside = (each.process for each in self.control_plane if each.role == "kube-apiserver")

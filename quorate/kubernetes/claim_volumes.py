@@ -125,4 +125,4 @@ def describe_new_volume(claim: KubeObject) -> str:
         return "the claim takes any free volume that fits, or waits for one"
     if source := spec.get("dataSourceRef") or spec.get("dataSource"):
         return f"a new volume is filled from {source['kind']}/{source['name']}, and the claim waits if that is gone"
-    return "the claim gets an empty volume"
+    return "the claim gets an empty volume, or waits for one if its class has no provisioner"

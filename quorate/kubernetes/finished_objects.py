@@ -5,7 +5,15 @@ from typing import Any
 from quorate.kubernetes.kinds import KubeObject, get_group_kind
 
 # Custom resources share no standard. These are the words of Velero, Tekton, Argo Workflows, Volcano and others.
-END_FIELDS = ("completionTime", "completionTimestamp", "finishedAt", "complete", "readyToUse")
+END_FIELDS = (
+    "completionTime",
+    "completionTimestamp",
+    "finishedAt",
+    "complete",
+    "completed",
+    "completedAt",
+    "readyToUse",
+)
 END_WORDS = frozenset(
     {"aborted", "complete", "completed", "failed", "failedvalidation", "finished", "partiallyfailed", "succeeded"}
 )
@@ -23,7 +31,8 @@ def is_finished(each: KubeObject, *, is_custom: bool) -> bool:
     has_end_condition = any(conditions.get(word) == "True" for word in END_WORDS)
     if not is_custom:
         return get_group_kind(each) == ("batch", "Job") and has_end_condition
-    if any(status.get(field) for field in END_FIELDS):
+    # A list of words misses some. A restore that runs again overwrites data, so any status counts for it.
+    if any(status.get(field) for field in END_FIELDS) or (status and "Restore" in each["kind"]):
         return True
     return not SERVICE_CONDITIONS & conditions.keys() and (has_end_condition or read_phase(status) in END_WORDS)
 

@@ -99,5 +99,10 @@ def get_group_kind(each: KubeObject) -> tuple[str, str]:
     return each.get("apiVersion", "").rpartition("/")[0], each["kind"]
 
 
+def get_controller(each: KubeObject) -> dict[str, Any]:
+    """Return the reference to the owner that manages the object; empty if it has none."""
+    return next((owner for owner in each["metadata"].get("ownerReferences") or () if owner.get("controller")), {})
+
+
 def get_annotations(each: KubeObject) -> dict[str, str]:
     return each["metadata"].get("annotations") or {}

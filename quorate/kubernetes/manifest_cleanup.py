@@ -113,6 +113,13 @@ def drop_service_addresses(each: KubeObject) -> KubeObject:
     return {**each, "spec": spec}
 
 
+def list_address_fallbacks(service: KubeObject) -> tuple[KubeObject, ...]:
+    """List the Service with another cluster IP, with other node ports, and with neither of its former ones."""
+    plain, addresses = drop_service_addresses(service), {"clusterIP", "clusterIPs"}
+    kept = {name: value for name, value in service["spec"].items() if name in addresses}
+    return service | {"spec": drop_fields(service["spec"], addresses)}, plain | {"spec": plain["spec"] | kept}, plain
+
+
 def clean_secret(each: KubeObject) -> KubeObject:
     """Drop the token of a service account. It has the uid of the old account, so the API server would refuse it."""
     if each.get("type") != TOKEN_SECRET_TYPE:

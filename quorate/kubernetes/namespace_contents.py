@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.kinds import KubeObject, ObjectKind
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,4 +24,5 @@ class NamespaceContents:
     volumes: Mapping[str, KubeObject] = field(default_factory=dict)
     definitions: tuple[KubeObject, ...] = ()
     unread: tuple[ObjectRemark, ...] = ()  # kinds that could not be read
-    elsewhere: tuple[ObjectRemark, ...] = ()  # API groups whose objects are in another store than this etcd
+    elsewhere: tuple[ObjectRemark, ...] = ()  # API groups that another API server serves
+    kinds: tuple[ObjectKind, ...] = ()

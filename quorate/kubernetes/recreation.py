@@ -5,7 +5,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.kubernetes.claim_volumes import (
@@ -60,6 +60,7 @@ KIND_RANKS = {kind: rank for rank, kind in enumerate(KIND_ORDER)}
 # Kubernetes sets these finalizers by itself, when it creates or deletes an object.
 OWN_FINALIZERS = frozenset(
     {
+        "batch.kubernetes.io/job-tracking",
         "customresourcecleanup.apiextensions.k8s.io",
         "foregroundDeletion",
         "kubernetes.io/pv-protection",
@@ -78,6 +79,9 @@ class RecreatedObject:
     old_uid: str = ""
     owners: tuple[dict[str, Any], ...] = ()  # with the old uids; the garbage collector deletes what has these
     field_managers: tuple[dict[str, Any], ...] = ()  # a creation gives all fields to its own client
+    former: KubeObject = field(default_factory=dict)  # as it was
+    key: str = ""  # in etcd; only an undelete knows it
+    revision: int = 0  # of the state that it is from
 
     @property
     def kind(self) -> str:
@@ -107,6 +111,16 @@ class RecreatedObject:
 
 
 @dataclass(frozen=True, slots=True)
+class SkippedObject:
+    """An object that an undelete does not create, and looks for afterwards. `former` has only its metadata."""
+
+    former: KubeObject
+    reason: str
+    revision: int = 0
+    creator_uid: str = ""  # of the object whose controller should create it
+
+
+@dataclass(frozen=True, slots=True)
 class Recreation:
     """The objects in the order in which they have to be created, and all that does not come back as it was."""
 
@@ -118,6 +132,8 @@ class Recreation:
     unread: tuple[ObjectRemark, ...] = ()
     bound_claims: tuple[BoundClaim, ...] = ()
     unselected_claims: tuple[UnselectedClaim, ...] = ()
+    awaited: tuple[SkippedObject, ...] = ()  # controllers should create these again
+    withheld: tuple[SkippedObject, ...] = ()  # nobody creates these again, unless a person names them
 
     @property
     def kinds(self) -> dict[str, int]:
@@ -196,7 +212,7 @@ def list_unselected_claims(objects: Iterable[KubeObject], kept: list[KubeObject]
 def build_recreated_object(each: KubeObject, manifest: KubeObject) -> RecreatedObject:
     metadata = each["metadata"]
     owners = tuple(metadata.get("ownerReferences") or ())
-    return RecreatedObject(manifest, metadata.get("uid", ""), owners, tuple(list_field_managers(each)))
+    return RecreatedObject(manifest, metadata.get("uid", ""), owners, tuple(list_field_managers(each)), each)
 
 
 def describe_lost_metadata(each: KubeObject, kept_uids: set[str]) -> Iterator[str]:
@@ -204,8 +220,12 @@ def describe_lost_metadata(each: KubeObject, kept_uids: set[str]) -> Iterator[st
     for owner in each["metadata"].get("ownerReferences") or ():
         if owner["uid"] not in kept_uids:
             yield f"its owner {owner['kind']}/{owner['name']} is not created with it, so it may stay without an owner"
-    if finalizers := [name for name in each["metadata"].get("finalizers") or () if name not in OWN_FINALIZERS]:
+    if finalizers := list_foreign_finalizers(each):
         yield f"it lacks the finalizer {', '.join(finalizers)} until a controller or the next apply sets it again"
+
+
+def list_foreign_finalizers(each: KubeObject) -> list[str]:
+    return [name for name in each["metadata"].get("finalizers") or () if name not in OWN_FINALIZERS]
 
 
 def has_plain_status(each: KubeObject, definition: KubeObject | None) -> bool:

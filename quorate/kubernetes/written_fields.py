@@ -10,11 +10,21 @@ from typing import Any
 from quorate.kubernetes.kinds import KubeObject, get_annotations
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+USER_MANAGERS = frozenset(
+    {"argocd-controller", "helm", "helm-controller", "kubectl", "kubectl-create", "kustomize-controller"}
+)
 
 
 def list_field_managers(each: KubeObject) -> list[dict[str, Any]]:
     """Return the entries of `managedFields`, without those of the status, which does not come back."""
     return [entry for entry in each["metadata"].get("managedFields") or () if entry.get("subresource") != "status"]
+
+
+def is_applied_by_user(each: KubeObject) -> bool:
+    """Whether a person or a pipeline has created the object. An owner has then only adopted it."""
+    return LAST_APPLIED in get_annotations(each) or any(
+        entry.get("manager") in USER_MANAGERS for entry in list_field_managers(each)
+    )
 
 
 def is_spec_field_written(each: KubeObject, field: str) -> bool:

@@ -1,11 +1,12 @@
 """The runbook `undelete`: create the objects that a backup or a moment has, and that the cluster no longer has."""
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
+from quorate.continuous.bursts import RESERVED_PREFIXES, find_reserved_prefix
 from quorate.converge import Receipt
 from quorate.engine.approved_plan import ApprovedPlan, Step
 from quorate.engine.operation import OperationRequest, OperationResult
@@ -17,8 +18,11 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
+from quorate.node.controller_pause import find_controller_manager
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbooks.restore import build_snapshot_ref
+from quorate.undelete.differences import MISSING_REASON, advise_mending
+from quorate.undelete.exact_gates import EXACT_GATES
 from quorate.undelete.rights import Right
 
 INCOMPLETE, UNCHANGED = "incomplete", "unchanged"
@@ -28,6 +32,7 @@ SELECTOR = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]*(/[^/%\s]+)?")
 UNDELETE_GATES = (
     ("missing-rights", "the user of the kubeconfig may not read or write some of the objects", False),
     ("kinds-unread", "some kinds of objects cannot be read from the backup", True),
+    *EXACT_GATES,
 )
 WAIT_STEP = Step("wait", "Wait until the deletion has ended", "undelete.wait", "cluster", patience_s=600)
 CREATE_STEP = Step(
@@ -39,7 +44,42 @@ CREATE_STEP = Step(
     expected_s=5,
     commits=True,
 )
-UNDELETE_STEPS = (WAIT_STEP, CREATE_STEP)
+PAUSE_STEP = Step(
+    "pause",
+    "Stop the controller managers",
+    "exact.pause",
+    "cluster",
+    undo="exact.resume",
+    patience_s=900,
+    expected_s=3,
+)
+WRITE_STEP = Step(
+    "write",
+    "Write the former records",
+    "exact.write",
+    "cluster",
+    undo="exact.remove",
+    patience_s=READING_S,
+    expected_s=2,
+)
+RESUME_STEP = Step(
+    "resume", "Start the controller managers", "exact.resume", "cluster", patience_s=900, expected_s=3, commits=True
+)
+COMPARE_STEP = Step(
+    "compare",
+    "Compare with the former state",
+    "exact.compare",
+    "cluster",
+    patience_s=READING_S,
+    expected_s=8,
+    commits=True,
+)
+API_STEPS = (WAIT_STEP, CREATE_STEP)
+EXACT_STEPS = (replace(WAIT_STEP, verb="exact.wait"), PAUSE_STEP, WRITE_STEP, RESUME_STEP, COMPARE_STEP)
+KEY_STEPS = (
+    replace(WRITE_STEP, verb="prefix.write", undo="prefix.remove"),
+    replace(COMPARE_STEP, verb="prefix.compare", expected_s=1),
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,6 +89,7 @@ class UndeleteStepInput(ClusterStepInput):
     request: OperationRequest
     undeletion: Undeletion
     is_repeated: bool  # a person has chosen `retry`
+    paused_at: float = 0.0  # when the step `pause` ended
 
 
 def get_choice(request: OperationRequest) -> UndeleteChoice:
@@ -61,60 +102,87 @@ def get_choice(request: OperationRequest) -> UndeleteChoice:
 
 
 def check_choice(choice: UndeleteChoice, cluster: str, settings: Cluster) -> None:
+    if choice.prefix:
+        check_prefix(choice.prefix)
+        if choice.selectors or not choice.is_exact:
+            raise BadInput("--prefix names keys in etcd, so it goes neither with objects nor with --through-api")
+        return
     if choice.namespace and not NAMESPACE_NAME.fullmatch(choice.namespace):
         raise BadInput(f"{choice.namespace!r} is not the name of a namespace")
-    if not choice.namespace and not choice.selectors:
+    if not (choice.namespace or choice.selectors or choice.deletion):
         raise BadInput("--cluster-scoped needs the objects to bring back, such as crd/widgets.example.com")
     for word in choice.selectors:
         if not SELECTOR.fullmatch(word):
             raise BadInput(f"{word!r} names no object: write KIND or KIND/NAME, such as deployment/web")
     if not (settings.kubernetes and settings.kubernetes.api_urls):
         raise BadInput(
-            f"the inventory names no API server of {cluster}, and an undelete creates objects through one",
+            f"the inventory names no API server of {cluster}, and this command needs one",
             next=advise("page", "undelete", comment=f"add `kubernetes` to clusters.{cluster} in the inventory"),
         )
 
 
-def plan_undelete(
-    request: OperationRequest,
-    manifest: Manifest,
-    undeletion: Undeletion,
-    untouched: Untouched,
-    *,
-    missing_rights: Collection[Right],
-    unread: Collection[Omission],
-) -> Plan:
-    """Make the plan. It names no node, because an undelete only talks to an API server."""
-    settings, choice = request.settings, get_choice(request)
-    assert settings.kubernetes
-    chosen = ApprovedPlan(
-        runbook=RUNBOOK.name,
+def check_prefix(prefix: str) -> None:
+    if reserved := find_reserved_prefix(prefix):
+        raise BadInput(f"the prefix {prefix!r} overlaps {reserved}, which belongs to {RESERVED_PREFIXES[reserved]}")
+
+
+def build_approved_plan(request: OperationRequest, runbook: str, steps: tuple[Step, ...]) -> ApprovedPlan:
+    """Build the part of a plan that an undelete and a revert share. Neither claims a node."""
+    settings = request.settings
+    return ApprovedPlan(
+        runbook=runbook,
         cluster=request.cluster,
         cluster_id="",
-        snapshot=build_snapshot_ref(manifest, settings.backup.identities),
         store=request.store,
         shares=(),
-        steps=UNDELETE_STEPS,
+        steps=steps,
         overrides=tuple(sorted(set(request.overrides))),
         people=settings.approval.people,
         approvers=settings.approval.names,
         signers=settings.approval.signers,
-        kubeconfig=settings.kubernetes.kubeconfig,
-        api_urls=settings.kubernetes.api_urls,
-        undeletion=undeletion,
+        kubeconfig=settings.kubernetes.kubeconfig if settings.kubernetes else "",
+        api_urls=settings.kubernetes.api_urls if settings.kubernetes else (),
     )
-    refusals, overridden = split_gates(list_undelete_gates(missing_rights, unread), request.overrides)
+
+
+def plan_undelete(
+    request: OperationRequest, manifest: Manifest, undeletion: Undeletion, untouched: Untouched, gates: Iterable[Gate]
+) -> Plan:
+    settings, choice = request.settings, get_choice(request)
+    steps = KEY_STEPS if choice.prefix else EXACT_STEPS if choice.is_exact else API_STEPS
+    later_revisions = tuple(each.moment.revision for each in choice.states[:-1] if each.moment)
+    chosen = replace(
+        build_approved_plan(request, RUNBOOK.name, steps),
+        snapshot=build_snapshot_ref(manifest, settings.backup.identities),
+        undeletion=replace(undeletion, is_exact=choice.is_exact, later_revisions=later_revisions),
+    )
     return Plan(
         request.operation,
         chosen,
-        refusals,
-        overridden,
+        *split_gates(gates, request.overrides),
         losses=tuple(map(str, untouched.lost)),
-        seen=(choice.origin,) * bool(choice.origin),
+        seen=tuple(choice.origin.splitlines()),
         incident=request.incident,
         reason=request.reason,
+        changes=tuple(describe_way(choice, settings)),
         untouched=untouched,
     )
+
+
+def describe_way(choice: UndeleteChoice, settings: Cluster) -> Iterator[str]:
+    if choice.prefix:
+        yield "Quorate writes the former values into etcd, each only if its key is absent."
+    elif not choice.is_exact:
+        yield "Quorate creates the objects through the API, so they get new uids."
+        if settings.kubernetes and settings.kubernetes.undelete is None and find_controller_manager(settings):
+            yield "With --exact they keep their uid, status and owners, and no sandbox is needed."
+    else:
+        yield "Quorate writes the former records into etcd. That bypasses admission and the audit log of Kubernetes."
+        yield f"The controller manager stops for that time on {', '.join(each.name for each in settings.members)}."
+        if settings.distribution:
+            yield "For that, each server restarts twice, one after another. Pods keep running."
+        if settings.distribution and not settings.has_spare_member:
+            yield "The cluster has no spare server, so its API is down during each restart."
 
 
 def list_undelete_gates(missing_rights: Collection[Right], unread: Collection[Omission]) -> Iterator[Gate]:
@@ -127,28 +195,44 @@ def list_undelete_gates(missing_rights: Collection[Right], unread: Collection[Om
 
 
 def encode_undeleted_objects(objects: UndeletedObjects) -> dict[str, str]:
-    """Return the facts of the receipt of the step `create`."""
+    """Return the facts of the receipt of a step that writes or compares."""
     return {"objects": get_type_adapter(UndeletedObjects).dump_json(objects).decode()}
 
 
+def decode_undeleted_objects(receipt: Receipt) -> UndeletedObjects:
+    objects: UndeletedObjects = get_type_adapter(UndeletedObjects).validate_json(receipt.facts["objects"])
+    return objects
+
+
 def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequence[Receipt]) -> OperationResult:
-    """Add what the step `create` has done, and what the plan has left out."""
+    """Add what the steps have done and seen, and what the plan has left out."""
     undeletion, untouched = plan.chosen.undeletion, plan.untouched or Untouched()
     assert undeletion
-    done = UndeletedObjects(undeletion.namespace)
-    if receipts:
-        done = get_type_adapter(UndeletedObjects).validate_json(receipts[0].facts["objects"])
-    done = replace(done, existing=(*untouched.existing, *done.existing), lost=(*untouched.lost, *done.lost))
+    reports = [decode_undeleted_objects(each) for each in receipts if result.outcome != Outcome.UNDONE]
+    done = reports[0] if reports else UndeletedObjects(undeletion.namespace)
+    has_ended = result.outcome == RUNBOOK.success
+    # The comparison at the end replaces that of the plan. Why an object is missing is said only once.
+    lost = [each for each in untouched.lost if not (each.fields and has_ended)]
+    explained = {each.subject for each in (*lost, *done.failed)}
+    for each in (each for report in reports for each in report.lost):
+        lost += [each] * bool(each.fields or each.subject not in explained)
+        explained.add(each.subject)
+    done = replace(
+        done, existing=(*untouched.existing, *done.existing), lost=tuple(lost), left_out=untouched.left_out
+    )
+    is_incomplete = has_ended and bool(done.failed or done.lost)
     return replace(
         result,
-        outcome=INCOMPLETE if done.failed else result.outcome,
+        outcome=INCOMPLETE if is_incomplete else result.outcome,
         revision=get_source_revision(plan),
         previous_cluster_id="",
         previous_id_from_snapshot=False,
         findings=(
             *(f"rejected: {each}" for each in done.failed),
             *describe_losses(done),
+            *(each for each in plan.seen if each.startswith("warning: ")),
         ),
+        next=str(advise_mending(done.lost)) if is_incomplete else "",
         undeleted=done,
     )
 
@@ -156,7 +240,10 @@ def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequenc
 def describe_losses(done: UndeletedObjects) -> Iterator[str]:
     """Describe each loss. An object that is created has lost only a part, such as its address."""
     created = {name.format_outside(done.namespace) for name in done.created}
-    return (f"{'back, but different' if each.subject in created else 'not back'}: {each}" for each in done.lost)
+    for each in done.lost:
+        is_back = each.subject in created and each.reason != MISSING_REASON
+        label = "back, but different" if is_back else "exists, but differs" if each.fields else "not back"
+        yield f"{label}: {each}{f'; to mend it: {each.next}' * bool(each.next)}"
 
 
 def get_source_revision(plan: Plan) -> int:
@@ -168,18 +255,18 @@ def get_source_revision(plan: Plan) -> int:
 RUNBOOK = Runbook(
     name="undelete",
     title="Recovery of deleted objects",
-    question="Create these objects in",
-    steps=UNDELETE_STEPS,
+    question="Bring these back in",
+    steps=(*EXACT_STEPS, CREATE_STEP),
     endings=(
-        Ending("undeleted", 0, Judgement.PASSED, "The missing objects are created. Nothing was overwritten."),
+        Ending("undeleted", 0, Judgement.PASSED, "The comparison shows that it is back. Nothing was overwritten."),
         Ending(
             INCOMPLETE,
             3,
             Judgement.FINDINGS,
-            "The cluster has rejected some objects. Remove the cause, and run the same command again.",
+            "Something is not back as it was. The findings name it.",
         ),
         Ending(Outcome.REFUSED, 4, Judgement.NOTHING, "It was refused before anything was changed."),
-        Ending(Outcome.UNDONE, 9, Judgement.NOTHING, "It stopped before it created anything."),
+        Ending(Outcome.UNDONE, 9, Judgement.NOTHING, "It stopped, and the deleted objects are still missing."),
         Ending(Outcome.HELD, 10, Judgement.FAILED, "It stopped halfway. The same command creates the rest."),
     ),
     fields=(
@@ -191,6 +278,8 @@ RUNBOOK = Runbook(
         "existing",
         "lost",
         "failed",
+        "left_out",
+        "keys",
         "duration_s",
         "steps",
     ),

@@ -3,11 +3,13 @@
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from quorate.advice import advise
 from quorate.engine.undeletion import ObjectName, Omission, UndeleteChoice, Undeletion, Untouched, VolumeBinding
 from quorate.kubernetes.claim_volumes import STATEFUL_SET, BoundClaim, UnselectedClaim, give_up_volume
 from quorate.kubernetes.kinds import KubeObject, get_group_kind
 from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.kubernetes.recreation import KIND_RANKS, RecreatedObject, Recreation
+from quorate.kubernetes.skipped_objects import HISTORY_KINDS
 
 # The field manager of a new object until it has its owners and its former managers. It marks unfinished work.
 CREATING_MANAGER = "quorate-undelete"
@@ -94,7 +96,10 @@ def list_compared_names(recreation: Recreation) -> tuple[ObjectName, ...]:
     names = tuple(index_objects(recreation))
     namespaces = (name_namespace(name.namespace) for name in names if name.namespace)
     volumes = (name_volume(each.volume) for each in recreation.bound_claims)
-    return tuple(dict.fromkeys((*names, *namespaces, *volumes, *map(name_claim, recreation.unselected_claims))))
+    withheld = (name_object(each.former) for each in recreation.withheld)
+    return tuple(
+        dict.fromkeys((*names, *namespaces, *volumes, *withheld, *map(name_claim, recreation.unselected_claims)))
+    )
 
 
 def list_defined_resources(definition: KubeObject) -> dict[tuple[str, str], Resource]:
@@ -112,6 +117,10 @@ def is_terminating(live: KubeObject) -> bool:
 def is_unfinished(live: KubeObject) -> bool:
     """Tell whether an undelete has created the object, and has not yet given it its owners."""
     return any(each.get("manager") == CREATING_MANAGER for each in live["metadata"].get("managedFields") or ())
+
+
+def has_written_status(live: KubeObject) -> bool:
+    return any(each.get("subresource") == "status" for each in live["metadata"].get("managedFields") or ())
 
 
 def is_untouched_account(live: KubeObject) -> bool:
@@ -142,6 +151,30 @@ def select_lasting(live: LiveState) -> LiveState:
     }
 
 
+def drop_orphans(objects: Mapping[ObjectName, RecreatedObject], live: LiveState) -> LiveState:
+    """Leave out what the garbage collector is about to delete, because all its owners are deleted."""
+    while True:
+        gone = {each.old_uid for each in objects.values()} - {each["metadata"]["uid"] for each in live.values()}
+        owners = {name: each["metadata"].get("ownerReferences") for name, each in live.items()}
+        orphans = {name for name, listed in owners.items() if listed and all(each["uid"] in gone for each in listed)}
+        if not orphans:
+            return live
+        live = {name: each for name, each in live.items() if name not in orphans}
+
+
+def lacks_settings(each: RecreatedObject, live: KubeObject) -> bool:
+    """Tell whether Kubernetes has put an empty account `default` in the place of one with settings."""
+    is_replaced = each.is_default_account and live["metadata"]["uid"] != each.old_uid
+    return is_replaced and is_untouched_account(live) and not is_untouched_account(each.manifest)
+
+
+def is_superseded(each: RecreatedObject, live: LiveState) -> bool:
+    """Tell whether the object is a former rollout of a workload that somebody has created again."""
+    return get_group_kind(each.manifest) in HISTORY_KINDS and any(
+        owner in live and live[owner]["metadata"]["uid"] != uid for uid, owner in name_owners(each).items()
+    )
+
+
 def find_volume_obstacle(claim: ObjectName, former: BoundClaim, volume: KubeObject | None) -> str:
     """Return why a claim that does not exist may not get its former volume again; "" if it may."""
     name = former.volume
@@ -169,6 +202,10 @@ def compare_objects(
 ) -> tuple[Undeletion, Untouched]:
     """Decide what is created. `unserved` are the objects whose kind the cluster does not have in their version."""
     objects, lasting = index_objects(recreation), select_lasting(live)
+    objects = {name: each for name, each in objects.items() if not is_superseded(each, lasting)}
+    lasting = {
+        name: each for name, each in lasting.items() if not (name in objects and lacks_settings(objects[name], each))
+    }
     missing = [name for name in objects if name not in lasting]
     reasons = {name: f"the cluster does not serve {name.kind} in {name.api_version}" for name in unserved}
     for name in missing:
@@ -200,14 +237,17 @@ def choose_volumes(
     The volume in the cluster decides, because a person may have changed its policy after the backup.
     """
     binds, lost = list[VolumeBinding](), list[Omission]()
+    created = set(creates)
     for claim, former in index_bound_claims(recreation).items():
         name = former.volume
         subject, volume = f"the data of {claim}", live.get(name_volume(name))
         obstacle = find_volume_obstacle(claim, former, volume)
-        if claim not in creates:
+        if claim not in created:
             is_replaced = claim in lasting and lasting[claim]["spec"].get("volumeName") != name
             if is_replaced and (former.was_retained or not obstacle):
-                lost.append(Omission(subject, f"a new claim has this name; the former one had the volume {name}"))
+                fate = ", which still exists and can be bound again" if volume and not obstacle else ""
+                reason = f"a new claim has this name; the former one had the volume {name}{fate}"
+                lost.append(Omission(subject, reason, next=str(advise("page", "undelete", comment="has the steps"))))
         elif obstacle:
             _, consequence = give_up_volume(former.manifest)
             lost.append(Omission(subject, f"{obstacle}; {consequence}"))

@@ -12,17 +12,16 @@ import pytest
 from activities.adapters.audit_files import FileJournals
 from activities.adapters.kube_api import KubeApis
 from activities.adapters.local_secrets import LocalSecrets
-from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import ServedBackup
 from activities.engine.audited import AuditWriter
-from activities.undelete.cluster_scoped import read_cluster_objects
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.live_objects import LiveObjects
+from activities.undelete.served_objects import read_served_objects
 from activities.undelete.undelete_activities import wait_until_gone
-from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects, Undeletion
+from quorate.engine.undeletion import FormerState, UndeleteChoice, UndeletedObjects, Undeletion
 from quorate.errors import DidNotConverge
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
-from quorate.kubernetes.recreation import Recreation, plan_recreation
+from quorate.kubernetes.recreation import Recreation
 from quorate.remote.command import Ticket
 from tests.support.control_plane_processes import TOKEN, ControlPlane, run_control_plane
 from tests.support.deployment_tools import find_tool
@@ -78,7 +77,7 @@ class Team:
         return dict(self.plane.read_object(f"-n {self.namespace} {name}"))
 
     def back_up(self, *words: str) -> Recreation:
-        return plan_recreation(*NamespaceObjects(cast("ServedBackup", self.plane)).read(self.namespace, words))
+        return read_served_objects(cast("ServedBackup", self.plane), self.namespace, FormerState("", None, words))
 
     def connect(self, token: str = TOKEN) -> LiveObjects:
         path, url = self.folder / "kubeconfig", f"https://127.0.0.1:{self.plane.port}"
@@ -229,7 +228,7 @@ def test_definition_comes_back_with_its_objects(team: Team) -> None:
     widget = {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "blue"}, "spec": {"size": 1}}
     team.kubectl("create -f -", json.dumps(widget))
     backup = cast("ServedBackup", team.plane)
-    recreation = plan_recreation(*read_cluster_objects(backup, ("crd/widgets.example.com",)))
+    recreation = read_served_objects(backup, "", FormerState("", None, ("crd/widgets.example.com",)))
     team.kubectl("delete crd/widgets.example.com")
     done = team.create(recreation)
     assert ([each.name for each in done.created], done.failed) == (["widgets.example.com", "blue"], ())

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.continuous.deletions import DeletionTarget
+from quorate.engine.undeletion import UndeleteChoice
 from quorate.operation_ids import format_operation_id
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.control_plane_processes import ControlPlane, run_control_plane
@@ -15,10 +15,11 @@ from tests.support.daemon_metrics import parse_metrics, scrape
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.etcd_processes import run_etcd
 from tests.support.waiting import wait_until
+from worker.cli.common.local_progress import LocalProgress
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import read_status_file
 from worker.runtime.wiring import Wiring
-from worker.service.changes import find_deletion
+from worker.service.undelete_sources import SourceSearch
 from worker.state.follower_states import read_follower_states
 
 pytestmark = [pytest.mark.server, pytest.mark.long]
@@ -78,13 +79,12 @@ def test_deleted_namespace_is_found_from_its_mark_and_the_next_backup_proves_the
 
     (burst,) = (each for each in product.json("changes", "demo")["bursts"] if each["next"])
     assert (burst["action"], burst["first_revision"], burst["finished"]) == ("namespace-deleted", marked, True)
-    assert burst["next"].endswith("undelete demo --namespace shop")
+    assert burst["next"].endswith(f"undelete demo --namespace shop --deletion {burst['first_revision']}")
     assert {"deployments", "services", "secrets"} <= {each["group"] for each in burst["counts"]}
     assert "hunter2" not in product.run("changes", "demo").stdout
-    wiring = Wiring(load_settings(product.config), "test")
-    for target in (DeletionTarget("shop"), DeletionTarget("shop", "deploy", "web")):
-        deletion = find_deletion(wiring, "demo", target)
-        assert deletion and (deletion.revision_before, deletion.is_exact) == (marked - 1, True)
+    search = SourceSearch(Wiring(load_settings(product.config), "test"), "demo", "", LocalProgress("", {}, ""))
+    for choice in (UndeleteChoice("shop"), UndeleteChoice("shop", ("deploy/web",))):
+        assert next(search.iterate_sources(choice, None)).moment.revision == marked - 1
 
 
 def test_daemon_without_schedule_starts_a_verification_after_a_day(tmp_path: Path) -> None:

@@ -112,7 +112,8 @@ def test_deleted_namespace_comes_back_from_newest_backup_that_has_it(shop: Quora
     values = (PASSWORD, content["secret/db"][1]["password"], "example.com/db:1")
     assert [each for each in values if each.encode() in stored] == []
 
-    again = undelete(shop, *SHOP)
+    again = undelete(shop, *SHOP, exit_code=3)
+    assert [each["subject"] for each in again["lost"]] == ["configmap/cache"]
     assert (again["outcome"], again["created"]) == ("unchanged", [])
     assert get_object(shop, "configmap/cache")["data"] == {"size": "large"}
 
@@ -136,8 +137,9 @@ def test_single_object_waits_for_second_person(shop: QuorateCli) -> None:
 def test_definition_comes_back_with_its_objects(shop: QuorateCli) -> None:
     shop.backup()
     kubectl(shop, "delete", "crd/widgets.example.com")
+    kubectl(shop, "delete", "secret/generated", *SHOP, "--ignore-not-found")
     result = undelete(shop, "--cluster-scoped", "crd/widgets.example.com")
-    assert [each["name"] for each in result["created"]] == ["widgets.example.com", "part", "blue"]
+    assert [each["name"] for each in result["created"]] == ["widgets.example.com", "generated", "part", "blue"]
     assert get_object(shop, "widget/blue")["spec"] == {"colour": "blue"}
 
 
@@ -160,9 +162,9 @@ def test_undelete_waits_for_terminating_namespace_and_survives_killed_daemon(sho
         shop.kill("daemon")
         running.kill()
     shop.up()
-    result = shop.json("watch", operation)
-    assert (result["outcome"], result["failed"]) == ("undeleted", [])
-    lost = {each["subject"]: each["reason"] for each in result["lost"]}
+    result = shop.json("watch", operation, exit_code=3)
+    assert (result["outcome"], result["failed"]) == ("incomplete", [])
+    lost = {each["subject"]: each["reason"] for each in result["lost"] if not each["fields"]}
     assert "belongs to the claim theirs" in lost["the data of persistentvolumeclaim/data-db-1"]
     assert "taken" in lost["service/web"]
     del volumes["data-db-1"]
@@ -183,7 +185,9 @@ def test_change_log_gives_the_moment_before_the_deletion_or_the_chosen_one(shop:
         drafts = {name: create_draft(shop, name) for name in ("first", "second")}
         kubectl(shop, "create", "configmap", "late", "--from-literal=written=after the backup", "-n", "blog")
         kubectl(shop, "delete", "namespace", "blog")
-        wait_until(lambda: "--namespace blog" in shop.run("changes", shop.cluster).stdout, deadline_s=120, poll_s=1)
+        wait_until(
+            lambda: "deleted namespace blog" in shop.run("changes", shop.cluster).stdout, deadline_s=120, poll_s=1
+        )
         result = undelete(shop, "--namespace", "blog")
         by_revision = undelete(shop, "--namespace", "blog", "--revision", str(drafts["first"][0]))
         by_time = undelete(shop, "--namespace", "blog", "--at", drafts["second"][1])

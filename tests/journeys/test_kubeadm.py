@@ -4,18 +4,21 @@ from itertools import pairwise
 
 import pytest
 
-from deploy.demo import world
 from deploy.lab.lab import wreck
 from deploy.lab.ready import connect_etcd
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.labs import run_lab
+from tests.support.mistakes.application import define_databases
+from tests.support.mistakes.seeds import apply_wrong_values, check_seed, delete_namespace, draw_mistakes
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
+SEED = 18
 
 
 @pytest.fixture(scope="module")
 def journey(tmp_path_factory):
-    for lab in run_lab("jk", control_plane="static-pods", spares=1):
+    for lab in run_lab("jk", control_plane="static-pods", spares=1, encrypts_secrets=True):
+        define_databases(lab, f"shop-{SEED}")
         with begin_journey(lab, tmp_path_factory.mktemp("kubeadm")) as journey:
             yield journey
 
@@ -30,18 +33,9 @@ def test_init_and_up_protect_the_cluster(protected):
     protected.check_protection()
 
 
-def test_undelete_brings_back_a_namespace_that_no_backup_has(protected):
-    lab = protected.lab
-    world.create_blog(lab)
-    before = world.read_blog(lab)
-    world.delete_blog(lab)
-    protected.wait_for_change_log(protected.journal.write_keys())
-
-    advice = protected.type(f"quorate changes prod --namespace {world.BLOG}").next
-    assert advice == f"quorate undelete prod --namespace {world.BLOG} --on-member"
-    protected.type(f"{advice} --confirm prod")
-
-    assert world.read_blog(lab) == before
+def test_commands_of_changes_undo_a_bad_apply_and_a_deleted_namespace(protected):
+    assert draw_mistakes(SEED) == [apply_wrong_values, delete_namespace]
+    check_seed(protected, SEED)
     assert protected.journal.take_lost_writes() == []
 
 

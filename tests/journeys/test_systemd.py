@@ -12,6 +12,7 @@ import yaml
 
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import node_exec, wreck
+from deploy.lab.load import encode_base64
 from deploy.lab.quorate_yaml import build_authority_entry
 from deploy.lab.ready import connect_etcd
 from deploy.lab.wreck import read_node_file, run_checked
@@ -69,6 +70,32 @@ def test_schedule_takes_a_backup_without_a_command(protected):
     assert not has_backup_of_last_write()
     with temporary_settings(protected, backup={"schedule": {"every": "10s"}}):
         wait_until(has_backup_of_last_write, poll_s=0.2)
+
+
+def test_commands_of_changes_undo_a_deleted_prefix_and_a_wrong_put(protected):
+    etcd = connect_etcd(protected.lab, protected.lab.nodes[0].client_url)
+    prefix = {"key": encode_base64(b"/app/"), "range_end": encode_base64(b"/app0")}
+
+    def put(key, value, **more):
+        etcd.call("POST", "/v3/kv/put", {"key": encode_base64(key), "value": encode_base64(value), **more})
+
+    def read_values():
+        return {each["key"]: each["value"] for each in etcd.call("POST", "/v3/kv/range", prefix)["kvs"]}
+
+    def follow_changes(exit_code):
+        protected.wait_for_change_log(protected.journal.write_keys())
+        return protected.type(f"{protected.type('quorate changes prod').next} --confirm prod", exit_code).said
+
+    for number in range(200):  # more than one transaction takes
+        put(b"/app/%d\xff" % number, b"value %d" % number)
+    before = read_values()
+    put(b"/app/lock", b"held", lease=etcd.call("POST", "/v3/lease/grant", {"TTL": 600})["ID"])
+    etcd.call("POST", "/v3/kv/deleterange", prefix)
+    assert "not back: /app/lock: it had a lease" in follow_changes(exit_code=3)
+    assert read_values() == before
+    put(b"/app/7\xff", b"wrong")
+    assert "- wrong\n    + value 7" in follow_changes(exit_code=0)
+    assert read_values() == before
 
 
 def test_drill_changes_the_leader_and_loses_no_write(protected):

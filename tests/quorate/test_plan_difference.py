@@ -10,6 +10,7 @@ from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import ApprovedPlan, BundleRef, MemberReplacement, MomentSource, NodePlan
 from quorate.engine.plan import Gate
 from quorate.engine.plan_differences import compare_plans, find_void_reason
+from quorate.engine.reversion import Reversion
 from quorate.engine.undeletion import Undeletion
 from quorate.inventory.stores import Store
 from quorate.node.block_removed import BlockedAddresses
@@ -93,6 +94,7 @@ def test_plan_difference_covers_every_digest_field(name: str) -> None:
         "replaced": MemberReplacement("a", "a1", JOINING_ETCD),
         "bundle": BundleRef("bundle.tar.zst", "0" * 64, "1" * 64),
         "moment": MomentSource(Moment("demo/b", "chain", 9, "2" * 64, 1.0, 2.0), "manifest.json", "3" * 64),
+        "reversion": Reversion("shop", "", 9),
         "undeletion": Undeletion("shop", (), None, (), (), ()),
     }
     now = replace(CHOSEN, **{name: parts.get(name) or other[type(value)]})

@@ -23,11 +23,13 @@ from quorate.engine.options import (
     Options,
     ReplacementOptions,
     RestoreOptions,
+    RevertOptions,
     TidyOptions,
     UndeleteOptions,
     UpgradeOptions,
     UpgradeTarget,
 )
+from quorate.engine.reversion import Reversion, RevertItem
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.inventory.machines import Authority
 from quorate.runbooks import list_runbooks
@@ -43,7 +45,7 @@ RUNBOOKS = [each.name for each in list_runbooks() if each.changes_nodes]
 WIRE_FIELDS = (
     "operation cluster settings store snapshot actor overrides reason approved from_member adopted powered_off "
     "without shown incident from_kept older_than_s member backup confirmed remove only_remove upgrade authority "
-    "timeout_s undelete moment"
+    "timeout_s undelete moment revert"
 )
 EXAMPLES = (
     NO_OPTIONS,
@@ -56,6 +58,7 @@ EXAMPLES = (
     CertificateOptions(Authority(cert="file:/ca.crt", key="file:/ca.key")),
     TidyOptions(3600.0),
     UndeleteOptions(UndeleteChoice("shop", ("deployment/web",), "demo/1")),
+    RevertOptions(Reversion("", "/app/", 9, (RevertItem("/app/a", 7, ("value",)),))),
 )
 
 

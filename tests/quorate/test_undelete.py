@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from quorate.continuous.deletions import DeletionTarget
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import UndeleteOptions
 from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
@@ -16,7 +15,7 @@ from quorate.runbooks.undelete import describe_losses, plan_undelete
 from quorate.undelete.comparison import CREATING_MANAGER, compare_objects, index_objects, name_object
 from quorate.undelete.rejections import ADDRESS_TAKEN, describe_rejection
 from quorate.undelete.rights import list_granted_rights
-from quorate.undelete.targets import has_targets, is_any_created, list_targets, was_terminating
+from quorate.undelete.targets import has_targets, was_terminating
 from tests.support.edited_inventory import KIM, build_inventory
 from tests.support.manifests import manifest
 
@@ -153,8 +152,7 @@ def test_backup_of_terminating_namespace_is_recognized() -> None:
 
 
 def test_backup_has_an_object_only_if_kind_namespace_and_name_fit() -> None:
-    targets = list_targets(UndeleteChoice("shop", ("deploy/web", "secrets")))
-    assert targets == (DeletionTarget("shop", "deploy", "web"),)
+    targets = UndeleteChoice("shop", ("deploy/web", "secrets"))
     assert has_targets([b"/registry/deployments/shop/web"], targets)
     assert not has_targets([b"/registry/services/specs/shop/web", b"/registry/deployments/blog/web"], targets)
 
@@ -188,13 +186,6 @@ def test_created_object_with_another_address_is_back() -> None:
     assert list(describe_losses(done)) == ["back, but different: service/web: why", "not back: secret/db: why"]
 
 
-def test_plan_shows_whether_the_cluster_lacks_a_target() -> None:
-    recreation = recreate(SETTINGS)
-    whole, rest = compare(recreation)[0].creates, compare(recreation, NAMESPACE)[0].creates
-    assert [is_any_created([DeletionTarget("shop")], each) for each in (whole, rest)] == [True, False]
-    assert is_any_created([DeletionTarget("shop", "cm", "settings")], rest)
-
-
 def test_undelete_needs_the_signed_approval_of_a_second_person_if_the_inventory_says_so() -> None:
     inventory = build_inventory(
         approval={"people": 2, "approvers": [KIM]},
@@ -204,5 +195,5 @@ def test_undelete_needs_the_signed_approval_of_a_second_person_if_the_inventory_
     request = OperationRequest(
         "undelete-1", "demo", inventory.clusters["demo"], inventory.stores["here"], "ann", options
     )
-    chosen = plan_undelete(request, manifest(), *compare(recreate(SETTINGS)), missing_rights=(), unread=()).chosen
+    chosen = plan_undelete(request, manifest(), *compare(recreate(SETTINGS)), ()).chosen
     assert (chosen.people, chosen.approvers, [each.key for each in chosen.signers]) == (2, ("kim",), [KIM["ssh_key"]])

@@ -13,20 +13,23 @@ def encode_field(number: int, data: bytes) -> bytes:
     return bytes([number << 3 | 2, len(data)]) + data
 
 
-def encode_object(deleted_at: float | None = None) -> bytes:
+def encode_object(deleted_at: float | None = None, content: bytes = SECRET_VALUE, *, is_owned: bool = False) -> bytes:
     """Encode an object in Kubernetes' protobuf, with a name and perhaps a deletionTimestamp."""
-    metadata = encode_field(1, b"name")
+    metadata = encode_field(1, b"name") + encode_field(13, encode_field(4, b"owner")) * is_owned
     if deleted_at is not None:
         seconds = bytes(int(deleted_at) >> shift & 0x7F | (0x80 if shift < 28 else 0) for shift in range(0, 35, 7))
         metadata += encode_field(9, b"\x08" + seconds)
-    return (
-        b"k8s\x00" + encode_field(1, b"") + encode_field(2, encode_field(1, metadata) + encode_field(2, SECRET_VALUE))
+    kind = encode_field(1, b"v1") + encode_field(2, b"Thing")
+    return b"k8s\x00" + encode_field(1, kind) + encode_field(2, encode_field(1, metadata) + encode_field(2, content))
+
+
+def encode_custom_object(deleted_at: float = 0.0, **fields: object) -> bytes:
+    mark = (
+        {"deletionTimestamp": f"{datetime.fromtimestamp(deleted_at, UTC):%Y-%m-%dT%H:%M:%SZ}"} if deleted_at else {}
     )
-
-
-def encode_custom_object(deleted_at: float) -> bytes:
-    timestamp = f"{datetime.fromtimestamp(deleted_at, UTC):%Y-%m-%dT%H:%M:%SZ}"
-    return json.dumps({"metadata": {"deletionTimestamp": timestamp}}).encode()
+    return json.dumps(
+        {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "name", **mark}, **fields}
+    ).encode()
 
 
 @dataclass
@@ -46,7 +49,7 @@ class WrittenLog:
         return self.commit(Change(expand_key(key), encode_object() if value is None else value, 2, version))
 
     def mark(self, key: str) -> int:
-        return self.put(key, encode_object(self.now))
+        return self.put(key, encode_object(self.now, is_owned=key.startswith("pods/")))
 
     def delete(self, *keys: str) -> int:
         return self.commit(*(Change(expand_key(key)) for key in keys))

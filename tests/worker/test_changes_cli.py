@@ -10,14 +10,15 @@ import pytest
 
 from activities.adapters.directory_store import DirectoryStore
 from quorate.continuous.changes import Change
-from quorate.continuous.deletions import DeletionTarget
+from quorate.engine.undeletion import UndeleteChoice
 from tests.support.change_log import append_log, build_change_log
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE, WrittenLog
 from tests.support.manifests import manifest
+from worker.cli.common.local_progress import LocalProgress
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.changes import find_deletion
+from worker.service.undelete_sources import SourceSearch
 
 
 @pytest.fixture
@@ -58,8 +59,8 @@ def test_deleted_namespace_is_one_burst_with_its_command(cli: InProcessCli, log:
     log.delete("events/shop/web.1")
     store_log(cli, log)
     assert list_bursts(cli) == [
-        ("written", 1, None),
-        ("namespace-deleted", 3, "undelete demo --namespace shop --on-member"),
+        ("written", 1, f"revert demo --namespace shop secrets/token --revision {marked - 3}"),
+        ("namespace-deleted", 3, f"undelete demo --namespace shop --deletion {marked} --on-member"),
     ]
     output, text = cli.json("changes", "demo")[1], cli("changes", "demo")[1]
     assert output["bursts"][1]["first_revision"] == marked
@@ -70,11 +71,11 @@ def test_deleted_namespace_is_one_burst_with_its_command(cli: InProcessCli, log:
 
 def test_earlier_deletion_of_a_namespace_names_its_revision(cli: InProcessCli, log: WrittenLog) -> None:
     first = log.delete_namespace("shop")
-    log.delete_namespace("shop")
+    second = log.delete_namespace("shop")
     store_log(cli, log)
     assert [advice for *_, advice in list_bursts(cli)] == [
-        f"undelete demo --namespace shop --revision {first - 1} --on-member",
-        "undelete demo --namespace shop --on-member",
+        f"undelete demo --namespace shop --deletion {first} --on-member",
+        f"undelete demo --namespace shop --deletion {second} --on-member",
     ]
 
 
@@ -87,8 +88,8 @@ def test_deleted_object_is_apart_from_what_controllers_delete(cli: InProcessCli,
     store_log(cli, log)
     assert [advice for *_, advice in list_bursts(cli)] == [
         None,
-        f"undelete demo --namespace shop persistentvolumeclaims/data --revision {marked - 1} --on-member",
-        f"undelete demo --cluster-scoped clusterroles/reader --revision {role - 1} --on-member",
+        f"undelete demo --namespace shop --deletion {marked} --on-member",
+        f"undelete demo --cluster-scoped --deletion {role} --on-member",
     ]
 
 
@@ -98,8 +99,8 @@ def test_deleted_prefix_stands_out_of_steady_deletions(cli: InProcessCli, log: W
     log.delete("/app/queue/2")
     store_log(cli, log)
     assert list_bursts(cli) == [
-        ("deleted", 2, f"restore demo --revision {first - 1}"),
-        ("deleted", 50, f"restore demo --revision {mistake - 1}"),
+        ("deleted", 2, f"undelete demo --prefix /app/queue/ --deletion {first}"),
+        ("deleted", 50, f"undelete demo --prefix /app/users/ --deletion {mistake}"),
     ]
     assert "/app/users (50)" in cli("changes", "demo")[1]
 
@@ -115,7 +116,10 @@ def test_revision_before_the_first_moment_is_not_advised(cli: InProcessCli, log:
     first = log.delete("/app/a")
     log.delete("/other/b")
     store_log(cli, log, backup_revision=first)
-    assert [advice for *_, advice in list_bursts(cli)] == [None, f"restore demo --revision {first}"]
+    assert [advice for *_, advice in list_bursts(cli)] == [
+        None,
+        f"undelete demo --prefix /other/b --deletion {first + 1}",
+    ]
     assert f"revision {first - 1} cannot be restored" in cli("changes", "demo")[1]
 
 
@@ -125,7 +129,10 @@ def test_pause_ends_a_burst_and_a_key_counts_once(cli: InProcessCli, log: Writte
     log.now += 11
     log.put("/app/a")
     store_log(cli, log)
-    assert list_bursts(cli) == [("written", 2, None), ("written", 1, None)]
+    assert list_bursts(cli) == [
+        ("written", 2, f"revert demo --prefix /app/ /app/a /app/b --revision {log.revision - 4}"),
+        ("written", 1, f"revert demo --prefix /app/a /app/a --revision {log.revision - 1}"),
+    ]
 
 
 def test_times_and_namespace_select_bursts(cli: InProcessCli, log: WrittenLog) -> None:
@@ -190,10 +197,9 @@ def test_bad_input_is_explained(cli: InProcessCli, words: tuple[str, ...], messa
 
 def test_deletion_is_found_in_the_store_also_if_it_began_long_ago(cli: InProcessCli) -> None:
     wiring, log = Wiring(load_settings(cli.config), "cli"), WrittenLog(now=time.time() - 2 * 86400)
-    assert find_deletion(wiring, "demo", DeletionTarget("shop")) is None
     marked = log.mark("namespaces/shop")
     log.now = time.time() - 60
     log.delete("namespaces/shop")
     store_log(cli, log, per_segment=1)
-    deletion = find_deletion(wiring, "demo", DeletionTarget("shop"))
-    assert deletion and (deletion.revision_before, deletion.is_exact) == (marked - 1, True)
+    search = SourceSearch(wiring, "demo", "", LocalProgress("", {}, ""))
+    assert next(search.iterate_sources(UndeleteChoice("shop"), None)).moment.revision == marked - 1

@@ -10,7 +10,6 @@ import zstandard
 from activities.adapters.directory_store import DirectoryStore
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Change
-from quorate.continuous.deletions import DeletionTarget
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.errors import BadInput
 from tests.fakes import database
@@ -23,7 +22,7 @@ from worker.cli.common.local_progress import LocalProgress
 from worker.cli.common.moment_options import read_moment_choice
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.undelete import Source, SourceSearch
+from worker.service.undelete_sources import Source, SourceSearch
 
 SECRET = b"/registry/secrets/shop/db"
 
@@ -38,6 +37,13 @@ SECRET = b"/registry/secrets/shop/db"
         ("--namespace ../secrets", "is not the name of a namespace"),
         ("--namespace shop secret/a/b", "names no object"),
         ("--cluster-scoped", "needs the objects to bring back"),
+        ("--namespace shop --exact --through-api", "either --exact or --through-api"),
+        ("--namespace shop --deletion 7 --revision 6", "--deletion chooses the state"),
+        ("--prefix /", "overlaps /registry/"),
+        ("--prefix /registry/secrets/", "overlaps /registry/"),
+        ("--prefix /boot", "overlaps /bootstrap/"),
+        ("--prefix quorate/probe", "overlaps quorate/"),
+        ("--prefix /app/ --through-api", "neither with objects nor"),
         ("--namespace shop", "names no API server"),
     ],
 )
@@ -128,12 +134,11 @@ def test_deletion_does_not_count_if_the_object_was_created_again(
     created = log.commit(Change(SECRET, b"old", log.revision + 1, 1))
     changed = log.commit(Change(SECRET, b"new", created, 2))
     sources = list_sources(cli, log, backup, has_gap=has_gap)
-    if not has_gap:  # an interrupted undelete is repeated from its state, but only while the cluster has the object
+    if not has_gap:  # that state is only for a comparison, while the cluster has the object
         repeated = sources.pop(0)
-        assert repeated.recreated == (DeletionTarget("shop", "secret", "db"),)
-        assert "was created again" in repeated.origin
+        assert repeated.existing == {SECRET}
     assert sources[0].moment and sources[0].moment.revision == changed
-    assert "existed again after their deletion" in sources[0].origin
+    assert ("existed again" if has_gap else "does not have the last deletion") in sources[0].origin
 
 
 @pytest.mark.parametrize("is_back", [True, False])
@@ -155,3 +160,14 @@ def test_deletion_in_a_gap_takes_the_last_moment_before_the_gap(tmp_path: Path, 
     created = log.commit(Change(SECRET, b"new", log.revision + 1, 1))
     source = list_sources(cli, log, backup, has_gap=True)[0]
     assert source.moment and source.moment.revision == created
+
+
+def test_older_deletion_counts_only_while_the_cluster_has_the_namespace(tmp_path: Path, capsys: Capture) -> None:
+    cli, log, home = InProcessCli(tmp_path, capsys), WrittenLog(), b"/registry/namespaces/shop"
+    backup = keep_backup(cli, log, home)
+    log.commit(Change(SECRET, b"old", log.revision + 1, 1))
+    deleted = log.delete(SECRET.decode())
+    write_log(build_change_log(DirectoryStore(str(cli.root / "store"))), backup, log.transactions)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+    older, newest, _ = search.iterate_sources(UndeleteChoice("shop"), None)
+    assert (older.existing, newest.moment.revision, newest.states) == ({home}, deleted, ())

@@ -21,7 +21,7 @@ from worker.service.inputs import parse_duration_option
 COMMANDS = (
     "status", "init", "inspect", "backup", "changes", "restore", "plan", "freeze", "thaw", "replace-member",
     "defrag", "tidy", "lay", "maintain", "rotate-certificates", "rotate-authority", "preflight", "scale",
-    "update-member", "migrate", "upgrade", "start-member", "undelete", "approve", "watch", "retry", "skip",
+    "update-member", "migrate", "upgrade", "start-member", "undelete", "revert", "approve", "watch", "retry", "skip",
     "rollback", "abort", "cancel", "adopt", "accept", "operations", "snapshots", "drill", "keys", "kit", "schedule",
     "audit", "report", "hosts", "config", "page", "doctor", "console", "up", "reload", "down", "help", "version",
 )  # fmt: skip

@@ -13,6 +13,10 @@ from worker.cli.common.output import OutputForm, print_json, print_text
 
 DEFAULT_SPAN_S = 3600.0
 
+NameArgument = Annotated[
+    str,
+    typer.Argument(metavar="[KIND/NAME | KEY]", help="List the versions of this object or key.", show_default=False),
+]
 SinceOption = Annotated[
     str | None,
     typer.Option(
@@ -32,6 +36,7 @@ NamespaceOption = Annotated[
 def changes(
     ctx: typer.Context,
     cluster: ClusterName,
+    name: NameArgument = "",
     *,
     since: SinceOption = None,
     until: UntilOption = None,
@@ -42,19 +47,20 @@ def changes(
     """Show what was written and deleted, to find the moment of a mistake.
 
     Quorate reads the change log from the store, and groups the writes into bursts. It shows names and never a value,
-    and leaves out heartbeats. A burst of deletions has the command that undoes it. No daemon is needed. The exit code
+    and leaves out heartbeats. A burst has the command that undoes it. No daemon is needed. The exit code
     is 7 if a segment of the log is damaged.
     """
     from quorate.text.times import parse_past_time
     from worker.cli.views.changes import render_changes
-    from worker.service.changes import ChangesQuery, list_changes
+    from worker.service.changes import ChangesQuery, list_changes, list_key_versions
     from worker.service.json.changes import CHANGES_FIELDS, changes_json
 
     cli, now = get_cli_context(ctx), time.time()
     with json_errors(cli, output, dict.fromkeys(CHANGES_FIELDS)):
         end = math.inf if until is None else parse_past_time(until, option="--until", now=now)
         start = min(end, now) - DEFAULT_SPAN_S if since is None else parse_past_time(since, option="--since", now=now)
-        change_list = list_changes(cli.build_wiring(), ChangesQuery(cluster, start, end, namespace, store))
+        wiring, query = cli.build_wiring(), ChangesQuery(cluster, start, end, namespace, store)
+        change_list = list_key_versions(wiring, query, name) if name else list_changes(wiring, query)
     if output is OutputForm.JSON:
         print_json(changes_json(change_list, cli.format_advice))
     else:

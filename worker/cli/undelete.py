@@ -1,25 +1,29 @@
 """`quorate undelete`: create a deleted namespace, or deleted objects, again."""
 
-from typing import Annotated
+from contextlib import nullcontext
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from quorate.advice import advise
 from quorate.errors import BadInput
 from worker.cli.common import completion
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.moment_options import MOMENT_PARAMETERS, AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import SharedOptions, add_shared_options
-from worker.cli.common.options import ClusterName, StoreName
+from worker.cli.common.options import ClusterName, StoreName, check_one_scope
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.common.sandbox_options import OnMemberOption
 from worker.service.exit_codes import FINDINGS
+
+if TYPE_CHECKING:
+    from quorate.engine.plan import Plan
 
 ObjectsArgument = Annotated[
     list[str] | None,
     typer.Argument(
         metavar="[KIND[/NAME]]...",
-        help="Bring back only these objects, such as `deployment/web`. The default is the whole namespace.",
+        help="Bring back only these objects, such as `deployment/web`. The default is the last deletion.",
         show_default=False,
     ),
 ]
@@ -28,6 +32,22 @@ NamespaceOption = Annotated[
 ]
 ClusterScopedOption = Annotated[
     bool, typer.Option("--cluster-scoped", help="Bring back objects that have no namespace, such as `crd/NAME`.")
+]
+PrefixOption = Annotated[
+    str,
+    typer.Option("--prefix", metavar="PREFIX", help="Bring back keys under this prefix that are not Kubernetes'."),
+]
+DeletionOption = Annotated[
+    int | None,
+    typer.Option(
+        "--deletion", metavar="N", min=2, help="Undo the entry of `quorate changes` that begins with this revision."
+    ),
+]
+ExactOption = Annotated[
+    bool, typer.Option("--exact", help="Write the former records into etcd, so objects keep uid, status and owners.")
+]
+ThroughApiOption = Annotated[
+    bool, typer.Option("--through-api", help="Create new objects through the API. This needs a sandbox.")
 ]
 BackupOption = Annotated[
     str,
@@ -48,6 +68,10 @@ def undelete(
     *,
     namespace: NamespaceOption = "",
     cluster_scoped: ClusterScopedOption = False,
+    prefix: PrefixOption = "",
+    exact: ExactOption = False,
+    through_api: ThroughApiOption = False,
+    deletion: DeletionOption = None,
     at: AtOption = None,
     revision: RevisionOption = None,
     snapshot: BackupOption = "",
@@ -55,15 +79,15 @@ def undelete(
     on_member: OnMemberOption = False,
     shared: SharedOptions,
 ) -> int:
-    """Bring back a deleted namespace or deleted objects.
+    """Bring back a deleted namespace, deleted objects or deleted keys.
 
-    Quorate finds the last state before the deletion, and creates what is missing. It overwrites nothing, and the
-    cluster serves all the time.
+    Quorate finds the last state before the deletion, and brings back what is missing. It overwrites nothing. Then
+    it compares the cluster with that state, and the exit code is 3 if something is not back.
     """
     import asyncio
 
     from quorate.engine.undeletion import UndeleteChoice
-    from quorate.runbooks.undelete import RUNBOOK, get_source_revision
+    from quorate.runbooks.undelete import RUNBOOK
     from worker.cli.common.confirmation import ask_for_name, check_confirmation
     from worker.cli.common.dry_run import advise_real_command, end_dry_run
     from worker.cli.common.follow import print_result
@@ -72,24 +96,43 @@ def undelete(
     from worker.cli.common.planned_command import follow_planned_operation, print_refusal
     from worker.cli.views.backups import REMOVING_NOTICE
     from worker.cli.views.plan import render_plan
-    from worker.service.json.undelete import unchanged_json, undelete_plan_json, undelete_source_json
+    from worker.service.json.undelete import undelete_plan_json, undelete_source_json
     from worker.service.operations import PlannedRequest, check_daemon_runs, has_free_daemon
-    from worker.service.undelete import PLANNING_TITLES, build_undelete_request, offer_objects, plan_undelete
+    from worker.service.undelete import (
+        EXACT_PLANNING_TITLES,
+        PLANNING_TITLES,
+        build_undelete_request,
+        list_source_options,
+        offer_objects,
+        plan_undelete,
+    )
 
     cli, output = get_cli_context(ctx), shared.output
     with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "undelete")) as fields:
-        if bool(namespace) == cluster_scoped:
-            raise BadInput("give either --namespace NAME or --cluster-scoped")
+        check_one_scope(namespace, prefix, cluster_scoped=cluster_scoped)
+        if exact and through_api:
+            raise BadInput("give either --exact or --through-api")
+        if deletion and (snapshot or at is not None or revision is not None):
+            raise BadInput("--deletion chooses the state, so leave out --at, --revision and --snapshot")
         wiring, moment = cli.build_wiring(begins_operation=True), read_moment_choice(at, revision)
-        choice = UndeleteChoice(namespace, tuple(dict.fromkeys(objects or ())), snapshot, on_member=on_member)
+        is_exact = not through_api and bool(exact or prefix or wiring.settings.get_cluster(cluster).undeletes_exactly)
+        choice = UndeleteChoice(
+            namespace,
+            tuple(dict.fromkeys(objects or ())),
+            snapshot,
+            on_member=on_member,
+            is_exact=is_exact,
+            prefix=prefix,
+            deletion=deletion or 0,
+        )
         request = build_undelete_request(wiring.settings, cluster, shared.requester, choice, store=store)
         if not shared.dry_run:
             check_confirmation(cli, "undelete", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
-        heading = f"PLAN undelete {cluster}"
+        titles, place = (EXACT_PLANNING_TITLES, "cluster") if is_exact else (PLANNING_TITLES, "sandbox")
         with (
-            cleanup_on_interrupt(REMOVING_NOTICE),
-            open_local_progress(output, heading=heading, titles=PLANNING_TITLES, place="sandbox") as progress,
+            nullcontext() if is_exact else cleanup_on_interrupt(REMOVING_NOTICE),
+            open_local_progress(output, heading=f"PLAN undelete {cluster}", titles=titles, place=place) as progress,
         ):
             planned = plan_undelete(wiring, request, moment, progress, store=store)
         plan, undeletion = planned.plan, planned.plan.chosen.undeletion
@@ -100,16 +143,10 @@ def undelete(
         if output is OutputForm.TABLE:
             print_text(render_plan(plan, cli.style))
         if undeletion.is_empty:
-            if output is OutputForm.JSON:
-                print_json(fields | unchanged_json(plan))
-            else:
-                print_text("\nThere is nothing to create, so nothing was changed.")
-            return FINDINGS if plan.untouched and plan.untouched.lost else 0
+            return print_unchanged(cli, output, fields, plan)
         if shared.dry_run:
-            source = ("--revision", str(get_source_revision(plan))) if undeletion.moment else ()
-            advice = advise_real_command(
-                cli, *(source or ("--snapshot", plan.snapshot.id)), without=("snapshot", *MOMENT_PARAMETERS)
-            )
+            source = list_source_options(planned)
+            advice = advise_real_command(cli, *source, without=("snapshot", "deletion", *MOMENT_PARAMETERS))
             return end_dry_run(cli, output, fields, undelete_plan_json(plan, cli.format_advice), advice=advice)
         if not shared.confirm:
             ask_for_name(RUNBOOK.question, cluster, fields)
@@ -117,3 +154,16 @@ def undelete(
             confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
             result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
     return print_result(result, cli, output)
+
+
+def print_unchanged(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: "Plan") -> int:
+    from worker.service.json.undelete import unchanged_json
+
+    result = unchanged_json(plan, cli.format_advice)
+    if output is OutputForm.JSON:
+        print_json(fields | result)
+    else:
+        print_text("\nThere is nothing to create, so nothing was changed.")
+        if result["lost"]:
+            print_text(f"next: {result['next']}")
+    return FINDINGS if result["lost"] else 0

@@ -112,8 +112,11 @@ def list_step_activities(wiring: Wiring) -> Activities:
         NewNodeActivities(rolling, apis),
         UpgradeActivities(rolling, wiring.releases),
         AuthorityActivities(rolling, certificates, restarts),
-        # Deleted objects.
+        # Deleted and overwritten objects.
         wiring.undelete_activities,
+        wiring.exact_activities,
+        wiring.prefix_activities,
+        wiring.revert_activities,
         # Drills.
         DrillActivities(
             services, wiring.short_timeout_etcds, short_timeout_apis, wiring.revision_samples, wiring.follower_states

@@ -2,9 +2,12 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Mapping
+import zlib
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
+from typing import Any
 
+from temporalio.api.common.v1 import Payload
 from temporalio.api.enums.v1 import IndexedValueType
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 from temporalio.api.workflowservice.v1 import DescribeNamespaceRequest, GetSearchAttributesRequest
@@ -39,6 +42,7 @@ CONNECTION_ERRORS = (
     (r"dns error", "the host name does not exist", False),
     (r"transport error|Canceled", "it closes the connection; it may require {requirement}", False),
 )
+PLAIN_PAYLOAD_BYTES_MAX, COMPRESSED_ENCODING = 512 << 10, b"binary/zlib"
 TIMEOUT_TEXT = re.compile("Timeout expired|TimedOut")
 NO_ANSWER_CODES = (RPCStatusCode.CANCELLED, RPCStatusCode.DEADLINE_EXCEEDED)
 FINAL_CODES = (RPCStatusCode.NOT_FOUND, RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNAUTHENTICATED)
@@ -51,6 +55,24 @@ class SharedPayloadConverter(CompositePayloadConverter):
 
     def __init__(self) -> None:
         super().__init__(*self.shared_converters)
+
+    def to_payloads(self, values: Sequence[Any]) -> list[Payload]:
+        return list(map(compress_large_payload, super().to_payloads(values)))
+
+    def from_payloads(self, payloads: Sequence[Payload], type_hints: list[type] | None = None) -> list[Any]:
+        return super().from_payloads(list(map(expand_payload, payloads)), type_hints)
+
+
+def compress_large_payload(payload: Payload) -> Payload:
+    """Compress a plan with thousands of names. The server takes no payload above 2 MiB."""
+    if len(payload.data) <= PLAIN_PAYLOAD_BYTES_MAX:
+        return payload
+    return Payload(metadata={"encoding": COMPRESSED_ENCODING}, data=zlib.compress(payload.SerializeToString()))
+
+
+def expand_payload(payload: Payload) -> Payload:
+    is_compressed = payload.metadata.get("encoding") == COMPRESSED_ENCODING
+    return Payload.FromString(zlib.decompress(payload.data)) if is_compressed else payload
 
 
 DATA_CONVERTER = DataConverter(payload_converter_class=SharedPayloadConverter)

@@ -75,7 +75,10 @@ if TYPE_CHECKING:
     from activities.engine.record_writer import RecordWriter
     from activities.engine.step_tracker import StepTracker
     from activities.site.bundle_opening import BundleOpener
+    from activities.undelete.exact_activities import ExactActivities
     from activities.undelete.handover import ObjectHandover
+    from activities.undelete.prefix_activities import PrefixActivities
+    from activities.undelete.revert_activities import RevertActivities
     from activities.undelete.undelete_activities import UndeleteActivities
     from quorate.engine.operation import OperationRequest
     from quorate.engine.plan import Plan
@@ -398,7 +401,7 @@ class Wiring:
         hosts = surveyor.hosts
         certificates = CertificateSurveyor(hosts, self.certificate_reader, self.secrets)
         rolling = RollingSurveyor(surveyor, certificates, ForwardedApis(self.kube_apis, self.hosts), self.releases)
-        planners = {**rolling.planners, "undelete": self._plan_undelete}
+        planners = {**rolling.planners, "undelete": self._plan_undelete, "revert": self._plan_revert}
         return PlanActivities(
             surveyor, hosts, time, self.secrets, planners, self._build_patient_planning, self.list_tried_distributions
         )
@@ -408,7 +411,53 @@ class Wiring:
         return list_tried_distributions(self.settings.inventory, list_drilled_clusters(self.settings.operations))
 
     def _plan_undelete(self, request: "OperationRequest") -> "Plan":
+        from quorate.runbooks.undelete import get_choice
+
+        choice = get_choice(request)
+        if choice.prefix:
+            return self.prefix_activities.plan(request, ignore_message)
+        if choice.is_exact:
+            return self.exact_activities.plan(request, ignore_message)[0]
         return self.undelete_activities.plan(request)
+
+    def _plan_revert(self, request: "OperationRequest") -> "Plan":
+        from quorate.runbooks.revert import plan_revert
+
+        return plan_revert(request)
+
+    def _open_requested_log(self, request: "OperationRequest") -> "ChangeLog":
+        stores = self.settings.inventory.stores
+        names = (
+            name
+            for name in self.settings.get_cluster(request.cluster).backup.stores
+            if stores[name].place == request.store.place
+        )
+        return self.open_change_log(request.cluster, next(names, ""))
+
+    @cached_property
+    def exact_activities(self) -> "ExactActivities":
+        from activities.adapters.record_cipher import decrypt_record
+        from activities.undelete.control_plane import ControlPlanes
+        from activities.undelete.exact_activities import ExactActivities
+        from activities.undelete.former_records import RecordSources
+
+        sources = RecordSources(self.services, self.etcds, self._open_requested_log)
+        return ExactActivities(
+            self.services, sources, ControlPlanes(self.services, decrypt_record), self.undelete_activities.clusters
+        )
+
+    @cached_property
+    def prefix_activities(self) -> "PrefixActivities":
+        from activities.undelete.prefix_activities import PrefixActivities
+
+        return PrefixActivities(self.services, self.exact_activities.sources)
+
+    @cached_property
+    def revert_activities(self) -> "RevertActivities":
+        from activities.undelete.revert_activities import RevertActivities
+
+        exact = self.exact_activities
+        return RevertActivities(self.services, exact.sources, exact.planes, exact.clusters)
 
     @cached_property
     def undelete_activities(self) -> "UndeleteActivities":

@@ -1,24 +1,28 @@
-"""Read the change log of a cluster from a store: its bursts and gaps, or one deletion. No daemon is needed."""
+"""Read the change log from a store: its bursts and gaps, or the versions of a key. No daemon is needed."""
 
 import math
+import os
 import time
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from functools import cached_property
-from itertools import groupby
-from operator import itemgetter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog
 from quorate.advice import Advice, advise
-from quorate.continuous.bursts import Burst, BurstPlace, list_bursts
+from quorate.continuous.burst_collector import BurstCollector, list_bursts
+from quorate.continuous.bursts import Burst
 from quorate.continuous.changes import Transaction
-from quorate.continuous.deletions import Deletion, DeletionTarget, find_last_deletion
 from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.object_keys import parse_object_key
+from quorate.continuous.versions import Version, list_versions
 from quorate.errors import BadInput
 from worker.runtime.wiring import Wiring
 
 LEAD_S = 600.0  # read before a time, because a deletion that was under way then began earlier
 SEARCH_SPANS_S = (3600.0, 86400.0, math.inf)  # most deletions are recent, and a long log is slow to read
+Collect = Callable[
+    [Iterable[Transaction], str], list[Burst]
+]  # takes a part of the log without a gap, and a namespace
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,19 +46,15 @@ class ChangeList:
     damaged: tuple[Gap, ...]  # segments that are in the store and cannot be used
     log_since: float
     log_until: float
-
-    @cached_property
-    def last_bursts(self) -> dict[BurstPlace, Burst]:
-        return {each.place: each for each in self.bursts}
+    name: str = ""  # of the object or key whose versions are listed in place of bursts
+    versions: tuple[Version, ...] = ()
 
     def advise_undoing(self, burst: Burst) -> Advice:
-        is_last = self.query.until == math.inf and self.last_bursts[burst.place] is burst
-        is_last = is_last and not any((each.until or math.inf) > burst.began_at for each in self.gaps)
-        advice = burst.advise_undoing(self.query.cluster, is_last=is_last)
+        advice = burst.advise_undoing(self.query.cluster)
         return advice.with_arguments("--store", self.query.store) if advice and self.query.store else advice
 
 
-def list_changes(wiring: Wiring, query: ChangesQuery) -> ChangeList:
+def list_changes(wiring: Wiring, query: ChangesQuery, collect: Collect = list_bursts) -> ChangeList:
     """List what was written and deleted. BadInput if the store has no log of the cluster."""
     if query.until < query.since:
         raise BadInput("--until is before --since")
@@ -62,20 +62,22 @@ def list_changes(wiring: Wiring, query: ChangesQuery) -> ChangeList:
     index = log.read_index()
     if not index.chains:
         raise explain_missing_log(wiring, index)
-    return read_changes(log, index, index.list_ranges(log.read_backups()), query)
+    return read_changes(log, index, index.list_ranges(log.read_backups()), query, collect)
 
 
 def read_changes(
-    log: ChangeLog, index: LogIndex, ranges: Sequence[RestorableRange], query: ChangesQuery
+    log: ChangeLog,
+    index: LogIndex,
+    ranges: Sequence[RestorableRange],
+    query: ChangesQuery,
+    collect: Collect = list_bursts,
 ) -> ChangeList:
     """Read the changes from a log that is listed already, and that has a chain."""
     bursts, damaged = list[Burst](), list[Gap]()
     for chain in index.chains:
         for after, last in select_runs(chain, query.since - LEAD_S, query.until):
             transactions = read_around_damage(log, index, chain, (after, last), damaged)
-            for burst in list_bursts(
-                (each for each in transactions if each.not_before <= query.until), query.namespace
-            ):
+            for burst in collect((each for each in transactions if each.not_before <= query.until), query.namespace):
                 burst.has_moment_before = is_moment(chain, burst.revision_before, ranges, damaged)
                 bursts.append(burst)
     gaps = (
@@ -136,12 +138,66 @@ def read_around_damage(
             after = segment.last
 
 
-def find_deletion(wiring: Wiring, cluster: str, target: DeletionTarget, *, store: str = "") -> Deletion | None:
-    """Find the last deletion of a namespace or an object; None if there is no log, or if the log has none."""
-    log, now, deletion = wiring.open_change_log(cluster, store), time.time(), None
+def iterate_search_spans(index: LogIndex) -> Iterator[float]:
+    """Yield ever earlier times from which to read the log, until one lies before its beginning."""
+    now, first = (
+        time.time(),
+        min((each.not_before for chain in index.chains for each in chain.cover), default=math.inf),
+    )
     for span_s in SEARCH_SPANS_S:
-        for _, records in groupby(log.read_since(now - span_s), key=lambda each: each[0].id):
-            deletion = find_last_deletion(map(itemgetter(1), records), target) or deletion
-        if deletion and deletion.is_exact and deletion.began_at > now - span_s + LEAD_S:
-            break
-    return deletion
+        yield now - span_s
+        if now - span_s < first:
+            return
+
+
+def read_deletions(log: ChangeLog, index: LogIndex, since: float) -> list[Burst]:
+    """Read the deletions since a time, the oldest first. Corrupt if a segment is damaged."""
+    runs = ((chain.id, *run) for chain in index.chains for run in select_runs(chain, since, math.inf))
+    parts = (
+        log.read_transactions(chain, after=after, until=last, index=index)
+        for chain, after, last in runs
+        if after < last
+    )
+    return [each for part in parts for each in list_bursts(part) if each.is_deletion]
+
+
+def read_deletion(log: ChangeLog, index: LogIndex, revision: int, fits: Callable[[Burst], bool]) -> Burst:
+    """Read the deletion that begins with a revision. BadInput names the gap that hides it."""
+    runs = (
+        (chain, last) for chain in reversed(index.chains) for after, last in chain.runs if after < revision <= last
+    )
+    if (run := next(runs, None)) is None:
+        log.resolve_moment(MomentChoice(revision=revision), index=index)
+    else:
+        chain, last = run
+        collector, burst = BurstCollector(), None
+        for each in log.read_transactions(chain.id, after=revision - 1, until=last, index=index):
+            collector.add_transaction(each)
+            burst = burst or next(
+                (one for one in collector.bursts[-1:] if one.is_deletion and one.first_revision == revision), None
+            )
+            if burst and burst.is_finished and each.not_before - burst.ended_at > LEAD_S:
+                break
+        for burst in collector.bursts:
+            if burst.is_deletion and burst.first_revision == revision and fits(burst):
+                return burst
+    raise BadInput(f"no deletion in this place begins with revision {revision}", next=advise("changes", log.cluster))
+
+
+def list_key_versions(wiring: Wiring, query: ChangesQuery, name: str) -> ChangeList:
+    """List the versions of one object, or of one key."""
+
+    def is_named(key: bytes) -> bool:
+        found = parse_object_key(key) if key.endswith(ending) else None
+        return key == whole or bool(found and "/" in name and found.may_be_selected(query.namespace, name))
+
+    if query.namespace and not all(name.partition("/")):
+        raise BadInput(f"{name!r} names no object: write KIND/NAME, such as configmap/web")
+    whole, versions = os.fsencode(name), list[Version]()
+    ending = b"/" + whole.rpartition(b"/")[2]
+
+    def collect_versions(transactions: Iterable[Transaction], _namespace: str) -> list[Burst]:
+        versions.extend(each for each in list_versions(transactions, is_named) if each.at >= query.since)
+        return []
+
+    return replace(list_changes(wiring, query, collect_versions), name=name, versions=tuple(versions))

@@ -11,6 +11,7 @@ from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_input import NodeStepInput
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
+from quorate.undelete.exact_gates import CONTROLLERS_GATE, RECORDS_GATE
 from worker.service.sandbox_advice import REHEARSAL_GATE
 
 if TYPE_CHECKING:
@@ -37,6 +38,10 @@ def choose_next_command(plan: Plan, typed_command: Advice) -> NextCommand:
 
     It never overrides a gate, because a person has to decide that.
     """
+    if {gate.id for gate in plan.refusals} & {CONTROLLERS_GATE, RECORDS_GATE}:
+        words = (each for each in typed_command.arguments if each != "--exact")
+        comment = "creates new objects, and writes no record into etcd"
+        return NextCommand(Advice(typed_command.command, (*words, "--through-api"), comment))
     if plan.ways:
         best = plan.ways[0]
         if best.id == LONGER_LOOK_OPTION:

@@ -38,7 +38,9 @@ from worker.inventory_file import Settings
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.requester import Requester, check_break_glass, check_gates
 
-RUNBOOKS_WITHOUT_BACKUP = frozenset({"restore", "replace-member", "freeze", "thaw", "lay", "tidy", "undelete"})
+RUNBOOKS_WITHOUT_BACKUP = frozenset(
+    {"restore", "replace-member", "freeze", "thaw", "lay", "tidy", "undelete", "revert"}
+)
 
 
 def build_request(

@@ -42,6 +42,8 @@ def needs_member(advice: Advice, load_inventory: Callable[[], "Inventory"]) -> b
     if not advice.runs_quorate or ON_MEMBER in words:
         return False
     match words[1:]:
+        case ("undelete", target, *options) if is_exact_undelete(load_inventory(), target, options):
+            return False
         case ("undelete", target, *_) | ("snapshots", "extract" | "browse", target, *_):
             inventory = load_inventory()
             return has_spare_member(inventory, target) and not can_read_objects(inventory, get_cluster_name(target))
@@ -56,6 +58,11 @@ def needs_member(advice: Advice, load_inventory: Callable[[], "Inventory"]) -> b
             return False
     inventory = load_inventory()
     return has_spare_member(inventory, target) and inventory.cluster(get_cluster_name(target)).sandbox is None
+
+
+def is_exact_undelete(inventory: "Inventory", cluster: str, options: list[str]) -> bool:
+    is_default = cluster in inventory.clusters and inventory.clusters[cluster].undeletes_exactly
+    return "--exact" in options or "--prefix" in options or (is_default and "--through-api" not in options)
 
 
 def get_cluster_name(target: str) -> str:

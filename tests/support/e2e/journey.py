@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from deploy.demo.workstation import KUBECONFIG
 from deploy.lab.lab import Lab, wreck
 from quorate.errors import Busy
 from tests.support.e2e.backup_policy import find_stored_objects
@@ -67,7 +68,10 @@ class Journey:
         if self.machine.cli.config.exists():
             return
         self.journal.write_keys()
-        written = self.type(f"quorate init {self.machine.node} --cluster prod --store {self.store} --ca-keys")
+        kubeconfig = f" --kubeconfig {KUBECONFIG}" * (self.lab.spec.control_plane == "systemd")  # its nodes have none
+        written = self.type(
+            f"quorate init {self.machine.node} --cluster prod --store {self.store} --ca-keys{kubeconfig}"
+        )
         self.console_url = move_console(self.machine)
         write_fields(self.machine.cli, {"clusters": {"prod": self.settings}})
         self.type(written.next)

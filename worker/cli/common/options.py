@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from quorate.errors import BadInput
 from worker.cli.common import completion
 from worker.cli.common.output import OutputForm
 
@@ -78,3 +79,8 @@ SnapshotId = Annotated[
         autocompletion=completion.complete_snapshots,
     ),
 ]
+
+
+def check_one_scope(namespace: str, prefix: str, *, cluster_scoped: bool) -> None:
+    if bool(namespace) + bool(prefix) + cluster_scoped != 1:
+        raise BadInput("give either --namespace NAME or --cluster-scoped or --prefix PREFIX")

@@ -13,6 +13,7 @@ GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
             "plan",
             "restore",
             "undelete",
+            "revert",
             "replace-member",
             "start-member",
             "freeze",
@@ -202,6 +203,10 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
             "Bring back a definition with its objects.",
             "quorate undelete prod --cluster-scoped crd/widgets.example.com",
         ),
+    ),
+    "revert": (
+        ("Take back the last change of two objects.", "quorate revert prod --namespace shop configmap/web secret/db"),
+        ("Take keys back to a time.", "quorate revert prod --prefix /app/ --at 14:03"),
     ),
     "start-member": (("Start the failed member etcd-2.", "quorate start-member prod etcd-2"),),
     "freeze": (

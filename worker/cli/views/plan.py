@@ -65,7 +65,8 @@ def render_undelete_plan(plan: Plan, colour: TextColours) -> str:
     sections = [
         ("source:", [describe_undelete_source(plan), *plan.seen]),
         *((f"{each.heading}:", each.lines) for each in list_plan_actions(plan)),
-        (colour("cannot come back:", "yellow"), list(map(str, lost))),
+        (colour("cannot come back:", "yellow"), [str(each) for each in lost if not each.fields]),
+        (colour("exists, but differs:", "yellow"), [str(each) for each in lost if each.fields]),
     ]
     parts = [f"{colour(f'UNDELETE {plan.chosen.cluster}', 'bold')}  {describe_undelete_scope(plan)}"]
     parts += ["\n  ".join((heading, *map(show_on_one_line, lines))) for heading, lines in sections if lines]

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 
 from quorate.advice import Advice, advise
@@ -147,7 +147,7 @@ def search_deletions(wiring: Wiring, backups: StoredBackups, log: LogCoverage, s
     largest = sorted(deletions, key=lambda each: (each.total, each.began_at))[-BURSTS_MAX:]
     bursts = tuple(
         DeletionBurst(
-            replace(each, seen_keys=set()),
+            each,
             changes.advise_undoing(each),
             backups.add_store_option(advise_changes(backups.cluster, each, log.read_at)),
         )

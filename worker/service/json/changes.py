@@ -6,9 +6,10 @@ from typing import Any
 from quorate.advice import AdviceFormat
 from quorate.continuous.bursts import Burst
 from quorate.continuous.log_index import Gap
+from quorate.continuous.object_keys import decode_key, name_key
 from worker.service.changes import ChangeList
 
-CHANGES_FIELDS = ("cluster", "log_since", "log_until", "bursts", "gaps")
+CHANGES_FIELDS = ("cluster", "log_since", "log_until", "bursts", "versions", "gaps")
 
 
 def changes_json(changes: ChangeList, format_advice: AdviceFormat) -> dict[str, Any]:
@@ -17,6 +18,15 @@ def changes_json(changes: ChangeList, format_advice: AdviceFormat) -> dict[str, 
         "log_since": time_json(changes.log_since),
         "log_until": time_json(changes.log_until),
         "bursts": [burst_json(each, format_advice(changes.advise_undoing(each))) for each in changes.bursts],
+        "versions": [
+            {
+                "key": decode_key(each.key),
+                "action": each.action.value,
+                "revision": each.revision,
+                "at": time_json(each.at),
+            }
+            for each in changes.versions
+        ],
         "gaps": [
             gap_json(each) | {"damaged": each in changes.damaged}
             for each in sorted((*changes.gaps, *changes.damaged), key=lambda each: each.since)
@@ -38,6 +48,7 @@ def burst_json(burst: Burst, command: str) -> dict[str, Any]:
         "keys": burst.total,
         "counts": [{"group": group, "keys": count} for group, count in burst.list_counts()],
         "names": burst.names,
+        "all_names": [name_key(key, burst.place.namespace) for key in burst.keys],
         "next": command or None,
     }
 

@@ -1,5 +1,6 @@
 """The JSON of an operation's result."""
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat, decode_advice
@@ -34,6 +35,8 @@ def result_json(result: "RunbookResult", format_advice: AdviceFormat) -> dict[st
         promised_fields = get_result_runbook(result).json_fields
         data = {key: value for key, value in data.items() if key not in DATA_FIELDS or key in promised_fields}
     data |= data.pop("undeleted") or {}
+    data |= data.pop("reverted") or {}
+    format_mending_commands(data.get("lost", ()), format_advice)
     if result.moment:
         data["moment"] = moment_json(result.moment)
     else:
@@ -49,3 +52,8 @@ def result_json(result: "RunbookResult", format_advice: AdviceFormat) -> dict[st
         next_command = format_advice(advise_after_failure(result))
         data["error"] = {"kind": result.error.kind, "message": result.error.message, "next": next_command}
     return data
+
+
+def format_mending_commands(lost: Iterable[dict[str, Any]], format_advice: AdviceFormat) -> None:
+    for each in lost:
+        each["next"] = format_advice(decode_advice(each["next"]))

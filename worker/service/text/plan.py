@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from quorate.continuous.moment_text import describe_moment
+from quorate.continuous.object_keys import name_key
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.site_move import SiteMove
@@ -50,6 +51,8 @@ def list_plan_actions(plan: Plan) -> list[PlanSection]:
             sections = [describe_replacement(plan), quorum]
         case "undelete":
             sections = list_undeleted_objects(plan)
+        case "revert":
+            sections = list_reverted_items(plan)
         case "lay":
             sections = [describe_laid_files(plan), describe_lay_starts(plan)]
         case "freeze" | "thaw":
@@ -173,6 +176,8 @@ def describe_renewals(share: NodePlan) -> Iterator[str]:
 
 def describe_undelete_scope(plan: Plan) -> str:
     assert plan.chosen.undeletion
+    if prefix := plan.chosen.undeletion.prefix:
+        return f"keys under {show_on_one_line(prefix)}"
     namespace = plan.chosen.undeletion.namespace
     return f"namespace {namespace}" if namespace else "objects without a namespace"
 
@@ -189,17 +194,36 @@ def list_undeleted_objects(plan: Plan) -> list[PlanSection]:
     undeletion, untouched = plan.chosen.undeletion, plan.untouched or Untouched()
     assert undeletion
     namespace, volumes = undeletion.namespace, {each.claim: each.volume for each in undeletion.binds}
+    through_api = set(undeletion.through_api)
     creates = [
-        name.format_outside(namespace) + (f", with its volume {volumes[name]}" if name in volumes else "")
+        name.format_outside(namespace)
+        + (f", with its volume {volumes[name]}" if name in volumes else "")
+        + ", through the API" * (name in through_api)
         for name in undeletion.creates
     ]
     completes = [name.format_outside(namespace) for name in undeletion.completes]
     existing = [name.format_outside(namespace) for name in untouched.existing]
     return [
+        PlanSection("how", plan.changes),
+        PlanSection(f"will be written ({len(undeletion.keys)})", undeletion.keys),
         PlanSection(f"will be created ({len(creates)})", creates),
         PlanSection("an interrupted undelete has created these, and they get their owners now", completes),
         PlanSection(f"exists and stays as it is ({len(existing)})", existing),
         PlanSection("is left out", list(group_by_reason(untouched.left_out))),
+        PlanSection("when they are back", list(map(str, untouched.effects))),
+    ]
+
+
+def list_reverted_items(plan: Plan) -> list[PlanSection]:
+    reversion = plan.chosen.reversion
+    assert reversion
+    items = [
+        f"{name_key(each.key.encode())}, to revision {each.revision}: {', '.join(each.fields)}"
+        for each in reversion.items
+    ]
+    return [
+        PlanSection(f"will be reverted ({len(items)})", list(map(show_on_one_line, items))),
+        PlanSection("cannot be reverted", [show_on_one_line(str(each)) for each in reversion.left_alone]),
     ]
 
 

@@ -38,7 +38,11 @@ def list_result_facts(result: "RunbookResult") -> list[Fact]:
 
 
 def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
-    if objects := result.undeleted:  # what did not come back is among the findings
+    if done := result.reverted:
+        yield "reverted", f"{len(done.items)} of {len(done.items) + len(done.left_alone)}"
+    if result.undeleted and result.undeleted.keys:
+        yield "keys", f"{len(result.undeleted.keys)} written"
+    elif objects := result.undeleted:  # what did not come back is among the findings
         yield "objects", f"{len(objects.created)} created, {len(objects.existing)} left as they were"
         yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in objects.bound)
     if result.moment:

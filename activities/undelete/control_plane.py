@@ -1,0 +1,192 @@
+"""Read the encryption keys of a control plane, and stop and start its controller managers."""
+
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from activities.cluster.queries import ask_all, try_asking
+from activities.engine.audited import AuditWriter
+from activities.engine.services import Services
+from quorate.backup.bundle import collect_program_flags
+from quorate.converge import Heartbeat, converge, require_success
+from quorate.distributions.server_settings import ARGUMENTS_SOURCE
+from quorate.distributions.server_state import read_server_state
+from quorate.engine.operation import OperationRequest
+from quorate.errors import AlreadyThere, Failed, NoAnswer, Refusal
+from quorate.etcd.members import build_etcd_target
+from quorate.inventory.machines import ApiServer, Member
+from quorate.kubernetes.encryption import EncryptionConfig, parse_encryption_config
+from quorate.node.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.controller_hold import ControllerHold
+from quorate.node.controller_pause import (
+    CONTROLLER_MANAGER,
+    PAUSE_S,
+    PAUSE_SETTING,
+    SCRIPT,
+    SERVER_TURN_S,
+    ControllerPause,
+    find_controller_manager,
+)
+from quorate.node.probe import NodeState, Probe
+from quorate.node.processes import API_SERVER_PROGRAM
+from quorate.node.supervised_processes import SupervisedProcess
+from quorate.ports import KubeObjectClient
+from quorate.remote.command import Command, Node, Ticket, build_node
+from quorate.sandbox.api_server import ENCRYPTION_FLAG
+from quorate.undelete.exact_gates import ControlNode
+from quorate.undelete.record_keys import DecryptRecord, RecordKeys
+from quorate.undelete.rights import Right
+
+LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
+LEADER_LEASE, CANARY = f"{LEASES}/{CONTROLLER_MANAGER}", "quorate-undelete"
+LEASE_RIGHTS = tuple(
+    Right(verb, "coordination.k8s.io", "leases", "kube-system") for verb in ("get", "create", "update")
+)
+NODE_S = 240.0
+COLLECTOR_S, COLLECTOR_POLL_S = 120.0, 0.25
+ControlNodes = Mapping[str, ControlNode | NoAnswer]
+
+
+@dataclass(frozen=True, slots=True)
+class ControlPlanes:
+    services: Services
+    decrypt: DecryptRecord
+
+    def survey_nodes(self, request: OperationRequest) -> ControlNodes:
+        machines: tuple[Member | ApiServer, ...] = (*request.settings.members, *request.settings.api_servers)
+        nodes = {each.name: build_node(request.cluster, request.settings, each) for each in machines}
+        return ask_all(nodes, lambda name: self._survey_node(request, nodes[name]))
+
+    def collect_keys(self, nodes: ControlNodes) -> RecordKeys:
+        return RecordKeys(
+            {name: each.encryption for name, each in nodes.items() if isinstance(each, ControlNode)}, self.decrypt
+        )
+
+    def pause_controllers(
+        self, request: OperationRequest, nodes: ControlNodes, ticket: Ticket, tick: Heartbeat
+    ) -> None:
+        """Start each node's timer, and stop its controller manager. The timers of K3s end one after another."""
+        members = request.settings.members
+
+        def pause_node(node: Node, process: SupervisedProcess) -> None:
+            if not isinstance(surveyed := nodes[node.name], ControlNode):
+                raise Failed(surveyed.reason)
+            pause, after_s = ControllerPause(process, surveyed.config_file), PAUSE_S
+            if process.runs_control_plane:
+                after_s += SERVER_TURN_S * (len(members) + [each.name for each in members].index(node.name))
+                for other in (each.name for each in members if each.name != node.name):
+                    self._require_quorum(request, other, ticket)
+            host = self.services.hosts.at(node, Probe(), ticket)
+            host.look()
+            require_success(host.do((pause.build_timer_command(after_s),), tick))
+            converge(
+                self.services.hosts.at(node, pause.look(), ticket), pause.pause, NODE_S, self.services.clock, tick
+            )
+
+        run_on_nodes(request, list_guarded_nodes(request), pause_node)
+
+    def resume_controllers(self, request: OperationRequest, ticket: Ticket, tick: Heartbeat) -> None:
+        def resume_node(node: Node, process: SupervisedProcess) -> None:
+            pause = ControllerPause(process)
+            converge(
+                self.services.hosts.at(node, pause.look(), ticket), pause.resume, NODE_S, self.services.clock, tick
+            )
+
+        def answers(node: Node) -> bool:
+            return not isinstance(try_asking(self._require_quorum, request, node.name, ticket), NoAnswer)
+
+        # A server of K3s that is down comes first, so that the others can restart with a quorum.
+        nodes = list_guarded_nodes(request)
+        run_on_nodes(request, sorted(nodes, key=answers) if request.settings.distribution else nodes, resume_node)
+
+    def _require_quorum(self, request: OperationRequest, member: str, ticket: Ticket) -> None:
+        target = build_etcd_target(request.settings, request.settings.member(member, request.cluster))
+        with self.services.etcds.at(target, ticket) as etcd:
+            etcd.linearizable_revision()
+
+    def _survey_node(self, request: OperationRequest, node: Node) -> ControlNode:
+        settings, process, probe = request.settings, find_controller_manager(request.settings), Probe(running=True)
+        if process:
+            probe |= ControllerPause(process).look() | ControllerHold(process).build_probe()
+        seen, read = self.services.hosts.survey(node, probe), partial(self._read_output, node)
+        found = ControlNode(obstacle=find_pause_obstacle(process, seen) if process else "")
+        path = collect_program_flags(seen, "").get(API_SERVER_PROGRAM, {}).get(ENCRYPTION_FLAG, "")
+        command = Command(("cat", "--", path)) if path else None
+        if settings.has_server_token:
+            server = read_server_state(read, settings.etcd.process, settings.distribution or "").settings
+            is_fixed = server.get_setting(PAUSE_SETTING).source == ARGUMENTS_SOURCE and not server.is_enabled(
+                PAUSE_SETTING
+            )
+            obstacles = (found.obstacle, *server.problems, f"its unit sets {PAUSE_SETTING}" * is_fixed)
+            found = ControlNode(config_file=server.config_file, obstacle=", ".join(filter(None, obstacles)))
+            path = f"{server.server_dir}/{BOOTSTRAP_FILES['EncryptionConfig']}"
+            command = Command(("sh", "-c", '[ ! -e "$1" ] || cat -- "$1"', "read", path))
+        encryption = parse_encryption_config(text) if command and (text := read(command)) else EncryptionConfig()
+        if encryption is None:
+            raise Failed(f"{node.name}: {path} is no valid encryption configuration")
+        return replace(found, encryption=encryption)
+
+    def _read_output(self, node: Node, command: Command) -> bytes:
+        return b"".join(self.services.hosts.read(node, command))
+
+
+def find_pause_obstacle(process: SupervisedProcess, seen: NodeState) -> str:
+    if seen.holder:
+        return f"the operation {seen.holder} has claimed it"
+    if process.seen(seen).load == "not-found":
+        return f"it has no {process.name}"
+    is_frozen = SCRIPT not in seen.paths and (process.frozen(seen) or ControllerHold(process).is_in_place(seen))
+    return "its controllers wait for `quorate thaw`" if is_frozen else ""
+
+
+def list_guarded_nodes(request: OperationRequest) -> list[Node]:
+    """Put the guard against older attempts into the operation's own directory, so that it leaves no claim."""
+    return [
+        build_node(f"{request.cluster}/{request.operation}", request.settings, each)
+        for each in request.settings.members
+    ]
+
+
+def run_on_nodes(
+    request: OperationRequest, nodes: list[Node], work: Callable[[Node, SupervisedProcess], None]
+) -> None:
+    """Work on all nodes at once, but on one server of K3s after another. Raise the first error at the end."""
+    process = find_controller_manager(request.settings)
+    assert process, "the plan has checked it"
+    with ThreadPoolExecutor(1 if process.runs_control_plane else len(nodes), "controllers") as pool:
+        results = [pool.submit(work, node, process) for node in nodes]
+    for each in results:
+        each.result()
+
+
+def free_leader_lease(client: KubeObjectClient, audit: AuditWriter) -> None:
+    """Let the next controller manager lead at once. It would wait 15 s for the stopped one."""
+    if (lease := client.read_object(LEADER_LEASE)) and lease["spec"].get("holderIdentity"):
+        freed = lease | {"spec": lease["spec"] | {"holderIdentity": ""}}
+        audit.record_call(("free", f"lease/{CONTROLLER_MANAGER}"), lambda: client.replace_object(LEADER_LEASE, freed))
+
+
+def require_no_leader(client: KubeObjectClient) -> None:
+    if (lease := client.read_object(LEADER_LEASE)) and (holder := lease["spec"].get("holderIdentity")):
+        raise Failed(f"the controller manager {holder} runs, although Quorate has stopped all that it knows")
+
+
+def wait_for_garbage_collector(client: KubeObjectClient, audit: AuditWriter, tick: Heartbeat) -> str:
+    """Create a Lease whose owner does not exist, and wait until it is collected. Return "", or why it was not."""
+    kind, clock = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}, audit.clock
+    owner = kind | {"name": f"{CANARY}-owner", "uid": audit.ticket.operation}
+    canary = {**kind, "metadata": {"name": CANARY, "ownerReferences": [owner]}}
+    try:
+        with suppress(AlreadyThere):
+            audit.record_call(("create", f"lease/{CANARY}"), lambda: client.create_object(LEASES, canary, "quorate"))
+    except Refusal as error:
+        return f"the Lease {CANARY} was rejected: {error}"
+    deadline = clock.monotonic() + COLLECTOR_S
+    while client.read_object(f"{LEASES}/{CANARY}"):
+        if clock.monotonic() > deadline:
+            return f"the garbage collector has not worked for {COLLECTOR_S:.0f} s"
+        tick("waiting for the controller manager")
+        clock.sleep(COLLECTOR_POLL_S)
+    return ""

@@ -1,0 +1,180 @@
+"""Read the records that a cluster had at a revision: from etcd's own history, or else from a backup and the log."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import TypeVar
+
+from activities.continuous.change_log import ChangeLog
+from activities.continuous.fold import Fold, check_fold_room, open_fold
+from activities.engine.services import Services
+from activities.streams.snapshot_reader import read_snapshot
+from quorate.advice import advise
+from quorate.backup.catalogue import Manifest, find_backup
+from quorate.continuous.changes import Moment
+from quorate.continuous.log_index import LogIndex
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.object_keys import decode_key
+from quorate.converge import Heartbeat
+from quorate.engine.operation import OperationRequest
+from quorate.engine.operation_records import load_lineages
+from quorate.engine.plan import Gate
+from quorate.errors import BadInput, Failed, Unreachable
+from quorate.etcd.members import build_etcd_target
+from quorate.etcd.transactions import StoredRecord
+from quorate.ports import EtcdClient, EtcdClients
+from quorate.remote.command import Ticket
+from quorate.undelete.exact_gates import SOURCE_GATE, list_ancestor_ids
+
+T = TypeVar("T")
+Records = dict[bytes, StoredRecord]
+SYSTEM_NAMESPACE_SUFFIX = b"/namespaces/kube-system"  # every API server has this key below its prefix
+
+
+@dataclass(frozen=True, slots=True)
+class RecordState:
+    """The keys and records of one revision."""
+
+    list_keys: Callable[[bytes], Iterable[bytes]]  # under a prefix
+    read_records: Callable[[Iterable[bytes]], Records]
+
+
+@dataclass(frozen=True)
+class FormerRecords:
+    """The past of one cluster. `etcd` is one of its members that has a quorum."""
+
+    etcd: EtcdClient
+    log: ChangeLog
+    fold_directory: Path
+    tick: Heartbeat
+
+    @cached_property
+    def index(self) -> LogIndex:
+        return self.log.read_index()
+
+    @cached_property
+    def backups(self) -> tuple[Manifest, ...]:
+        return self.log.read_backups()
+
+    @cached_property
+    def cluster_id(self) -> str:
+        return self.etcd.look().cluster_id
+
+    def find_manifest(self, snapshot: str) -> Manifest:
+        log = self.log
+        trusted = next((each for each in self.backups if each.id == snapshot), None)
+        return trusted or find_backup(
+            log.read_backup_index(log.store, log.cluster).manifests, snapshot, log.cluster, ()
+        )
+
+    def list_source_gates(self, snapshots: Iterable[str]) -> Iterator[Gate]:
+        for manifest in map(self.find_manifest, dict.fromkeys(snapshots)):
+            if manifest not in self.backups:
+                yield Gate(
+                    SOURCE_GATE,
+                    f"the backup {manifest.id} is suspect, quarantined, or not signed by a key in `trust`",
+                )
+            elif manifest.cluster_id != self.cluster_id and manifest.cluster_id not in self._list_own_ids():
+                yield Gate(
+                    SOURCE_GATE,
+                    f"{manifest.id} is from the cluster {manifest.cluster_id}, and this is {self.cluster_id}",
+                )
+
+    def read_state(self, snapshot: str, moment: Moment | None, read: Callable[[RecordState], T]) -> T:
+        """Call `read` with a backup or a moment. etcd has a moment itself until it compacts it."""
+        newest, etcd = self.index.chains[-1] if moment and self.index.chains else None, self.etcd
+        if moment and newest and not newest.end and (newest.id, newest.cluster_id) == (moment.chain, self.cluster_id):
+            revision = moment.revision
+            with suppress(Failed):
+                return read(
+                    RecordState(
+                        lambda prefix: etcd.list_keys(prefix, revision),
+                        lambda keys: etcd.read_records(keys, revision),
+                    )
+                )
+        with open_state_fold(self.log, self.find_manifest(snapshot), moment, self.fold_directory, self.tick) as fold:
+            return read(
+                RecordState(
+                    lambda prefix: (key for key in fold.list_keys() if key.startswith(prefix)), fold.read_records
+                )
+            )
+
+    def read_versions(self, revisions: Mapping[bytes, int]) -> Records:
+        """Read each key at its own revision. BadInput if a revision is in a gap of the log."""
+        if not revisions:
+            return {}
+        first = min(revisions.values())
+        moment = self.log.resolve_moment(MomentChoice(revision=first), self.backups, index=self.index).moment
+        ranges = (each for each in self.index.list_ranges(self.backups) if each.chain == moment.chain)
+        reach = max((each.last for each in ranges if each.first <= first <= each.last), default=first)
+        near = {key: revision for key, revision in revisions.items() if revision <= reach}
+        records, last = (
+            self.read_state(moment.backup, moment, lambda state: state.read_records(near)),
+            max(near.values()),
+        )
+        later = (
+            self.log.read_transactions(moment.chain, after=first, until=last, index=self.index)
+            if last > first
+            else ()
+        )
+        for revision, change in ((each.revision, change) for each in later for change in each.changes):
+            if revision <= near.get(change.key, 0):
+                records[change.key] = StoredRecord(change.value, revision, change.create_revision, change.lease)
+        existing = {key: record for key, record in records.items() if record.create_revision}
+        return existing | self.read_versions(
+            {key: revision for key, revision in revisions.items() if key not in near}
+        )
+
+    def refuse_api_prefix(self, prefix: str, keys: Iterable[bytes]) -> None:
+        """Refuse a prefix that overlaps that of an API server with any `--etcd-prefix`. `keys` are those under it."""
+        parts = prefix.encode().split(b"/")
+        above = (b"/".join(parts[:count]) + SYSTEM_NAMESPACE_SUFFIX for count in range(1, len(parts) + 1))
+        for key in (*self.etcd.read_records(above), *keys):
+            if key.endswith(SYSTEM_NAMESPACE_SUFFIX):
+                root = decode_key(key.removesuffix(SYSTEM_NAMESPACE_SUFFIX))
+                raise BadInput(f"the prefix {prefix!r} overlaps {root}/, which belongs to an API server")
+
+    def _list_own_ids(self) -> set[str]:
+        return list_ancestor_ids(self.cluster_id, load_lineages(self.log.store, self.log.cluster))
+
+
+@contextmanager
+def open_state_fold(
+    log: ChangeLog, manifest: Manifest, moment: Moment | None, directory: Path, tick: Heartbeat
+) -> Iterator[Fold]:
+    check_fold_room(directory, manifest.size_bytes)
+    chunks = read_snapshot(log.store, log.cipher, manifest, log.identities)
+    reader = log.build_reader(moment, manifest.revision) if moment else lambda: iter(())
+    with open_fold(chunks, reader, (moment or manifest).revision, directory=directory, tick=tick) as fold:
+        yield fold
+
+
+@dataclass(frozen=True, slots=True)
+class RecordSources:
+    """Connects to the first member of a cluster that has a quorum, and to its change log."""
+
+    services: Services
+    etcds: EtcdClients  # for reading, which needs no ticket
+    open_log: Callable[[OperationRequest], ChangeLog]
+
+    @contextmanager
+    def open_records(
+        self, request: OperationRequest, tick: Heartbeat, ticket: Ticket | None = None
+    ) -> Iterator[FormerRecords]:
+        reasons = list[str]()
+        for target in (build_etcd_target(request.settings, each) for each in request.settings.members):
+            with ExitStack() as stack:
+                try:
+                    etcd = stack.enter_context(
+                        self.services.etcds.at(target, ticket) if ticket else self.etcds.at(target)
+                    )
+                    etcd.linearizable_revision()
+                except (Unreachable, Failed) as error:
+                    reasons.append(str(error))
+                    continue
+                yield FormerRecords(etcd, self.open_log(request), self.services.fold_directory, tick)
+                return
+        message = f"no member of {request.cluster} answers with a quorum: {'; '.join(reasons)}"
+        raise Unreachable(message, next=advise("inspect", request.cluster))

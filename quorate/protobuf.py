@@ -1,0 +1,56 @@
+"""The wire format of protobuf, for messages whose definitions Quorate does not have."""
+
+from collections.abc import Iterator
+
+
+def read_protobuf_integers(data: bytes) -> dict[int, int]:
+    """Read the integers of a protobuf message by field number."""
+    return {number: value for number, value in read_protobuf_fields(data) if isinstance(value, int)}
+
+
+def read_protobuf_message(data: bytes, wanted: int) -> bytes:
+    return next(
+        (value for number, value in read_protobuf_fields(data) if number == wanted and isinstance(value, bytes)), b""
+    )
+
+
+def read_protobuf_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
+    """Read the fields of a protobuf message as far as possible; these messages have only varints and lengths."""
+    at = 0
+    while at < len(data):
+        tag, at = read_varint(data, at)
+        value, at = read_varint(data, at)
+        match tag & 7:
+            case 0:
+                yield tag >> 3, value
+            case 2:
+                yield tag >> 3, data[at : at + value]
+                at += value
+            case _:
+                return
+
+
+def read_varint(data: bytes, at: int) -> tuple[int, int]:
+    value = shift = 0
+    while at < len(data):
+        byte = data[at]
+        value |= (byte & 0x7F) << shift
+        at, shift = at + 1, shift + 7
+        if not byte & 0x80:
+            break
+    return value, at
+
+
+def encode_varint(number: int) -> bytes:
+    digits = []
+    while number > 0x7F:
+        digits.append(number & 0x7F | 0x80)
+        number >>= 7
+    digits.append(number)
+    return bytes(digits)
+
+
+def encode_protobuf_field(number: int, value: int | bytes) -> bytes:
+    if isinstance(value, int):
+        return encode_varint(number << 3) + encode_varint(value)
+    return encode_varint(number << 3 | 2) + encode_varint(len(value)) + value

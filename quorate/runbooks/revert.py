@@ -1,0 +1,78 @@
+"""The runbook `revert`: give objects or keys a former version."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from quorate.advice import advise
+from quorate.converge import Receipt
+from quorate.engine.approved_plan import Step
+from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.operation_records import get_type_adapter
+from quorate.engine.options import RevertOptions
+from quorate.engine.plan import Plan
+from quorate.engine.reversion import Reversion, RevertedItems
+from quorate.engine.runbook import Ending, Judgement, Outcome, Runbook
+from quorate.engine.step_input import ClusterStepInput
+from quorate.errors import BadInput
+from quorate.kubernetes.storage_names import REGISTRY_PREFIX
+from quorate.runbooks.undelete import INCOMPLETE, READING_S, build_approved_plan, check_prefix
+
+WRITE_STEP = Step("write", "Write the former versions", "revert.write", "cluster", patience_s=READING_S, commits=True)
+REVERT_PAGE = advise("page", "revert", comment="says what to do about each finding")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RevertStepInput(ClusterStepInput):
+    request: OperationRequest
+
+
+def get_reversion(request: OperationRequest) -> Reversion:
+    """Return what the request asks for; BadInput if it names keys that a revert must not write."""
+    reversion = request.options.revert if isinstance(request.options, RevertOptions) else None
+    if reversion is None or not (reversion.prefix or request.settings.kubernetes):
+        raise BadInput("the request does not say what to revert")
+    if reversion.prefix:
+        check_prefix(reversion.prefix)
+    if not all(each.key.startswith(reversion.prefix or REGISTRY_PREFIX) for each in reversion.items):
+        raise BadInput("the request names a key outside of its prefix")
+    return reversion
+
+
+def plan_revert(request: OperationRequest) -> Plan:
+    """Plan what the command has found. The step compares again, and changes no field that the plan does not name."""
+    reversion = get_reversion(request)
+    chosen = replace(build_approved_plan(request, RUNBOOK.name, RUNBOOK.steps), reversion=reversion)
+    return Plan(request.operation, chosen, incident=request.incident, reason=request.reason)
+
+
+def encode_reverted_items(done: RevertedItems) -> dict[str, str]:
+    return {"items": get_type_adapter(RevertedItems).dump_json(done).decode()}
+
+
+def add_reverted_items(result: OperationResult, receipts: Sequence[Receipt]) -> OperationResult:
+    done = get_type_adapter(RevertedItems).validate_json(receipts[0].facts["items"]) if receipts else RevertedItems()
+    return replace(
+        result,
+        outcome=INCOMPLETE if done.left_alone else result.outcome,
+        findings=tuple(f"not reverted: {each}" for each in done.left_alone),
+        next=str(REVERT_PAGE) if done.left_alone else "",
+        reverted=done,
+    )
+
+
+RUNBOOK = Runbook(
+    name="revert",
+    title="Return to former versions",
+    question="Revert these in",
+    steps=(WRITE_STEP,),
+    endings=(
+        Ending("reverted", 0, Judgement.PASSED, "The former versions are written."),
+        Ending(INCOMPLETE, 3, Judgement.FINDINGS, "Something is not reverted. The findings name it."),
+        Ending(Outcome.REFUSED, 4, Judgement.NOTHING, "It was refused before anything was changed."),
+        Ending(Outcome.UNDONE, 9, Judgement.NOTHING, "It stopped before it wrote anything."),
+        Ending(Outcome.HELD, 10, Judgement.FAILED, "It stopped halfway. The audit trail names what was written."),
+    ),
+    fields=("items", "left_alone", "duration_s", "steps"),
+    result=OperationResult,
+    serves=True,
+)

@@ -1,0 +1,194 @@
+"""Find what is missing or differs from the former state, and the command that mends it. Both ways use this."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+
+from quorate.advice import Advice, advise, decode_advice
+from quorate.continuous.object_keys import HELM_RELEASE_PREFIX
+from quorate.engine.undeletion import ObjectName, Omission, Undeletion
+from quorate.kubernetes.finished_objects import is_finished
+from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind
+from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
+from quorate.kubernetes.object_content import compare_content
+from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_foreign_finalizers
+from quorate.kubernetes.skipped_objects import HISTORY_KINDS
+from quorate.kubernetes.stored_objects import UNNAMED
+from quorate.undelete.comparison import LiveState, index_objects, is_superseded, name_object, name_volume
+from quorate.undelete.selection import has_custom_status, is_custom_object
+
+MISSING_REASON = "it is missing, or is being deleted again"
+UNKNOWN_FIELDS = "(unknown fields)"
+FIELDS_SHOWN = 12
+# A revert leaves these fields as they are, or the API server refuses to change them.
+LASTING_FIELDS = (
+    "metadata.finalizers", "metadata.ownerReferences", "spec.clusterIP", "spec.volumeName", "status", UNKNOWN_FIELDS,
+)  # fmt: skip
+MENDING_PAGE = advise("page", "undelete", comment="says what to do about each finding")
+
+
+@dataclass(frozen=True)
+class StateComparison:
+    """Compares the objects of an undelete with those that the cluster has and is not deleting."""
+
+    cluster: str
+    undeletion: Undeletion
+    recreation: Recreation
+    backup_revision: int
+    name_fields: Callable[[KubeObject, KubeObject], Iterable[str]]  # for fields that Quorate knows only by number
+
+    @cached_property
+    def objects(self) -> dict[ObjectName, RecreatedObject]:
+        return index_objects(self.recreation)
+
+    @cached_property
+    def created(self) -> frozenset[ObjectName]:
+        return frozenset((*self.undeletion.creates, *self.undeletion.completes))
+
+    def list_different(self, live: LiveState) -> Iterator[Omission]:
+        """List the objects with other content. One that was never deleted may rightly have changed since."""
+        for name, each in self.objects.items():
+            if (present := live.get(name)) is None or is_superseded(each, live):
+                continue
+            is_uninstalled = name.name.startswith(HELM_RELEASE_PREFIX) and has_uninstalled_label(present)
+            is_affected = name in self.created or present["metadata"]["uid"] != each.old_uid or is_uninstalled
+            if is_affected and (paths := self._list_fields(each, present)):
+                rest = len(paths) - FIELDS_SHOWN
+                reason = f"it differs in {', '.join(paths[:FIELDS_SHOWN])}{f' and {rest} more fields' * (rest > 0)}"
+                is_lasting = all(path.startswith(LASTING_FIELDS) for path in paths) or "spec.volumeName" in paths
+                is_lasting = is_lasting or each.former.get("type") == TOKEN_SECRET_TYPE
+                advice = MENDING_PAGE if is_lasting else self._advise("revert", name, each.revision)
+                yield Omission(self._format(name), reason, paths, str(advice))
+
+    def list_withheld(self, live: LiveState) -> Iterator[Omission]:
+        for each in self.recreation.withheld:
+            if (name := name_object(each.former)) not in live:
+                command = self._advise("undelete", name, each.revision)
+                yield Omission(self._format(name), f"{each.reason}; if you want it all the same, run `{command}`")
+
+    def list_missing(self, live: LiveState) -> Iterator[Omission]:
+        for name, each in self.objects.items():
+            if name not in live and not is_superseded(each, live):
+                yield Omission(
+                    self._format(name), MISSING_REASON, next=str(self._advise("undelete", name, each.revision))
+                )
+
+    def list_unbound(self, live: LiveState) -> Iterator[Omission]:
+        for each in self.undeletion.binds:
+            claim, volume = live.get(each.claim), live.get(name_volume(each.volume))
+            if claim and not (volume and is_bound(claim, volume)):
+                advice = Advice("kubectl describe", each.claim.arguments)
+                yield Omission(
+                    f"the data of {each.claim}", f"it is not bound to the volume {each.volume}", next=str(advice)
+                )
+
+    def list_not_recreated(self, listed: LiveState) -> Iterator[Omission]:
+        """List what controllers have not created again. With generated names, one for each owner will do."""
+        created_uids = {each.old_uid for name, each in self.objects.items() if name in self.created}
+        families = {name_family(name, each) for name, each in listed.items()}
+        for each in self.recreation.awaited:
+            name, owner = name_object(each.former), get_controller(each.former)
+            is_generated = each.former["metadata"].get("generateName") or (name.group, name.kind) in HISTORY_KINDS
+            is_back = name in listed or (is_generated and name_family(name, each.former) in families)
+            if each.creator_uid in created_uids and not is_back:
+                owner_name = ObjectName(owner["apiVersion"], owner["kind"], name.namespace, owner["name"])
+                inspection = Advice("kubectl describe", owner_name.arguments)
+                advice = inspection if is_generated else self._advise("undelete", name, each.revision)
+                yield Omission(self._format(name), "its controller has not created it again", next=str(advice))
+
+    def list_effects(self) -> Iterator[Omission]:
+        """List what the objects set off when they are back."""
+        through_api = set(self.undeletion.through_api if self.undeletion.is_exact else self.undeletion.creates)
+        for name in self.undeletion.creates:
+            for effect in describe_effects(self.objects[name], is_written=name not in through_api):
+                yield Omission(self._format(name), effect)
+
+    def _list_fields(self, each: RecreatedObject, present: KubeObject) -> tuple[str, ...]:
+        paths = [difference.path for difference in compare_content(each.former, present)]
+        if unnamed := [path for path in paths if f".{UNNAMED}" in f".{path}"]:
+            parents = (path.partition(UNNAMED)[0].rstrip(".") or UNKNOWN_FIELDS for path in unnamed)
+            paths = [
+                *(path for path in paths if path not in unnamed),
+                *(self.name_fields(each.former, present) or parents),
+            ]
+        return tuple(dict.fromkeys((*paths, *list_lost_fields(each, present))))
+
+    def _advise(self, command: str, name: ObjectName, revision: int) -> Advice:
+        namespace = name.name if name.kind == "Namespace" else name.namespace
+        scope = ("--namespace", namespace) if namespace else ("--cluster-scoped",)
+        way = ("--exact" if self.undeletion.is_exact else "--through-api",) * (command == "undelete")
+        return advise(
+            command, self.cluster, *way, "--revision", str(revision or self.backup_revision), *scope, str(name)
+        )
+
+    def _format(self, name: ObjectName) -> str:
+        return name.format_outside(self.undeletion.namespace)
+
+
+def has_uninstalled_label(each: KubeObject) -> bool:
+    return (each["metadata"].get("labels") or {}).get("status") in {"uninstalling", "uninstalled"}
+
+
+def is_bound(claim: KubeObject, volume: KubeObject) -> bool:
+    phases = {each.get("status", {}).get("phase") for each in (claim, volume)}
+    return phases == {"Bound"} and volume["spec"].get("claimRef", {}).get("uid") == claim["metadata"]["uid"]
+
+
+def name_family(name: ObjectName, each: KubeObject) -> tuple[str, ...]:
+    """Name the objects of a kind that one workload has. The name of a ReplicaSet ends with a hash."""
+    owner = get_controller(each)
+    workload = owner["name"].rsplit("-", 1)[0] if owner.get("kind") == "ReplicaSet" else owner.get("name", "")
+    return name.kind, name.namespace, owner.get("kind", ""), workload
+
+
+def list_lost_fields(each: RecreatedObject, present: KubeObject) -> Iterator[str]:
+    """List what an object has lost beside its content. A status that a controller has updated is no loss."""
+    former, owners = each.former, present["metadata"].get("ownerReferences") or ()
+    if not {(one["kind"], one["name"]) for one in each.owners} <= {(one["kind"], one["name"]) for one in owners}:
+        yield "metadata.ownerReferences"
+    if not set(list_foreign_finalizers(former)) <= set(list_foreign_finalizers(present)):
+        yield "metadata.finalizers"
+    if present["metadata"]["uid"] == each.old_uid or not isinstance(status := former.get("status"), dict):
+        return
+    if is_custom_object(each):
+        yield from (f"status.{name}" for name in status if name not in (present.get("status") or ()))
+    elif (
+        each.kind == "Service"
+        and status.get("loadBalancer")
+        and status["loadBalancer"] != present["status"].get("loadBalancer")
+    ):
+        yield "status.loadBalancer"
+
+
+def describe_effects(each: RecreatedObject, *, is_written: bool) -> Iterator[str]:
+    former, kind = each.former, get_group_kind(each.former)
+    has_finished = is_finished(former, is_custom=is_custom_object(each))
+    if has_finished and not is_written:
+        yield "it had finished, and it may run again"
+    elif kind in {("batch", "Job"), ("", "Pod")} and not has_finished:
+        yield "it had not finished, so it runs"
+    elif kind == ("batch", "CronJob") and is_written and not former["spec"].get("suspend"):
+        yield "it runs at once if it has missed its time"
+    elif former.get("type") == TOKEN_SECRET_TYPE and is_written:
+        yield "this token becomes valid again"
+    elif kind == ("", "ServiceAccount") and is_written:
+        yield "its tokens become valid again, unless they have expired or belonged to a pod"
+    elif kind == ("", "Service") and former.get("status", {}).get("loadBalancer"):
+        yield "its load balancer may get another address"
+    elif has_custom_status(each) and not is_written:
+        yield "its operator may see it before it gets its status, and take it for a new object"
+    if finalizers := list_foreign_finalizers(former):
+        yield f"what its finalizer {', '.join(finalizers)} has removed outside the cluster does not come back"
+
+
+def advise_mending(lost: Iterable[Omission]) -> Advice:
+    """Join the first command that mends an object with all that differ from it only in their object."""
+    advised = (decode_advice(each.next) for each in lost)
+    commands = [each for each in advised if each.command in {"quorate revert", "quorate undelete"}]
+    if not commands:
+        return MENDING_PAGE
+    first = commands[0]
+    alike = (
+        each for each in commands if (each.command, each.arguments[:-1]) == (first.command, first.arguments[:-1])
+    )
+    return Advice(first.command, (*first.arguments[:-1], *dict.fromkeys(each.arguments[-1] for each in alike)))

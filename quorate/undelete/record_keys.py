@@ -1,0 +1,65 @@
+"""Open records with the keys that the API servers have now, and tell whether every server could read them."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from quorate.continuous.object_keys import ObjectKey, parse_object_key
+from quorate.kubernetes.encryption import IDENTITY, KMS, EncryptionConfig, StorageKey, parse_envelope
+from quorate.kubernetes.kinds import KubeObject, get_group_kind
+from quorate.kubernetes.stored_objects import UNNAMED, decode_stored_object
+
+DecryptRecord = Callable[[StorageKey, bytes, bytes], bytes]  # with the key in etcd, and the encrypted data
+SEALED_FIELD = f"{UNNAMED}sealed"
+# The kinds that Quorate can write without a look inside.
+SEALED_KINDS = {"secrets": "Secret", "configmaps": "ConfigMap"}
+
+
+@dataclass(frozen=True, slots=True)
+class RecordKeys:
+    """The encryption settings of each API server, by node. The name of a key proves nothing, so each key is tried."""
+
+    configs: Mapping[str, EncryptionConfig] = field(repr=False)
+    decrypt: DecryptRecord
+
+    def decode_record(self, key: bytes, value: bytes) -> KubeObject | None:
+        """Return the object; None if no key opens it, as with KMS, or if the key is not Kubernetes'."""
+        return next((each for _, each in self._try_keys(key, value)), None) if parse_object_key(key) else None
+
+    def open_record(self, key: bytes, value: bytes) -> KubeObject:
+        """Return the object. A stand-in for one that cannot be decoded is equal only to that of the same bytes."""
+        name = parse_object_key(key)
+        assert name, "only objects are opened"
+        if found := self.decode_record(key, value):
+            return found
+        metadata = {"name": name.name, "namespace": name.namespace, "uid": f"{UNNAMED}{hash((key, value))}"}
+        kind = SEALED_KINDS.get(name.resource, name.resource)
+        return {"apiVersion": "v1", "kind": kind, "metadata": metadata, SEALED_FIELD: value}
+
+    def explain_unreadable(self, name: ObjectKey, key: bytes, value: bytes, former: KubeObject) -> str:
+        """Say why some API server may be unable to read the record; "" if each has its key or its KMS plugin."""
+        envelope = parse_envelope(value)
+        if envelope.provider == KMS and name.resource not in SEALED_KINDS:
+            return "a KMS plugin has encrypted it, so its kind and its fields are unknown"
+        if envelope.provider == IDENTITY and SEALED_FIELD in former:
+            return "it is stored in a format that Quorate does not know"
+        if envelope.provider in {KMS, IDENTITY}:
+            fitting = {StorageKey(envelope.provider, envelope.name)}
+        else:
+            fitting = {each for each, _ in self._try_keys(key, value)}
+        resource = name.resource.partition(".")[0], get_group_kind(former)[0]
+        nodes = ", ".join(
+            node for node, each in self.configs.items() if fitting.isdisjoint(each.list_keys(*resource))
+        )
+        if nodes and envelope.provider == IDENTITY:
+            return f"it is not encrypted, and the provider `identity` is not configured on {nodes}"
+        return nodes and f"its key `{envelope.name}` of {envelope.provider} is missing or is another one on {nodes}"
+
+    def _try_keys(self, key: bytes, value: bytes) -> Iterator[tuple[StorageKey, KubeObject]]:
+        envelope = parse_envelope(value)
+        if envelope.provider == IDENTITY:
+            plain = {StorageKey(IDENTITY): value}
+        else:
+            known = {each for config in self.configs.values() for keys in config.keys.values() for each in keys}
+            fitting = (each for each in known if (each.provider, each.name) == (envelope.provider, envelope.name))
+            plain = {each: self.decrypt(each, key, envelope.data) for each in fitting}
+        return ((each, found) for each, data in plain.items() if (found := decode_stored_object(data)))

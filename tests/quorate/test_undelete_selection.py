@@ -1,0 +1,167 @@
+"""What an undelete selects from a former state, and what its comparison reports."""
+
+from dataclasses import replace
+
+import pytest
+
+from quorate.continuous.object_keys import ObjectKey
+from quorate.engine.undeletion import FormerState, UndeleteChoice
+from quorate.errors import BadInput
+from quorate.kubernetes.object_content import build_replacement
+from quorate.undelete.comparison import compare_objects, name_object
+from quorate.undelete.differences import StateComparison, advise_mending
+from quorate.undelete.selection import build_recreation, select_objects
+
+CUSTOM = "example.com/v1"
+
+
+def make_object(kind, name, version="v1", owner=None, metadata=(), **fields):
+    own = {"name": name, "uid": f"{kind}-{name}", "namespace": "shop", **dict(metadata)}
+    if owner:
+        names = {each: owner["metadata"][each] for each in ("name", "uid")}
+        own["ownerReferences"] = [
+            {"apiVersion": owner["apiVersion"], "kind": owner["kind"], "controller": True, **names}
+        ]
+    return {"apiVersion": version, "kind": kind, "metadata": own, **fields}
+
+
+NAMESPACE = make_object("Namespace", "shop", metadata={"namespace": ""})
+DATABASE = make_object("Database", "db", CUSTOM, status={"id": "rds-123"})
+SECRET = make_object("Secret", "password", owner=DATABASE, data={"a": "1"})
+
+
+def recreate(*objects, selectors=(), is_exact=False):
+    by_key = {ObjectKey("namespaces", "", "shop"): NAMESPACE}
+    for each in objects:
+        resource = plural = f"{each['kind'].lower().removesuffix('s')}s"
+        if each["apiVersion"] == CUSTOM:
+            resource, versions = (
+                f"{plural}.example.com",
+                [{"name": "v1", "served": True, "storage": True, "subresources": {"status": {}}}],
+            )
+            spec = {
+                "group": "example.com",
+                "scope": "Namespaced",
+                "names": {"kind": each["kind"], "plural": plural},
+                "versions": versions,
+            }
+            by_key[ObjectKey("customresourcedefinitions", "", resource)] = make_object(
+                "CustomResourceDefinition", resource, "apiextensions.k8s.io/v1", metadata={"namespace": ""}, spec=spec
+            )
+        by_key[ObjectKey(resource, "shop", each["metadata"]["name"])] = each
+    return build_recreation(
+        by_key, select_objects(by_key, "shop", FormerState("", None, selectors)), {}, is_exact=is_exact
+    )
+
+
+def list_names(recreation):
+    return {each.name for each in recreation.objects if each.former["metadata"]["namespace"]}
+
+
+def index_live(*objects):
+    return {name_object(each): each for each in (NAMESPACE, *objects)}
+
+
+def compare(recreation, *live):
+    undeletion, _ = compare_objects(UndeleteChoice("shop"), recreation, index_live(*live), ())
+    return StateComparison("prod", undeletion, recreation, 7, lambda *_: ())
+
+
+def renew(each, **fields):
+    return each | {"metadata": each["metadata"] | {"uid": "new"}, **fields}
+
+
+@pytest.mark.parametrize("is_exact", [False, True])
+def test_named_object_brings_what_it_owned_and_nothing_else(is_exact):
+    objects = (DATABASE, SECRET, make_object("Secret", "other"))
+    assert list_names(recreate(*objects, selectors=("database/db",), is_exact=is_exact)) == {"db", "password"}
+
+
+def test_name_that_never_existed_is_refused_with_a_similar_one():
+    with pytest.raises(BadInput, match="has no secret/pasword in shop; similar ones: secrets/password"):
+        recreate(SECRET, selectors=("secret/pasword",))
+
+
+def test_finished_restore_comes_back_only_with_its_status_or_by_name():
+    restore = make_object("MongoRestore", "old", CUSTOM, status={"state": "ready"})
+    assert [each.subject for each in compare(recreate(restore)).list_withheld({})] == ["mongorestore.example.com/old"]
+    assert (
+        list_names(recreate(restore, is_exact=True))
+        == list_names(recreate(restore, selectors=("mongorestore/old",)))
+        == {"old"}
+    )
+
+
+def test_resource_that_owns_a_deployment_has_not_finished():
+    canary = make_object("Canary", "web", CUSTOM, status={"phase": "Succeeded"})
+    assert list_names(recreate(canary, make_object("Deployment", "primary", "apps/v1", canary))) == {"web"}
+
+
+def test_adopted_object_comes_back_and_one_that_no_controller_creates_is_reported():
+    adopted = make_object("Part", "adopted", CUSTOM, DATABASE, {"managedFields": [{"manager": "helm"}]})
+    other = make_object("Part", "other", CUSTOM, DATABASE)
+    recreation = recreate(DATABASE, adopted, other)
+    assert list_names(recreation) == {"db", "adopted"}
+    (missing,) = compare(recreation).list_not_recreated({})
+    assert missing.next == "quorate undelete prod --through-api --revision 7 --namespace shop part.example.com/other"
+    assert list(compare(recreation).list_not_recreated(index_live(other))) == []
+    assert list_names(recreate(DATABASE, other, selectors=("part.example.com/other",))) == {"other"}
+
+
+def test_staged_stateful_set_is_a_loss_only_through_the_api():
+    staged = make_object(
+        "StatefulSet", "db", "apps/v1", spec={}, status={"currentRevision": "a", "updateRevision": "b"}
+    )
+    assert [len(recreate(staged, is_exact=each).changed) for each in (False, True)] == [1, 0]
+
+
+def test_replaced_objects_are_named_with_their_fields_and_one_command():
+    settings, untouched = make_object("ConfigMap", "settings", data={"a": "1"}), make_object("ConfigMap", "untouched")
+    live = (
+        renew(SECRET, data={"a": "2"}),
+        renew(settings, data={}),
+        renew(DATABASE, status={}),
+        untouched | {"data": {"b": "1"}},
+    )
+    found = list(compare(recreate(DATABASE, SECRET, settings, untouched), *live).list_different(index_live(*live)))
+    assert [each.fields for each in found] == [("data.a",), ("data.a",), ("status.id",)]
+    assert (
+        str(advise_mending(found))
+        == "quorate revert prod --revision 7 --namespace shop secret/password configmap/settings"
+    )
+
+
+def test_plan_of_the_exact_way_names_what_runs_and_what_becomes_valid():
+    template = {"template": {}}
+    objects = (
+        make_object("Job", "open", "batch/v1", spec=template),
+        make_object(
+            "Job", "done", "batch/v1", spec=template, status={"conditions": [{"type": "Complete", "status": "True"}]}
+        ),
+        make_object("Secret", "ci", type="kubernetes.io/service-account-token"),
+        make_object("Bucket", "logs", CUSTOM, metadata={"finalizers": ["example.com/erase"]}),
+    )
+    comparison = compare(recreate(*objects, is_exact=True))
+    effects = replace(comparison, undeletion=replace(comparison.undeletion, is_exact=True)).list_effects()
+    assert [each.subject for each in effects] == ["secret/ci", "job.batch/open", "bucket.example.com/logs"]
+
+
+def test_service_without_a_selector_brings_its_endpoints():
+    objects = (make_object("Service", "db", spec={}), make_object("Endpoints", "db"))
+    assert [each.kind for each in recreate(*objects, selectors=("svc/db",)).objects] == [
+        "Namespace",
+        "Service",
+        "Endpoints",
+    ]
+
+
+def test_custom_resource_of_a_pod_is_left_out():
+    owners = {"ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "web", "uid": "pod"}]}
+    assert list_names(recreate(make_object("Tunnel", "web", CUSTOM, metadata=owners), is_exact=True)) == set()
+
+
+def test_reverted_volume_stays_bound_to_its_present_claim():
+    former, present = (
+        make_object("PersistentVolume", "disk", spec={"size": uid, "claimRef": {"uid": uid}}) for uid in "ab"
+    )
+    assert build_replacement(former, present)["spec"] == {"size": "a", "claimRef": {"uid": "b"}}

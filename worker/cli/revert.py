@@ -1,0 +1,94 @@
+"""`quorate revert`: give objects or keys a former version."""
+
+from typing import Annotated
+
+import typer
+
+from quorate.advice import advise
+from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
+from worker.cli.common.operation_options import SharedOptions, add_shared_options
+from worker.cli.common.options import ClusterName, StoreName, check_one_scope
+from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.service.exit_codes import FINDINGS
+
+ObjectsArgument = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[KIND/NAME | KEY]...",
+        help="Revert these objects, such as `configmap/web`, or these keys under the prefix.",
+        show_default=False,
+    ),
+]
+NamespaceOption = Annotated[
+    str, typer.Option("--namespace", "-n", metavar="NAME", help="Revert objects in this namespace.")
+]
+ClusterScopedOption = Annotated[bool, typer.Option("--cluster-scoped", help="Revert objects that have no namespace.")]
+PrefixOption = Annotated[
+    str, typer.Option("--prefix", metavar="PREFIX", help="Revert keys under this prefix that are not Kubernetes'.")
+]
+
+
+@add_shared_options()
+def revert(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    objects: ObjectsArgument = None,
+    *,
+    namespace: NamespaceOption = "",
+    cluster_scoped: ClusterScopedOption = False,
+    prefix: PrefixOption = "",
+    at: AtOption = None,
+    revision: RevisionOption = None,
+    store: StoreName = "",
+    shared: SharedOptions,
+) -> int:
+    """Take objects or keys back to a former version.
+
+    By default, that is the version before the last change. Quorate shows the difference first, and writes objects
+    through the API, so that controllers roll them out.
+    """
+    import asyncio
+
+    from quorate.runbooks.revert import REVERT_PAGE, RUNBOOK, get_reversion
+    from worker.cli.common.confirmation import ask_for_name, check_confirmation
+    from worker.cli.common.dry_run import end_dry_run
+    from worker.cli.common.follow import print_result
+    from worker.cli.common.planned_command import follow_planned_operation
+    from worker.cli.views.plan import render_plan
+    from worker.cli.views.revert import render_differences
+    from worker.service.json.plans import dry_run_plan_json
+    from worker.service.json.undelete import reversion_json
+    from worker.service.operations import PlannedRequest, check_daemon_runs, has_free_daemon
+    from worker.service.revert import RevertQuery, build_revert_request, prepare_revert
+
+    cli, output = get_cli_context(ctx), shared.output
+    with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "revert")) as fields:
+        check_one_scope(namespace, prefix, cluster_scoped=cluster_scoped)
+        query = RevertQuery(namespace, prefix, tuple(dict.fromkeys(objects or ())), read_moment_choice(at, revision))
+        wiring = cli.build_wiring(begins_operation=True)
+        request = build_revert_request(wiring.settings, cluster, shared.requester, query, store=store)
+        if not shared.dry_run:
+            check_confirmation(cli, "revert", cluster, shared.confirm)
+            check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
+        planned = prepare_revert(wiring, request, query)
+        plan, reversion = planned.plan, get_reversion(planned.request)
+        if output is OutputForm.TABLE:
+            print_text(render_differences(planned.differences, cli.style) + render_plan(plan, cli.style))
+        if not reversion.items:
+            if output is OutputForm.JSON:
+                print_json(fields | reversion_json(reversion) | {"outcome": "unchanged", "error": None})
+            elif reversion.left_alone:
+                print_text(f"\nNothing can be reverted, so nothing was changed.\nnext: {REVERT_PAGE}")
+            else:
+                print_text("\nNothing differs from that version, so nothing was changed.")
+            return FINDINGS if reversion.left_alone else 0
+        if shared.dry_run:
+            return end_dry_run(
+                cli, output, fields, dry_run_plan_json(plan, cli.format_advice) | reversion_json(reversion)
+            )
+        if not shared.confirm:
+            ask_for_name(RUNBOOK.question, cluster, fields)
+        confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
+        result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
+    return print_result(result, cli, output)
