@@ -64,6 +64,7 @@ class ObjectCreation:
         return self.complete_objects()
 
     def create_objects(self) -> None:
+        self._repeat_for_all(self.undeletion.completes, self._detach_orphan)
         self._repeat_for_all(self.undeletion.creates, self._create_object)
 
     def complete_objects(self) -> UndeletedObjects:
@@ -94,6 +95,13 @@ class ObjectCreation:
                 except Refusal as error:
                     self.failures[name] = str(error)
             pending = [name for name in pending if name in self.failures]
+
+    def _detach_orphan(self, name: ObjectName) -> None:
+        """Remove the former owners. The garbage collector deletes an orphan as soon as its owner's kind is back."""
+        if (present := self.live.read_object(name)) and present["metadata"].get("ownerReferences"):
+            self._patch_object(
+                "detach", name, {"metadata": {"uid": present["metadata"]["uid"], "ownerReferences": None}}
+            )
 
     def _create_object(self, name: ObjectName) -> None:
         if (each := self.objects.get(name)) is None:
@@ -183,7 +191,7 @@ class ObjectCreation:
             return
         if has_other_addresses(each.manifest, present):
             self.lost[name] = f"{ADDRESS_TAKEN}, so it has got other ones"
-        if not (name in self.created or is_unfinished(present)):
+        if not (name in self.created or name in self.undeletion.completes or is_unfinished(present)):
             return
         uids = dict[str, str]()
         for old_uid, owner in name_owners(each).items():

@@ -12,7 +12,7 @@ from datetime import datetime
 from quorate.continuous.bursts import Burst, BurstAction, BurstPlace
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.heartbeats import is_heartbeat_key
-from quorate.continuous.object_keys import DEFINITIONS, ObjectKey, decode_key, parse_object_key
+from quorate.continuous.object_keys import ObjectKey, decode_key, parse_object_key
 from quorate.continuous.versions import ContentTracker, VersionAction, list_last_managers
 from quorate.etcd.own_keys import OWN_PREFIX, UNDO_KEY
 from quorate.kubernetes.kinds import KubeObject
@@ -60,6 +60,7 @@ class BurstCollector:
     helm_writes: dict[str, FirstWrite] = field(default_factory=dict)  # by namespace
     namespace_writes: dict[str, FirstWrite] = field(default_factory=dict)  # of encrypted namespaces
     uninstalls: dict[bytes, Burst] = field(default_factory=dict)  # by the key of a release, until Helm has finished
+    with_cluster_owner: set[Burst] = field(default_factory=set)  # they have a custom resource without a namespace
     last_deletion: Burst | None = None  # of objects
     transaction: Transaction = field(default_factory=lambda: Transaction(0, (), 0.0, 0.0))
 
@@ -183,6 +184,7 @@ class BurstCollector:
         burst.namespaces.add(key.scope)
         if not is_routine:
             self.last_deletion = burst
+            self.with_cluster_owner.update([burst] if key.is_custom and not key.namespace else ())
             if key.resource not in FOLLOWING_RESOURCES:
                 self.latest[place] = burst
         if key.is_namespace:
@@ -242,10 +244,7 @@ class BurstCollector:
             return False
         if burst in self.uninstalls.values():
             return True
-        # An owner without a namespace is nearly always a custom resource.
-        origin = parse_object_key(next(iter(burst.targets)))
-        may_own = bool(origin and (origin.is_custom or origin.resource == DEFINITIONS))
-        return self.has_owner.get(raw_key, may_own and bool(key.namespace)) and not burst.place.namespace
+        return burst in self.with_cluster_owner and self.has_owner.get(raw_key, bool(key.namespace))
 
     def _is_routine(self, raw_key: bytes, key: ObjectKey) -> bool:
         is_bare = key.resource in {"pods", "replicasets"} and self.has_owner.get(raw_key) is False
@@ -304,3 +303,19 @@ def list_bursts(transactions: Iterable[Transaction], namespace: str = "") -> lis
         collector.add_transaction(transaction)
     bursts = (each for each in collector.bursts if not namespace or namespace in each.namespaces)
     return sorted(bursts, key=lambda each: each.first_revision)
+
+
+def list_deletions_from(transactions: Iterable[Transaction], revision: int) -> list[Burst]:
+    """List the deletions that begin with a revision. The log is read only until they have surely ended."""
+    collector, checked_at = BurstCollector(), 0.0
+
+    def list_found() -> list[Burst]:
+        return [each for each in collector.bursts if each.is_deletion and each.first_revision == revision]
+
+    for transaction in transactions:
+        collector.add_transaction(transaction)
+        if transaction.revision >= revision and transaction.not_after - checked_at > SLOW_DELETION_S:
+            if checked_at and all(each.is_finished and each.ended_at <= checked_at for each in list_found()):
+                break
+            checked_at = transaction.not_after
+    return list_found()

@@ -91,7 +91,7 @@ class Undeletion:
     moment: Moment | None
     creates: tuple[ObjectName, ...]
     binds: tuple[VolumeBinding, ...]
-    completes: tuple[ObjectName, ...]  # an interrupted undelete has created them, and not yet set their owners
+    completes: tuple[ObjectName, ...]  # they exist, and get their owners: orphans, or from an interrupted undelete
     is_exact: bool = False
     through_api: tuple[ObjectName, ...] = ()  # those of `creates` that the exact way does not write into etcd
     later_revisions: tuple[int, ...] = ()  # of the further states, if named objects were deleted at different times

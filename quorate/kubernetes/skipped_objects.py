@@ -76,7 +76,7 @@ class SkipRules:
         kind = get_group_kind(each)
         if kind == REPLICA_SET and owner["uid"] in self._paused_uids:  # a paused Deployment creates none
             return not each["spec"].get("replicas")
-        if kind in HISTORY_KINDS or ("", "Pod") in {kind, get_group_kind(owner)}:
+        if kind in HISTORY_KINDS or kind == ("", "Pod") or owner["kind"] in {"CronJob", "Pod"}:
             return True
         return kind not in DATA_KINDS and not is_applied_by_user(each)
 

@@ -27,6 +27,7 @@ from quorate.undelete.rights import Right
 
 INCOMPLETE, UNCHANGED = "incomplete", "unchanged"
 READING_S = 3600.0  # to restore a backup in the sandbox, as in a proof
+SERVER_RESTART_S = 30
 NAMESPACE_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 SELECTOR = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]*(/[^/%\s]+)?")
 UNDELETE_GATES = (
@@ -150,6 +151,11 @@ def plan_undelete(
 ) -> Plan:
     settings, choice = request.settings, get_choice(request)
     steps = KEY_STEPS if choice.prefix else EXACT_STEPS if choice.is_exact else API_STEPS
+    if settings.distribution:
+        restarts_s = SERVER_RESTART_S * len(settings.members)
+        steps = tuple(
+            replace(each, expected_s=restarts_s) if each in {PAUSE_STEP, RESUME_STEP} else each for each in steps
+        )
     later_revisions = tuple(each.moment.revision for each in choice.states[:-1] if each.moment)
     chosen = replace(
         build_approved_plan(request, RUNBOOK.name, steps),

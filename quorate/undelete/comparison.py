@@ -114,6 +114,10 @@ def is_terminating(live: KubeObject) -> bool:
     return bool(live["metadata"].get("deletionTimestamp"))
 
 
+def list_owner_uids(live: KubeObject) -> set[str]:
+    return {each["uid"] for each in live["metadata"].get("ownerReferences") or ()}
+
+
 def is_unfinished(live: KubeObject) -> bool:
     """Tell whether an undelete has created the object, and has not yet given it its owners."""
     return any(each.get("manager") == CREATING_MANAGER for each in live["metadata"].get("managedFields") or ())
@@ -215,7 +219,10 @@ def compare_objects(
     creates = tuple(name for name in missing if name not in reasons)
     binds, volume_losses = choose_volumes(recreation, creates, live, lasting)
     existing = tuple(name for name in objects if name in lasting)
-    completes = tuple(name for name in existing if is_unfinished(lasting[name]))
+    renewed_uids = set() if choice.is_exact else {objects[name].old_uid for name in creates}
+    completes = tuple(
+        name for name in existing if is_unfinished(lasting[name]) or renewed_uids & list_owner_uids(lasting[name])
+    )
     lost = (
         *(Omission(name.format_outside(choice.namespace), reasons[name]) for name in missing if name in reasons),
         *volume_losses,

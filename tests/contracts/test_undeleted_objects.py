@@ -23,6 +23,7 @@ from quorate.errors import DidNotConverge
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
 from quorate.kubernetes.recreation import Recreation
 from quorate.remote.command import Ticket
+from quorate.undelete.comparison import compare_objects, name_object
 from tests.support.control_plane_processes import TOKEN, ControlPlane, run_control_plane
 from tests.support.deployment_tools import find_tool
 from tests.support.e2e.shop_namespace import DEFINITION
@@ -191,6 +192,22 @@ def test_next_undelete_gives_owners_to_objects_of_an_interrupted_one(team: Team)
     uid = team.read_object("configmap/owner")["metadata"]["uid"]
     assert team.read_object("secret/part")["metadata"]["ownerReferences"] == [{**owner, "uid": uid}]
     assert team.plan(recreation).is_empty
+
+
+def test_object_that_has_outlived_its_owner_gets_the_new_one(team: Team) -> None:
+    def list_owners():
+        uids = {name: team.read_object(f"configmap/{name}")["metadata"]["uid"] for name in ("first", "second")}
+        return [{"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid} for name, uid in uids.items()]
+
+    team.kubectl("create configmap first")
+    team.kubectl("create configmap second")
+    part = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "part", "ownerReferences": list_owners()}}
+    team.kubectl("create -f -", json.dumps(part))
+    recreation = team.back_up()
+    seen = {name_object(each.former): each.former for each in recreation.objects if each.name != "first"}
+    team.kubectl("delete configmap first")  # the plan comes before the garbage collector
+    team.create(recreation, compare_objects(UndeleteChoice(team.namespace), recreation, seen, ())[0])
+    assert team.read_object("secret/part")["metadata"]["ownerReferences"] == list_owners()
 
 
 def test_service_whose_port_is_taken_comes_back_with_another(team: Team) -> None:

@@ -7,7 +7,6 @@ import pytest
 from tests.support.e2e.inventory_edits import temporary_fields
 from tests.support.e2e.lab_histories import record_history
 from tests.support.mistakes.seeds import (
-    OWNED,
     apply_wrong_values,
     delete_definition,
     list_advised_commands,
@@ -101,9 +100,7 @@ def test_whole_cascade_comes_back_through_the_api(cluster, mistake):
     shop = cluster.shop
     wait_until(shop.is_known_to_garbage_collector, poll_s=1)
     shop.before = shop.dump()
-    (command,) = list_advised_commands(cluster.journey, shop, [mistake, lambda _: shop.wait_until_missing(*OWNED)])[
-        :1
-    ]
+    (command,) = list_advised_commands(cluster.journey, shop, [mistake])[:1]
     cluster.run(f"{command} --through-api")
     assert list_content_differences(shop) == set()
 

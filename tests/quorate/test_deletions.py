@@ -110,6 +110,14 @@ def test_object_that_is_stuck_does_not_keep_its_burst_open():
     assert [each.first_revision for each in list_deletions(log)] == [first, second]
 
 
+def test_only_an_owner_without_a_namespace_reaches_other_namespaces():
+    for owner, entries in (("apiextensions.k8s.io/customresourcedefinitions/a.b.c", 2), ("example.com/tenants/a", 1)):
+        log = WrittenLog()
+        log.delete(owner)
+        log.delete("secrets/blog/b")
+        assert len(list_deletions(log)) == entries
+
+
 def test_deletions_of_two_teams_stay_apart():
     log = WrittenLog()
     revisions = [log.delete(each) for each in ("secrets/shop/a", "clusterroles/reader", "secrets/blog/b")]

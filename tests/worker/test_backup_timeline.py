@@ -68,7 +68,7 @@ def test_suspect_backup_is_never_offered(cli, day):
 def test_search_keeps_deletions_by_people_and_no_value(cli, day):
     search = search_day(cli, day)
     assert [each.burst.total for each in search.bursts] == [3, 400, 1]
-    assert str(search.bursts[0].undo).endswith(f"--namespace shop --revision {day.namespace_revision - 1}")
+    assert str(search.bursts[0].undo).endswith(f"--namespace shop --deletion {day.namespace_revision}")
     assert SECRET_VALUE.decode() not in repr(search)
 
 

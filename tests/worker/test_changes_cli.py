@@ -11,6 +11,7 @@ import pytest
 from activities.adapters.directory_store import DirectoryStore
 from quorate.continuous.changes import Change
 from quorate.engine.undeletion import UndeleteChoice
+from quorate.errors import BadInput
 from tests.support.change_log import append_log, build_change_log
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE, WrittenLog
@@ -203,3 +204,21 @@ def test_deletion_is_found_in_the_store_also_if_it_began_long_ago(cli: InProcess
     store_log(cli, log, per_segment=1)
     search = SourceSearch(wiring, "demo", "", LocalProgress("", {}, ""))
     assert next(search.iterate_sources(UndeleteChoice("shop"), None)).moment.revision == marked - 1
+
+
+def test_named_deletion_has_nothing_of_one_that_was_under_way(cli: InProcessCli, log: WrittenLog) -> None:
+    log.mark("namespaces/blog")
+    first = log.delete("example.com/tenants/a")
+    log.delete("secrets/blog/b")
+    store_log(cli, log, per_segment=1)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+    (source,) = search.iterate_sources(UndeleteChoice("", deletion=first), None)
+    assert source.states[0].deleted == ("/registry/example.com/tenants/a",)
+
+
+def test_deletion_in_a_gap_is_refused(cli: InProcessCli, log: WrittenLog) -> None:
+    _, lost, _ = (log.delete(f"secrets/{name}/db") for name in ("a", "shop", "b"))
+    store_log(cli, log, per_segment=1)[1].unlink()
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+    with pytest.raises(BadInput, match="gap"):
+        next(search.iterate_sources(UndeleteChoice("shop", deletion=lost), None))

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog
 from quorate.advice import Advice, advise
-from quorate.continuous.burst_collector import BurstCollector, list_bursts
+from quorate.continuous.burst_collector import list_bursts, list_deletions_from
 from quorate.continuous.bursts import Burst
 from quorate.continuous.changes import Transaction
 from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange
@@ -163,23 +163,17 @@ def read_deletions(log: ChangeLog, index: LogIndex, since: float) -> list[Burst]
 
 def read_deletion(log: ChangeLog, index: LogIndex, revision: int, fits: Callable[[Burst], bool]) -> Burst:
     """Read the deletion that begins with a revision. BadInput names the gap that hides it."""
-    runs = (
-        (chain, last) for chain in reversed(index.chains) for after, last in chain.runs if after < revision <= last
-    )
+    runs = ((chain, *run) for chain in reversed(index.chains) for run in chain.runs if run[0] < revision <= run[1])
     if (run := next(runs, None)) is None:
         log.resolve_moment(MomentChoice(revision=revision), index=index)
     else:
-        chain, last = run
-        collector, burst = BurstCollector(), None
-        for each in log.read_transactions(chain.id, after=revision - 1, until=last, index=index):
-            collector.add_transaction(each)
-            burst = burst or next(
-                (one for one in collector.bursts[-1:] if one.is_deletion and one.first_revision == revision), None
-            )
-            if burst and burst.is_finished and each.not_before - burst.ended_at > LEAD_S:
-                break
-        for burst in collector.bursts:
-            if burst.is_deletion and burst.first_revision == revision and fits(burst):
+        chain, after, last = run
+        # What was under way before must not count as a part of it, so the log is read from earlier on.
+        since = chain.estimate_time(revision) - SEARCH_SPANS_S[0] - LEAD_S
+        earlier = min((each.first for each in chain.cover if each.not_after >= since), default=revision)
+        for first in (max(after + 1, min(earlier, revision)), revision):
+            transactions = log.read_transactions(chain.id, after=first - 1, until=last, index=index)
+            if burst := next(filter(fits, list_deletions_from(transactions, revision)), None):
                 return burst
     raise BadInput(f"no deletion in this place begins with revision {revision}", next=advise("changes", log.cluster))
 

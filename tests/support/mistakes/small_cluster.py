@@ -1,6 +1,7 @@
 """One node of systemd with encrypted Secrets and a sandbox, after `init` and `up`, and the shop in it."""
 
 import json
+import shutil
 import subprocess
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -82,5 +83,6 @@ def run_small_cluster(name, folder):
         with begin_journey(lab, folder, sandbox=sandbox) as journey:
             encrypt_secrets(journey.machine.cli)
             journey.protect()
+            shutil.copy(lab.folder / "ssh/known_hosts", journey.machine.home)  # `init` has not met the sandbox
             with run_shop(lab, "shop") as shop:
                 yield SmallCluster(journey, shop)

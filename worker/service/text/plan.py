@@ -207,7 +207,7 @@ def list_undeleted_objects(plan: Plan) -> list[PlanSection]:
         PlanSection("how", plan.changes),
         PlanSection(f"will be written ({len(undeletion.keys)})", undeletion.keys),
         PlanSection(f"will be created ({len(creates)})", creates),
-        PlanSection("an interrupted undelete has created these, and they get their owners now", completes),
+        PlanSection("exists and gets its owners again", completes),
         PlanSection(f"exists and stays as it is ({len(existing)})", existing),
         PlanSection("is left out", list(group_by_reason(untouched.left_out))),
         PlanSection("when they are back", list(map(str, untouched.effects))),
