@@ -74,12 +74,19 @@ class PlanExecution:
         self.hold_choice: asyncio.Future[HoldChoice] = asyncio.Future()
         self.steps: list[StepRecord] = []
         self.answers: dict[str, list[StepAnswer]] = {}
+        self.digested: tuple[ApprovedPlan | None, str] = None, ""
+
+    def compute_digest(self, plan: Plan) -> str:
+        """Compute it only once. Every query of the progress needs it, and a plan may have thousands of names."""
+        if self.digested[0] is not plan.chosen:
+            self.digested = plan.chosen, plan.chosen.digest()
+        return self.digested[1]
 
     async def wait_for_approval(
         self, plan: Plan, confirmed_digest: str, shown_plan: ApprovedPlan | None, emergency: EmergencyOverride | None
     ) -> str:
         """Wait for enough approvals of this digest. Return an empty text, or why there is no approval."""
-        digest, people = plan.chosen.digest(), plan.chosen.people
+        digest, people = self.compute_digest(plan), plan.chosen.people
         if confirmed_digest and confirmed_digest != digest:
             difference = f"{confirmed_digest[:12]} was approved, now it is {digest[:12]}"
             message = f"the plan has changed since it was shown: {difference}"
@@ -415,7 +422,7 @@ class PlanExecution:
             titles={**adoption_titles, **{step.key: step.title for step in steps}},
             hold=self.hold,
             awaiting=self.awaited_approval,
-            digest=self.plan.chosen.digest() if self.plan else "",
+            digest=self.compute_digest(self.plan) if self.plan else "",
             cancel_refusal=self.find_cancel_refusal(),
             cancelled_by=self.cancelled_by,
             decisions=tuple(self.decisions),

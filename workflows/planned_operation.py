@@ -149,7 +149,7 @@ class PlannedOperation(PlanExecution):
 
     def build_emergency_override(self, plan: Plan) -> EmergencyOverride | None:
         """Return the emergency override of the request, with its incident and reason."""
-        request, digest = self.request, plan.chosen.digest()
+        request, digest = self.request, self.compute_digest(plan)
         if not request.incident:
             return None
         return EmergencyOverride(

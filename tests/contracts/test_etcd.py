@@ -20,6 +20,7 @@ from activities.adapters import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd_client import GrpcEtcd, GrpcEtcds, get_range_end
 from activities.adapters.etcd_connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local_secrets import LocalSecrets
+from activities.undelete.record_write import write_absent_records
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
 from quorate.database.last_revision import find_last_revision
@@ -39,6 +40,7 @@ from quorate.errors import (
 )
 from quorate.etcd.members import EtcdTarget, HashKV, KeyValue, ListedMember
 from quorate.etcd.members_in_database import read_stored_members
+from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches
 from quorate.ports import EtcdClient
 from tests.fakes.database import blobs, of_revisions
 from tests.fakes.etcd import FakeCluster
@@ -159,6 +161,25 @@ def test_listed_key_shows_whether_it_has_a_lease(minor: str, tmp_path: Path) -> 
             [("for a while", True)],
             [("for ever", False)],
         ]
+
+
+@server
+@pytest.mark.parametrize("minor", MINORS)
+def test_guarded_write_never_overwrites_and_records_are_read_at_a_revision(minor: str, tmp_path: Path) -> None:
+    records = {b"/app/%03d" % number: StoredRecord(bytes(30_000 + number)) for number in range(150)}
+    with run_etcd(minor, tmp_path) as cluster, cluster.first.at() as etcd:
+        taken = etcd.put("/app/007", b"theirs")
+        for batch in split_into_batches(records):
+            write_absent_records(etcd, batch)
+        written = etcd.linearizable_revision()
+        assert etcd.commit(GuardedWrite({b"/app/007": taken - 1}, deletes=(b"/app/007",))) == 0
+        etcd.delete_prefix("/app/")
+        wanted = {key: records[key].value for key in list(records)[::2]} | {b"/app/007": b"theirs"}
+        assert {key: each.value for key, each in etcd.read_records([*wanted, b"/none"], written).items()} == wanted
+        assert list(etcd.list_keys(b"/app/", written)) == list(records)
+        etcd.compact(written + 1)
+        with pytest.raises(Failed):
+            etcd.read_records(wanted, written)
 
 
 def etcdctl(cluster: EtcdCluster, *argv: str) -> str:

@@ -37,6 +37,7 @@ from quorate.schedule.due_runs import build_due_maintenance
 from tests.support.edited_inventory import build_inventory
 from tests.support.released import RELEASED
 from tests.support.repository import ROOT
+from worker.runtime.temporal_connection import DATA_CONVERTER
 from worker.scenarios import find_scenario
 from workflows.admission import get_wire_name
 
@@ -108,3 +109,10 @@ def test_requests_without_an_id_keep_their_options_inside_other_payloads() -> No
 
 def test_daemon_is_told_the_type_name_that_earlier_versions_know() -> None:
     assert get_wire_name(OperationRequest) == "RestoreRequest"
+
+
+def test_request_with_very_many_names_fits_into_a_payload() -> None:
+    choice = UndeleteChoice("shop", tuple(f"configmap/settings-{number}" for number in range(100_000)))
+    payloads = DATA_CONVERTER.payload_converter.to_payloads([choice])
+    assert payloads[0].ByteSize() < 2 << 20 < len(encode(choice))
+    assert DATA_CONVERTER.payload_converter.from_payloads(payloads, [UndeleteChoice]) == [choice]

@@ -26,7 +26,7 @@ def record_history(quorate: QuorateCli, runbook: str, outcome: str) -> None:
 
     with ThreadPoolExecutor() as pool:
         history = pool.submit(asyncio.run, fetch_newest(quorate, runbook)).result()
-    places = {str(quorate.lab.folder): "/lab", str(get_cache()): "/cache"}
+    places = {str(quorate.lab.folder): "/lab", str(quorate.config.parent): "/lab", str(get_cache()): "/cache"}
     history = cleaned(history, places)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(gzip.compress(cleaned(history, map_digest(history)).encode(), mtime=0))
