@@ -150,7 +150,7 @@ def plan_undelete(
     request: OperationRequest, manifest: Manifest, undeletion: Undeletion, untouched: Untouched, gates: Iterable[Gate]
 ) -> Plan:
     settings, choice = request.settings, get_choice(request)
-    steps = KEY_STEPS if choice.prefix else EXACT_STEPS if choice.is_exact else API_STEPS
+    steps: tuple[Step, ...] = KEY_STEPS if choice.prefix else EXACT_STEPS if choice.is_exact else API_STEPS
     if settings.distribution:
         restarts_s = SERVER_RESTART_S * len(settings.members)
         steps = tuple(
