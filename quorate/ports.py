@@ -229,7 +229,7 @@ class EtcdClient(Protocol):
     def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
         """Read those of the keys that exist, all as of one revision; Failed if that revision is compacted."""
 
-    def commit(self, write: GuardedWrite) -> int:
+    def commit_write(self, write: GuardedWrite) -> int:
         """Carry out one transaction and return its revision; 0 if a guard does not hold, and nothing is written."""
 
     def delete(self, key: str) -> int: ...
@@ -568,7 +568,7 @@ class KubeObjectClient(Protocol):
     def delete_object(self, path: str, uid: str) -> None:
         """Delete the object; Refusal if it has another uid, or does not exist."""
 
-    def list_objects(self, collection: str, *, only_metadata: bool = False) -> Iterator[dict[str, Any]]:
+    def list_object_metadata(self, collection: str) -> Iterator[dict[str, Any]]:
         """List a collection page by page. The server decrypts and decodes each object, also for its metadata."""
 
     def is_allowed(self, attributes: Mapping[str, str]) -> bool:

@@ -292,7 +292,7 @@ class GrpcEtcd:
             done = bisect_right(ordered, answer.kvs[-1].key if answer.more else page[-1])
         return records
 
-    def commit(self, write: GuardedWrite) -> int:
+    def commit_write(self, write: GuardedWrite) -> int:
         request = rpc.TxnRequest()
         for key, revision in write.guards.items():
             request.compare.add(target=rpc.Compare.MOD, key=key, mod_revision=revision)

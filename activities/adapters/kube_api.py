@@ -202,10 +202,10 @@ class KubeApi:
     def delete_object(self, path: str, uid: str) -> None:
         self._write_object("DELETE", path, {"preconditions": {"uid": uid}})
 
-    def list_objects(self, collection: str, *, only_metadata: bool = False) -> Iterator[dict[str, Any]]:
-        more, accept = "", METADATA_ONLY if only_metadata else "application/json"
+    def list_object_metadata(self, collection: str) -> Iterator[dict[str, Any]]:
+        more = ""
         while True:
-            status, answer = self._ask("GET", f"{collection}?limit=500&continue={quote(more)}", accept=accept)
+            status, answer = self._ask("GET", f"{collection}?limit=500&continue={quote(more)}", accept=METADATA_ONLY)
             if status == INTERNAL_ERROR:  # the message may quote a record
                 raise Failed(f"{self.url} cannot list {collection}: it answers with status {status}")
             page = {} if status == 404 else self._understood("GET", collection, status, answer)

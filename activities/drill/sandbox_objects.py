@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass
 from difflib import get_close_matches
+from urllib.parse import quote
 
 from activities.drill.sandbox_session import ServedBackup
 from quorate.advice import NO_ADVICE, Advice
@@ -46,7 +47,7 @@ class NamespaceObjects:
     def read(self, namespace: str, words: tuple[str, ...]) -> tuple[NamespaceContents, tuple[ObjectSelector, ...]]:
         """Read the whole namespace, or what `words` name. BadInput: the backup does not have it."""
         home = self._read_namespace(namespace)
-        definitions = tuple(add_kind(DEFINITION, each) for each in self._iterate_items(DEFINITIONS))
+        definitions = tuple(add_kind(DEFINITION, each) for each in iterate_items(self.backup, DEFINITIONS))
         custom = tuple(kind for each in definitions if (kind := parse_custom_kind(each)))
         with ThreadPoolExecutor(AT_ONCE, "objects") as pool:
             built_in, elsewhere = self._find_built_in_kinds({kind.group for kind in custom}, pool)
@@ -60,7 +61,7 @@ class NamespaceObjects:
                     f"this backup has no {each.kind.plural}/{each.name} in {namespace}", next=self.older_backup_advice
                 )
         claims = any(each["kind"] == "PersistentVolumeClaim" for each in objects)
-        volumes = {each["metadata"]["name"]: each for each in self._iterate_items(VOLUMES)} if claims else {}
+        volumes = {each["metadata"]["name"]: each for each in iterate_items(self.backup, VOLUMES)} if claims else {}
         unread = tuple(remark for _, remark in answers if remark)
         return NamespaceContents(
             home, objects, volumes, definitions, unread, () if asked else elsewhere, (*built_in, *custom)
@@ -70,7 +71,7 @@ class NamespaceObjects:
         answer = self.backup.get(f"{NAMESPACES}/{name}")
         if answer.status != NOT_FOUND:
             return parse_answer(answer)
-        there = sorted(each["metadata"]["name"] for each in self._iterate_items(NAMESPACES))
+        there = sorted(each["metadata"]["name"] for each in iterate_items(self.backup, NAMESPACES))
         similar = ", ".join(get_close_matches(name, there, 3)) or ", ".join(there)
         raise BadInput(
             f"this backup has no namespace {name!r}; similar ones: {similar}", next=self.older_backup_advice
@@ -100,20 +101,21 @@ class NamespaceObjects:
         """Return the objects, or why they cannot be read: no conversion webhook can be reached from the sandbox."""
         kind, only = each.kind, f"&fieldSelector=metadata.name%3D{each.name}" if each.name else ""
         try:
-            items = tuple(self._iterate_items(kind.path(namespace), only))
+            items = tuple(iterate_items(self.backup, kind.path(namespace), only))
         except CommandFailed as error:
             return (), ObjectRemark(kind.name, each.name, str(error))
         return tuple(add_kind(kind, item) for item in items), None
 
-    def _iterate_items(self, path: str, only: str = "") -> Iterator[KubeObject]:
-        """Request a list page by page."""
-        more = ""
-        while True:
-            page = parse_answer(self.backup.get(f"{path}?limit={PAGE_OBJECTS}{only}{more}"))
-            yield from page["items"]
-            if not (following := page["metadata"].get("continue")):
-                return
-            more = f"&continue={following}"
+
+def iterate_items(backup: ServedBackup, path: str, only: str = "") -> Iterator[KubeObject]:
+    """Request a list page by page."""
+    more = ""
+    while True:
+        page = parse_answer(backup.get(f"{path}?limit={PAGE_OBJECTS}{only}{more}"))
+        yield from page["items"]
+        if not (token := page["metadata"].get("continue")):
+            return
+        more = f"&continue={quote(token)}"
 
 
 def add_kind(kind: ObjectKind, item: KubeObject) -> KubeObject:

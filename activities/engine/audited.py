@@ -203,8 +203,8 @@ class AuditedEtcd:
     def read_records(self, keys: Iterable[bytes], revision: int = 0) -> dict[bytes, StoredRecord]:
         return self.etcd.read_records(keys, revision)
 
-    def commit(self, write: GuardedWrite) -> int:
-        return self.writer.record_call(("etcd", "txn", *write.list_words()), lambda: self.etcd.commit(write))
+    def commit_write(self, write: GuardedWrite) -> int:
+        return self.writer.record_call(("etcd", "txn", *write.list_words()), lambda: self.etcd.commit_write(write))
 
     def delete(self, key: str) -> int:
         return self.writer.record_call(("etcd", "delete", key), lambda: self.etcd.delete(key))

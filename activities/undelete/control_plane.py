@@ -94,12 +94,12 @@ class ControlPlanes:
                 self.services.hosts.at(node, pause.look(), ticket), pause.resume, NODE_S, self.services.clock, tick
             )
 
-        def answers(node: Node) -> bool:
+        def has_quorum(node: Node) -> bool:
             return not isinstance(try_asking(self._require_quorum, request, node.name, ticket), NoAnswer)
 
         # A server of K3s that is down comes first, so that the others can restart with a quorum.
         nodes = list_guarded_nodes(request)
-        run_on_nodes(request, sorted(nodes, key=answers) if request.settings.distribution else nodes, resume_node)
+        run_on_nodes(request, sorted(nodes, key=has_quorum) if request.settings.distribution else nodes, resume_node)
 
     def _require_quorum(self, request: OperationRequest, member: str, ticket: Ticket) -> None:
         target = build_etcd_target(request.settings, request.settings.member(member, request.cluster))
@@ -116,9 +116,8 @@ class ControlPlanes:
         command = Command(("cat", "--", path)) if path else None
         if settings.has_server_token:
             server = read_server_state(read, settings.etcd.process, settings.distribution or "").settings
-            is_fixed = server.get_setting(PAUSE_SETTING).source == ARGUMENTS_SOURCE and not server.is_enabled(
-                PAUSE_SETTING
-            )
+            is_argument = server.get_setting(PAUSE_SETTING).source == ARGUMENTS_SOURCE
+            is_fixed = is_argument and not server.is_enabled(PAUSE_SETTING)
             obstacles = (found.obstacle, *server.problems, f"its unit sets {PAUSE_SETTING}" * is_fixed)
             found = ControlNode(config_file=server.config_file, obstacle=", ".join(filter(None, obstacles)))
             path = f"{server.server_dir}/{BOOTSTRAP_FILES['EncryptionConfig']}"

@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class KeptReadings(Generic[T]):
-    """What was read for each open operation."""
+    """Keeps in memory what each open operation has read."""
 
     values: dict[tuple[str, UndeleteChoice], T] = field(default_factory=dict, repr=False)
 
@@ -38,12 +38,12 @@ class KeptReadings(Generic[T]):
         key = (request.operation, get_choice(request))
         if (value := self.values.get(key)) is None:
             value = self.values[key] = read_anew()
-            timer = threading.Timer(KEPT_S, self.forget, (request,))
+            timer = threading.Timer(KEPT_S, self.forget_operation, (request,))
             timer.daemon = True
             timer.start()
         return value
 
-    def forget(self, request: OperationRequest) -> None:
+    def forget_operation(self, request: OperationRequest) -> None:
         self.values.pop((request.operation, get_choice(request)), None)
 
 

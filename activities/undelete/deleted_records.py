@@ -59,8 +59,9 @@ class DeletedRecords:
 
     def get_key(self, name: ObjectName) -> bytes:
         """Return the key of one of the objects, or of a namespace, a claim, a volume or a Node."""
-        each = self.objects.get(name)
-        return each.key.encode() if each else format_object_key(f"{name.kind.lower()}s", name.namespace, name.name)
+        if name in self.objects:
+            return self.objects[name].key.encode()
+        return format_object_key(f"{name.kind.lower()}s", name.namespace, name.name)
 
     def parse_key(self, name: ObjectName) -> ObjectKey:
         key = parse_object_key(self.get_key(name))
@@ -82,7 +83,7 @@ class DeletedRecords:
         """List the objects that still exist, and that the deletion is going to remove."""
         return present.keys() - drop_orphans(self.objects, select_lasting(present)).keys()
 
-    def compare(self, choice: UndeleteChoice, etcd: EtcdClient) -> tuple[Undeletion, Untouched, LiveState]:
+    def compare_with_etcd(self, choice: UndeleteChoice, etcd: EtcdClient) -> tuple[Undeletion, Untouched, LiveState]:
         """Decide what is written and what is created through the API. Also return the objects that stay."""
         present = self.read_present(etcd, list_compared_names(self.recreation))
         going = self.list_going(present) & self.objects.keys()
@@ -106,15 +107,10 @@ class DeletedRecords:
         unserved, through_api = set(live.list_unserved(self.objects, present)), set(undeletion.through_api)
         known_kms_keys, problems = dict[tuple[str, bytes], bool](), dict[str, str]()
         for name in undeletion.creates:
-            key, former, value = (
-                self.parse_key(name),
-                self.objects[name].former,
-                self.records[self.get_key(name)].value,
-            )
-            problem, envelope = (
-                self.keys.explain_unreadable(key, self.get_key(name), value, former),
-                parse_envelope(value),
-            )
+            key, stored_key = self.parse_key(name), self.get_key(name)
+            former, value = self.objects[name].former, self.records[stored_key].value
+            problem = self.keys.explain_unreadable(key, stored_key, value, former)
+            envelope = parse_envelope(value)
             if envelope.provider == KMS and not problem:
                 if (kms_key := (envelope.name, envelope.kms_key_id)) not in known_kms_keys:
                     known_kms_keys[kms_key] = has_record_with_kms_key(etcd, key.resource, *kms_key)

@@ -8,7 +8,6 @@ from functools import partial
 from temporalio import activity
 
 from activities.cluster.queries import ask_all
-from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.streams.pipeline import run_both
 from activities.undelete.control_plane import (
@@ -25,7 +24,7 @@ from activities.undelete.former_records import FormerRecords, RecordSources
 from activities.undelete.live_objects import LiveClusters, LiveObjects
 from activities.undelete.object_check import ObjectCheck
 from activities.undelete.record_write import RecordWrite
-from activities.undelete.undelete_activities import build_stuck_error, build_ticket, run_step
+from activities.undelete.undelete_activities import build_stuck_error, build_ticket, open_audit, run_step
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate, Plan
@@ -69,7 +68,7 @@ class ExactActivities:
 
     def plan(self, request: OperationRequest, tick: Heartbeat) -> tuple[Plan, Recreation]:
         choice = get_choice(request)
-        self.kept_nodes.forget(request)
+        self.kept_nodes.forget_operation(request)
         with self.sources.open_records(request, tick) as past:
             nodes, gates = run_both(
                 lambda: self.planes.survey_nodes(request), lambda: list(self._list_cluster_gates(request, past))
@@ -81,7 +80,7 @@ class ExactActivities:
                 return plan_undelete(request, manifest, nothing, Untouched(), gates), Recreation()
             self.kept_nodes.read(request, lambda: nodes)
             deleted = self._read_records(request, past)
-            undeletion, untouched, present = deleted.compare(choice, past.etcd)
+            undeletion, untouched, present = deleted.compare_with_etcd(choice, past.etcd)
             with self.clusters.open_cluster(request.cluster, request.settings) as live:
                 gates += list_record_gates(deleted.list_problems(undeletion, present, past.etcd, live))
                 gates += list_undelete_gates(find_missing_rights(undeletion, deleted, live), ())
@@ -133,7 +132,7 @@ class ExactActivities:
         """Return the survey of the plan. After a restart of the daemon, any one node has the keys of the records."""
         nodes = self.kept_nodes.read(request, lambda: self.planes.survey_nodes(request))
         if reasons := [each.reason for each in nodes.values() if isinstance(each, NoAnswer)]:
-            self.kept_nodes.forget(request)
+            self.kept_nodes.forget_operation(request)
             if len(reasons) == len(nodes):
                 raise Unreachable("; ".join(reasons))
         return nodes
@@ -177,7 +176,7 @@ class ExactActivities:
                 stack.enter_context(self.clusters.open_cluster(task.cluster, request.settings, url))
                 for url in task.api_urls
             ]
-            audit = self._open_audit(ticket, servers[0].url)
+            audit = open_audit(self.services, ticket, servers[0].url)
             # The keys may have changed while the daemon was down.
             present = deleted.read_present(past.etcd, deleted.objects)
             for gate in list_record_gates(deleted.list_problems(task.undeletion, present, past.etcd, servers[0])):
@@ -194,17 +193,19 @@ class ExactActivities:
         """Remove the records first, because an unreadable one may have made the API servers unready."""
         with self.sources.open_records(task.request, tick, ticket) as past:
             deleted = self._read_records(task.request, past)
-            known = replace(
+            readable_part = replace(
                 task.undeletion, creates=tuple(name for name in task.undeletion.creates if name in deleted.objects)
             )
-            write = RecordWrite(known, deleted, past.etcd, self._open_audit(ticket, task.cluster), tick)
+            write = RecordWrite(
+                readable_part, deleted, past.etcd, open_audit(self.services, ticket, task.cluster), tick
+            )
             if self.services.clock.time() - task.paused_at > PAUSE_S and write.has_written_records():
                 with suppress(Unreachable), self.clusters.open_cluster(task.cluster, task.request.settings) as live:
                     write.remove_unreadable_records(live)
                 self.planes.resume_controllers(task.request, ticket, tick)
                 raise Failed(IN_USE)
             write.remove_records(containers=False)
-            if deleted.read_present(past.etcd, known.through_api):
+            if deleted.read_present(past.etcd, readable_part.through_api):
                 with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
                     write.delete_created_objects(live)
             write.remove_records(containers=True)
@@ -216,19 +217,16 @@ class ExactActivities:
             self.clusters.open_cluster(task.cluster, request.settings) as live,
         ):
             deleted = self._read_records(request, past)
-            problem = wait_for_garbage_collector(live.client, self._open_audit(ticket, live.url), tick)
+            problem = wait_for_garbage_collector(live.client, open_audit(self.services, ticket, live.url), tick)
             read_objects = partial(deleted.read_present, past.etcd)
             check = ObjectCheck(
                 task.cluster, task.undeletion, deleted.recreation, task.snapshot.revision, live, read_objects
             )
             lost = check.compare_when_settled(self.services.clock, tick)
-        self.kept_records.forget(request)
-        self.kept_nodes.forget(request)
+        self.kept_records.forget_operation(request)
+        self.kept_nodes.forget_operation(request)
         doubt = Omission("the controller manager", f"it is unknown whether it keeps the objects, because {problem}")
         return encode_undeleted_objects(UndeletedObjects(lost=(*lost, doubt) if problem else lost))
-
-    def _open_audit(self, ticket: Ticket, place: str) -> AuditWriter:
-        return AuditWriter(self.services.journals(ticket.operation), ticket, place, self.services.clock)
 
 
 def find_missing_rights(undeletion: Undeletion, deleted: DeletedRecords, live: LiveObjects) -> set[Right]:

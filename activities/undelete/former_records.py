@@ -110,10 +110,8 @@ class FormerRecords:
         ranges = (each for each in self.index.list_ranges(self.backups) if each.chain == moment.chain)
         reach = max((each.last for each in ranges if each.first <= first <= each.last), default=first)
         near = {key: revision for key, revision in revisions.items() if revision <= reach}
-        records, last = (
-            self.read_state(moment.backup, moment, lambda state: state.read_records(near)),
-            max(near.values()),
-        )
+        records = self.read_state(moment.backup, moment, lambda state: state.read_records(near))
+        last = max(near.values())
         later = (
             self.log.read_transactions(moment.chain, after=first, until=last, index=self.index)
             if last > first

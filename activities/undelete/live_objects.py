@@ -94,7 +94,7 @@ class LiveObjects:
             replace(kind, name=each["metadata"]["name"]): each
             for kind in {ObjectName(name.api_version, name.kind, name.namespace, "") for name in names}
             if self.find_resource(kind)
-            for each in self.client.list_objects(self.format_collection(kind), only_metadata=True)
+            for each in self.client.list_object_metadata(self.format_collection(kind))
         }
 
     def try_replacement(self, former: KubeObject, stored: KubeObject) -> list[FieldDifference]:

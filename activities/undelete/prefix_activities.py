@@ -114,7 +114,7 @@ class PrefixActivities:
             former = self._read_former(request, past)
             present = past.etcd.read_records(former)
             missing = self._read_approved(task, past).keys() - present.keys()
-        self.kept.forget(request)
+        self.kept.forget_operation(request)
         lost = (
             *list_keys(missing, "a client has deleted it again"),
             *list_replaced(request, revision, former, present),

@@ -242,7 +242,7 @@ def write_absent_records(
 ) -> None:
     """Write those records of a batch whose keys are absent, in one transaction."""
     for _ in range(ATTEMPTS):
-        if not batch or etcd.commit(GuardedWrite(read_guards() | dict.fromkeys(batch, ABSENT), batch)):
+        if not batch or etcd.commit_write(GuardedWrite(read_guards() | dict.fromkeys(batch, ABSENT), batch)):
             return
         present = etcd.read_records(batch)
         batch = {key: record for key, record in batch.items() if key not in present}
@@ -253,6 +253,6 @@ def remove_written_records(etcd: EtcdClient, records: Records) -> None:
     """Remove the records unless they have changed. `UNDO_KEY` tells `changes` that this is no new mistake."""
     for batch in split_into_batches(records):
         guards = {key: record.revision for key, record in batch.items()}
-        if not etcd.commit(GuardedWrite(guards, {UNDO_KEY: StoredRecord(b"")}, tuple(batch))):
+        if not etcd.commit_write(GuardedWrite(guards, {UNDO_KEY: StoredRecord(b"")}, tuple(batch))):
             raise Unreachable("a client has changed a record while it was removed")
     etcd.delete(UNDO_KEY.decode())

@@ -12,7 +12,7 @@ from activities.engine.services import Services
 from activities.undelete.control_plane import ControlPlanes
 from activities.undelete.former_records import FormerRecords, Records, RecordSources
 from activities.undelete.live_objects import LiveClusters, LiveObjects
-from activities.undelete.undelete_activities import build_ticket, run_step
+from activities.undelete.undelete_activities import build_ticket, open_audit, run_step
 from quorate.continuous.object_keys import decode_key, name_key
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
@@ -47,7 +47,7 @@ class KeyVersions:
     def is_same(self, _key: bytes, one: StoredRecord, other: StoredRecord, /) -> bool:
         return one.value == other.value
 
-    def compare(self, key: bytes, former: StoredRecord, present: StoredRecord) -> list[FieldDifference]:
+    def list_changed_fields(self, key: bytes, former: StoredRecord, present: StoredRecord) -> list[FieldDifference]:
         if self.is_same(key, former, present):
             return []
         if former.lease or present.lease:
@@ -55,7 +55,7 @@ class KeyVersions:
         return [FieldDifference("value", former.value, present.value)]
 
     def write(self, key: bytes, former: StoredRecord, present: StoredRecord, _audit: AuditWriter, /) -> None:
-        if not self.etcd.commit(GuardedWrite({key: present.revision}, {key: former})):
+        if not self.etcd.commit_write(GuardedWrite({key: present.revision}, {key: former})):
             raise Refusal(CHANGED_REASON)
 
 
@@ -77,7 +77,7 @@ class ObjectVersions:
     def is_same(self, key: bytes, one: StoredRecord, other: StoredRecord) -> bool:
         return one.value == other.value or not compare_content(self._open(key, one), self._open(key, other))
 
-    def compare(self, key: bytes, former: StoredRecord, present: StoredRecord) -> list[FieldDifference]:
+    def list_changed_fields(self, key: bytes, former: StoredRecord, present: StoredRecord) -> list[FieldDifference]:
         if self.is_same(key, former, present):
             return []
         if differences := self.live.try_replacement(self._open(key, former), self._open(key, present)):
@@ -137,7 +137,7 @@ class RevertActivities:
 
     def _write_versions(self, request: OperationRequest, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
         reversion, done = get_reversion(request), list[RevertItem]()
-        audit = AuditWriter(self.services.journals(ticket.operation), ticket, request.cluster, self.services.clock)
+        audit = open_audit(self.services, ticket, request.cluster)
         left_alone = list(reversion.left_alone)
         with self.open_versions(request, reversion.prefix, tick, ticket) as (past, versions):
             exact_keys = (
@@ -180,7 +180,9 @@ class ItemWrite:
             ):
                 raise Refusal(reason)
             try:
-                if not {each.path for each in versions.compare(key, former, present)} <= set(self.item.fields):
+                if not {each.path for each in versions.list_changed_fields(key, former, present)} <= set(
+                    self.item.fields
+                ):
                     raise Refusal("the revert would change fields that the plan does not name")
                 versions.write(key, former, present, self.audit)
                 reason = "it was written, but the API server or a controller has kept or set other values"

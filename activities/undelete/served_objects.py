@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from urllib.parse import quote
 
 from activities.drill.sandbox_objects import (
     DEFINITION,
@@ -10,6 +9,7 @@ from activities.drill.sandbox_objects import (
     OK,
     NamespaceObjects,
     add_kind,
+    iterate_items,
     parse_answer,
 )
 from activities.drill.sandbox_session import ServedBackup
@@ -19,7 +19,6 @@ from quorate.errors import CommandFailed
 from quorate.kubernetes.kinds import KubeObject, ObjectKind, ObjectSelector
 from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.kubernetes.recreation import Recreation
-from quorate.sandbox.api_server import PAGE_OBJECTS
 from quorate.undelete.cluster_kinds import list_cluster_kinds, parse_stored_kind, select_cluster_kinds
 from quorate.undelete.selection import build_recreation, list_deleted_objects, select_objects
 
@@ -81,10 +80,14 @@ def read_served_objects(backup: ServedBackup, namespace: str, state: FormerState
 def add_cluster_objects(served: ServedObjects, selectors: tuple[str, ...], deleted: set[ObjectKey]) -> set[str]:
     """Read the wanted kinds that have no namespace. Return the namespaces in which their objects may own others."""
     kinds, resources = tuple(discover_kinds(served.backup)), {key.resource for key in deleted if not key.scope}
-    asked = tuple(select_cluster_kinds(selectors, kinds))
-    for kind in {each.kind for each in asked} | {each for each in kinds if served.name_resource(each) in resources}:
+    named_kinds = tuple(select_cluster_kinds(selectors, kinds))
+    for kind in {each.kind for each in named_kinds} | {
+        each for each in kinds if served.name_resource(each) in resources
+    }:
         served.add_kind(kind)
-    wanted = {key for key, each in served.objects.items() if key in deleted or any(one.has(each) for one in asked)}
+    wanted = {
+        key for key, each in served.objects.items() if key in deleted or any(one.has(each) for one in named_kinds)
+    }
     defined = {key.name: served.objects[key] for key in wanted if key.resource == DEFINITION.plural}
     for kind in filter(None, map(parse_stored_kind, defined.values())):
         served.add_kind(kind)
@@ -105,13 +108,3 @@ def list_objects(backup: ServedBackup, kind: ObjectKind) -> list[KubeObject]:
     """List the objects of a kind, in all namespaces if it has any."""
     path = f"/{'apis' if kind.group else 'api'}/{kind.api_version}/{kind.plural}"
     return [add_kind(kind, each) for each in iterate_items(backup, path)]
-
-
-def iterate_items(backup: ServedBackup, path: str) -> Iterator[KubeObject]:
-    more = ""
-    while True:
-        page = parse_answer(backup.get(f"{path}?limit={PAGE_OBJECTS}{more}"))
-        yield from page["items"]
-        if not (token := page["metadata"].get("continue")):
-            return
-        more = f"&continue={quote(token)}"

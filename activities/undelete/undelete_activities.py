@@ -52,13 +52,13 @@ class UndeleteActivities:
         index = self.services.read_backup_index(self.stores.at(request.store), request.store, request.cluster)
         manifest = find_backup(index.manifests, choice.snapshot, request.cluster, ())
         self.require_api_server(request)
-        return self.compare(request, manifest, self.deleted.read(request, lambda _text: None))
+        return self.plan_from_objects(request, manifest, self.deleted.read(request, lambda _text: None))
 
     def require_api_server(self, request: OperationRequest) -> None:
         with self.clusters.open_cluster(request.cluster, request.settings):
             return
 
-    def compare(self, request: OperationRequest, manifest: Manifest, recreation: Recreation) -> Plan:
+    def plan_from_objects(self, request: OperationRequest, manifest: Manifest, recreation: Recreation) -> Plan:
         with self.clusters.open_cluster(request.cluster, request.settings) as live:
             undeletion, untouched, missing = live.compare(get_choice(request), recreation)
             check = ObjectCheck(request.cluster, undeletion, recreation, manifest.revision, live, live.read_objects)
@@ -84,7 +84,7 @@ class UndeleteActivities:
     def _create_objects(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
         recreation = self.deleted.read(task.request, tick)
         with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
-            audit = AuditWriter(self.services.journals(task.operation), ticket, live.url, self.services.clock)
+            audit = open_audit(self.services, ticket, live.url)
             is_repeated = task.is_repeated or ticket.attempt > 1
             done = ObjectCreation(task.undeletion, recreation, live, audit, tick, is_repeated).run()
             # This is no step of its own, so that the plans of open operations keep their digest.
@@ -92,7 +92,7 @@ class UndeleteActivities:
                 task.cluster, task.undeletion, recreation, task.snapshot.revision, live, live.read_objects
             )
             done = replace(done, lost=(*done.lost, *check.compare_when_settled(self.services.clock, tick)))
-        self.deleted.kept.forget(task.request)
+        self.deleted.kept.forget_operation(task.request)
         return encode_undeleted_objects(done)
 
 
@@ -117,6 +117,10 @@ def build_stuck_error(name: ObjectName, waited_s: float) -> DidNotConverge:
 
 def build_ticket(task: ClusterStepInput) -> Ticket:
     return Ticket(task.operation, task.turn, activity.info().attempt, task.step, task.actor)
+
+
+def open_audit(services: Services, ticket: Ticket, place: str) -> AuditWriter:
+    return AuditWriter(services.journals(ticket.operation), ticket, place, services.clock)
 
 
 def run_step(services: Services, work: Callable[[Heartbeat], dict[str, str] | None]) -> Receipt:

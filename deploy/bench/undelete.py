@@ -15,13 +15,14 @@ from deploy.bench.follower_site import wait_for_chains
 from deploy.bench.own_lab import own_lab
 from deploy.bench.process_usage import read_usage
 from deploy.bench.rows import Row
+from deploy.demo.world import connect_api
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
 from deploy.lab.lab import LabSpec, load
 from deploy.lab.load import encode_base64
 from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import edit_cluster
-from deploy.lab.ready import api_identity, connect_etcd
+from deploy.lab.ready import connect_etcd
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -89,10 +90,6 @@ def measure_round(lab: Lab, quorate: Quorate, objects: int, *, is_compacted: boo
         raise LabError(f"not all of the {objects} objects came back")
     written = read_records(lab, max(int(each["create_revision"]) for each in read_records(lab, 0).values()))
     return Round(readable_s, whole_s, sum(written[key]["value"] != each["value"] for key, each in before.items()))
-
-
-def connect_api(lab: Lab) -> Caller:
-    return Caller(lab.api_nodes[0].api_url, api_identity(lab))
 
 
 def read_records(lab: Lab, revision: int) -> dict[str, dict[str, str]]:

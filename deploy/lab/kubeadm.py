@@ -23,8 +23,8 @@ CONFIG = "/etc/kubernetes/kubeadm.yaml"
 INITIALISED = "/etc/kubernetes/.initialised"  # kubeadm.service makes it last
 PATCHES = "/etc/kubernetes/patches"
 MOVED_DATA_DIR = "/var/lib/etcd-from-backup"  # on the node; the pod still sees /var/lib/etcd
-# As a person would find such a node: etcd's own tools are in its image alone.
 ENCRYPTION_FILE = f"{KUBE_PKI}/encryption.yaml"
+# As a person would find such a node: etcd's own tools are in its image alone.
 PROGRAMS = {"kubelet": ("kubelet", "kubeadm"), "kubernetes": ("kubectl",), "crictl": ("crictl",)}
 # A lab stands on somebody's own disk, which may be nearly full: no eviction, no image thrown away.
 DISK_PRESSURE = ("imagefs.available", "imagefs.inodesFree", "nodefs.available", "nodefs.inodesFree")

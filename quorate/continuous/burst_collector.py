@@ -15,11 +15,11 @@ from quorate.continuous.heartbeats import is_heartbeat_key
 from quorate.continuous.object_keys import ObjectKey, decode_key, parse_object_key
 from quorate.continuous.versions import ContentTracker, VersionAction, list_last_managers
 from quorate.etcd.own_keys import OWN_PREFIX, UNDO_KEY
-from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.kinds import KubeObject, get_labels
 from quorate.kubernetes.storage_names import RESOURCE_NAMES
 from quorate.kubernetes.stored_objects import decode_stored_object
 
-PAUSE_S = 10.0  # a longer pause ends a burst
+BURST_GAP_S = 10.0  # a longer pause ends a burst
 EMPTIED_S = 30.0  # a deletion that ends so shortly before that of its namespace is a part of it
 CASCADE_S = 2.0  # Helm and the garbage collector go on within this time
 SLOW_DELETION_S = 600.0  # the longest pause in an uninstall, or in the deletion of an encrypted namespace
@@ -141,7 +141,7 @@ class BurstCollector:
             and key.resource not in ALLOCATION_RESOURCES
             and not (stored and is_written_by_kubernetes(stored, now))
         )
-        # What comes back right after its deletion is an operator's replacement, and not the version to restore.
+        # An object that returns right after its deletion is an operator's replacement, not the version to restore.
         deletion = self.deleted.get(change.key)
         is_replacement = deletion and now.not_after - deletion.ended_at <= CASCADE_S
         is_new = action is VersionAction.CREATED and not (is_replacement or str(key) in AUTOMATIC_OBJECTS)
@@ -157,7 +157,7 @@ class BurstCollector:
     def _note_helm_write(self, change: Change, namespace: str, stored: KubeObject | None) -> None:
         """Note the write that gives a release the status `uninstalling`. Its first two writes install it."""
         earlier = self._take_first_write(self.helm_writes, namespace)
-        if stored and (stored["metadata"].get("labels") or {}).get("status") == "uninstalling":
+        if stored and get_labels(stored).get("status") == "uninstalling":
             self.helm_writes[namespace] = earlier or FirstWrite(change.key, self.transaction, SLOW_DELETION_S)
         elif not stored and change.version > 2:
             self.helm_writes[namespace] = FirstWrite(change.key, self.transaction, CASCADE_S)
@@ -167,7 +167,7 @@ class BurstCollector:
         burst = self._find_open_burst(place)
         if burst and is_edit and burst.targets:
             is_younger = self.created_at.get(key, 0) >= next(iter(burst.targets.values()))
-            burst = None if is_younger or not self._has_recent_target(burst, PAUSE_S) else burst
+            burst = None if is_younger or not self._has_recent_target(burst, BURST_GAP_S) else burst
         self._add_key(burst or self._begin_burst(place), key, is_target=is_edit)
 
     def _add_object_deletion(self, raw_key: bytes, key: ObjectKey, marked_at: object) -> Burst:
@@ -228,7 +228,7 @@ class BurstCollector:
             return local if is_emptied and (is_unused or key.name in self.namespace_writes) else None
         if key.resource in TRANSIENT_RESOURCES:
             return local if local and self._has_recent_target(local, CASCADE_S) else None
-        if local and self._has_recent_target(local, PAUSE_S if key.namespace else CASCADE_S):
+        if local and self._has_recent_target(local, BURST_GAP_S if key.namespace else CASCADE_S):
             cause: Burst | None = local
         elif key.is_helm_release and local in self.uninstalls.values():
             cause = local if local and self._has_recent_target(local, SLOW_DELETION_S) else None
@@ -239,7 +239,7 @@ class BurstCollector:
     def _may_follow(self, burst: Burst, raw_key: bytes, key: ObjectKey) -> bool:
         """Tell whether a deletion may have reached an object in another namespace, or one that has none."""
         if key.resource in FOLLOWING_RESOURCES:
-            return self._has_recent_target(burst, PAUSE_S)
+            return self._has_recent_target(burst, BURST_GAP_S)
         if not self._has_recent_target(burst, CASCADE_S):
             return False
         if burst in self.uninstalls.values():
@@ -262,7 +262,7 @@ class BurstCollector:
 
     def _find_open_burst(self, place: BurstPlace) -> Burst | None:
         burst = self.latest.get(place)
-        return burst if burst and abs(self.transaction.not_after - burst.ended_at) <= PAUSE_S else None
+        return burst if burst and abs(self.transaction.not_after - burst.ended_at) <= BURST_GAP_S else None
 
     def _begin_burst(self, place: BurstPlace) -> Burst:
         now = self.transaction

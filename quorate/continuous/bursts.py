@@ -29,7 +29,7 @@ class BurstAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class BurstPlace:
-    """Where a burst began. Keys that are not Kubernetes' have a prefix, which may be ""."""
+    """The place at which a burst began. Keys that are not Kubernetes' have a prefix, which may be ""."""
 
     action: BurstAction
     namespace: str = ""

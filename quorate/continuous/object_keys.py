@@ -59,7 +59,7 @@ class ObjectKey:
 
     @property
     def is_derived(self) -> bool:
-        """Whether controllers usually create and delete objects of this kind."""
+        """True if controllers usually create and delete objects of this kind."""
         return self.resource in DERIVED_RESOURCES
 
     @property
@@ -82,7 +82,7 @@ class ObjectKey:
         return self.name if self.is_namespace else self.namespace
 
     def is_selected(self, namespace: str, selector: str) -> bool:
-        """Whether `KIND` or `KIND/NAME` selects the object."""
+        """Tell whether `KIND` or `KIND/NAME` selects the object."""
         kind, _, name = selector.partition("/")
         return namespace in {self.namespace, self.scope} and name in {"", self.name} and self.has_kind(kind)
 

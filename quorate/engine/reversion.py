@@ -27,7 +27,7 @@ class Reversion:
 
 @dataclass(frozen=True, slots=True)
 class RevertedItems:
-    """What a revert has done, as in the JSON output."""
+    """The result of a revert, as in the JSON output."""
 
     items: tuple[RevertItem, ...] = ()
     left_alone: tuple[Omission, ...] = ()

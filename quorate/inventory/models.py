@@ -119,7 +119,7 @@ class Cluster(StrictModel):
 
     @property
     def undeletes_exactly(self) -> bool:
-        """Whether `undelete` takes the exact way by default."""
+        """True if `undelete` takes the exact way by default."""
         return bool(self.kubernetes and self.kubernetes.undelete == "exact")
 
     @property

@@ -106,3 +106,7 @@ def get_controller(each: KubeObject) -> dict[str, Any]:
 
 def get_annotations(each: KubeObject) -> dict[str, str]:
     return each["metadata"].get("annotations") or {}
+
+
+def get_labels(kube_object: KubeObject) -> dict[str, str]:
+    return kube_object["metadata"].get("labels") or {}

@@ -4,11 +4,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind
+from quorate.kubernetes.claim_volumes import BOUND_BY_CONTROLLER
+from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import DROPPED_ANNOTATIONS, clean_job, clean_volume, drop_fields
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK
 
-CONTROLLER_ANNOTATIONS = DROPPED_ANNOTATIONS | {"pv.kubernetes.io/bound-by-controller"}
+CONTROLLER_ANNOTATIONS = DROPPED_ANNOTATIONS | {BOUND_BY_CONTROLLER}
 CONTROLLER_LABELS = frozenset({"kubernetes.io/legacy-token-last-used"})
 NO_CONTENT = frozenset({"apiVersion", "kind", "metadata", "status", PROTOBUF_MARK})
 
@@ -22,20 +23,20 @@ class FieldDifference:
     present: Any = field(repr=False)
 
 
-def read_content(each: KubeObject) -> dict[str, Any]:
+def read_content(kube_object: KubeObject) -> dict[str, Any]:
     """Return the object without its status, its identity, and what Kubernetes derives from these."""
-    match get_group_kind(each):
+    match get_group_kind(kube_object):
         case ("batch", "Job"):
-            each = clean_job(each)
+            kube_object = clean_job(kube_object)
         case ("", "PersistentVolume"):
-            each = clean_volume(each)
+            kube_object = clean_volume(kube_object)
         case ("", "Pod"):
-            each = each | {"spec": drop_fields(each["spec"], {"nodeName"})}
+            kube_object = kube_object | {"spec": drop_fields(kube_object["spec"], {"nodeName"})}
     metadata = {
-        "labels": drop_fields(each["metadata"].get("labels") or {}, CONTROLLER_LABELS),
-        "annotations": drop_fields(get_annotations(each), CONTROLLER_ANNOTATIONS),
+        "labels": drop_fields(get_labels(kube_object), CONTROLLER_LABELS),
+        "annotations": drop_fields(get_annotations(kube_object), CONTROLLER_ANNOTATIONS),
     }
-    return {"metadata": metadata, **drop_fields(each, NO_CONTENT)}
+    return {"metadata": metadata, **drop_fields(kube_object, NO_CONTENT)}
 
 
 def compare_content(former: KubeObject, present: KubeObject) -> list[FieldDifference]:
@@ -60,7 +61,7 @@ def build_replacement(former: KubeObject, present: KubeObject) -> KubeObject:
     """Give the present object the former content. It keeps its identity, owners, status, cluster IP and claim."""
     own = {name: value for name, value in get_annotations(present).items() if name in CONTROLLER_ANNOTATIONS}
     metadata = drop_fields(present["metadata"], {"managedFields"}) | {
-        "labels": former["metadata"].get("labels") or {},
+        "labels": get_labels(former),
         "annotations": drop_fields(get_annotations(former), CONTROLLER_ANNOTATIONS) | own,
     }
     replacement = drop_fields(former, {"status"}) | {"metadata": metadata}

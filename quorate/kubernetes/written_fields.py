@@ -21,7 +21,7 @@ def list_field_managers(each: KubeObject) -> list[dict[str, Any]]:
 
 
 def is_applied_by_user(each: KubeObject) -> bool:
-    """Whether a person or a pipeline has created the object. An owner has then only adopted it."""
+    """Tell whether a person or a pipeline has created the object. An owner has then only adopted it."""
     return LAST_APPLIED in get_annotations(each) or any(
         entry.get("manager") in USER_MANAGERS for entry in list_field_managers(each)
     )

@@ -8,7 +8,7 @@ from quorate.advice import Advice, advise, decode_advice
 from quorate.continuous.object_keys import HELM_RELEASE_PREFIX
 from quorate.engine.undeletion import ObjectName, Omission, Undeletion
 from quorate.kubernetes.finished_objects import is_finished
-from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind
+from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
 from quorate.kubernetes.object_content import compare_content
 from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_foreign_finalizers
@@ -126,7 +126,7 @@ class StateComparison:
 
 
 def has_uninstalled_label(each: KubeObject) -> bool:
-    return (each["metadata"].get("labels") or {}).get("status") in {"uninstalling", "uninstalled"}
+    return get_labels(each).get("status") in {"uninstalling", "uninstalled"}
 
 
 def is_bound(claim: KubeObject, volume: KubeObject) -> bool:

@@ -19,7 +19,7 @@ NAMES_SHOWN = 3
 
 @dataclass(frozen=True, slots=True)
 class ControlNode:
-    """What the exact way has to know of one node of the control plane."""
+    """The facts that the exact way needs about one node of the control plane."""
 
     encryption: EncryptionConfig = field(default_factory=EncryptionConfig, repr=False)
     config_file: str = ""  # of a server of K3s
@@ -27,7 +27,7 @@ class ControlNode:
 
 
 def list_node_gates(answers: Mapping[str, object]) -> Iterator[Gate]:
-    """Refuse unless every node, member and API server answers, and no node has an obstacle."""
+    """Refuse unless every node and API server answers, and no node has an obstacle."""
     reasons = [
         *(each.reason for each in answers.values() if isinstance(each, NoAnswer)),
         *(

@@ -16,7 +16,7 @@ from quorate.continuous.object_keys import (
 from quorate.engine.undeletion import FormerState
 from quorate.errors import BadInput
 from quorate.kubernetes.claim_volumes import CLAIM, STATEFUL_SET, list_bound_claims
-from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind
+from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import clean_object, describe_cleanup
 from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
 from quorate.kubernetes.recreation import (
@@ -123,7 +123,7 @@ def add_cascade(objects: FormerObjects, keys: Iterable[ObjectKey]) -> set[Object
         ):
             followers.setdefault(cause, []).append(key)
         if key.resource in {"endpoints", "endpointslices"}:  # those of a Service without a selector have no owner
-            service = (each["metadata"].get("labels") or {}).get("kubernetes.io/service-name", key.name)
+            service = get_labels(each).get("kubernetes.io/service-name", key.name)
             followers.setdefault(ObjectKey("services", key.namespace, service), []).append(key)
     selected, pending = set[ObjectKey](), list(keys)
     while pending:
@@ -194,7 +194,7 @@ def find_skip_reason(key: ObjectKey, each: KubeObject, rules: SkipRules, *, is_e
     """Return why an object that nobody has named does not come back; "" if it does."""
     if key.resource in WITHHELD_RESOURCES:
         return WITHHELD_RESOURCES[key.resource]
-    if key.resource in ALLOCATED_RESOURCES or AUTOMATIC_LABEL in (each["metadata"].get("labels") or {}):
+    if key.resource in ALLOCATED_RESOURCES or AUTOMATIC_LABEL in get_labels(each):
         return RECREATED_REASON
     if key.is_custom and {owner["kind"] for owner in each["metadata"].get("ownerReferences") or ()} == {"Pod"}:
         return CONTROLLER_REASON
@@ -226,7 +226,7 @@ def has_custom_status(each: RecreatedObject) -> bool:
 
 
 def is_uninstalling(key: ObjectKey, each: KubeObject) -> bool:
-    return key.is_helm_release and (each["metadata"].get("labels") or {}).get("status") == "uninstalling"
+    return key.is_helm_release and get_labels(each).get("status") == "uninstalling"
 
 
 def describe_losses(key: ObjectKey, each: KubeObject, *, is_exact: bool) -> Iterator[str]:

@@ -172,7 +172,7 @@ def test_guarded_write_never_overwrites_and_records_are_read_at_a_revision(minor
         for batch in split_into_batches(records):
             write_absent_records(etcd, batch)
         written = etcd.linearizable_revision()
-        assert etcd.commit(GuardedWrite({b"/app/007": taken - 1}, deletes=(b"/app/007",))) == 0
+        assert etcd.commit_write(GuardedWrite({b"/app/007": taken - 1}, deletes=(b"/app/007",))) == 0
         etcd.delete_prefix("/app/")
         wanted = {key: records[key].value for key in list(records)[::2]} | {b"/app/007": b"theirs"}
         assert {key: each.value for key, each in etcd.read_records([*wanted, b"/none"], written).items()} == wanted

@@ -168,7 +168,7 @@ def read_deletion(log: ChangeLog, index: LogIndex, revision: int, fits: Callable
         log.resolve_moment(MomentChoice(revision=revision), index=index)
     else:
         chain, after, last = run
-        # What was under way before must not count as a part of it, so the log is read from earlier on.
+        # Start earlier in the log, so that deletions already under way are not counted with this one.
         since = chain.estimate_time(revision) - SEARCH_SPANS_S[0] - LEAD_S
         earlier = min((each.first for each in chain.cover if each.not_after >= since), default=revision)
         for first in (max(after + 1, min(earlier, revision)), revision):

@@ -10,7 +10,7 @@ from activities.undelete.deleted_records import REGISTRY
 from activities.undelete.former_records import FormerRecords, Records
 from activities.undelete.revert_activities import Versions
 from quorate.advice import advise
-from quorate.continuous.burst_collector import PAUSE_S
+from quorate.continuous.burst_collector import BURST_GAP_S
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key, format_object_key, name_key, parse_object_key
 from quorate.continuous.versions import Version, VersionAction, list_versions
@@ -37,7 +37,7 @@ LOG_WAIT_S, LOG_POLL_S = 15.0, 0.25
 
 @dataclass(frozen=True, slots=True)
 class RevertQuery:
-    """What a person wants reverted. Without `wanted`, each item goes back to before its last change."""
+    """The items that a person wants reverted. Without `wanted`, each item goes back to before its last change."""
 
     namespace: str
     prefix: str
@@ -99,7 +99,7 @@ def prepare_revert(wiring: Wiring, request: OperationRequest, query: RevertQuery
                     raise Refusal(f"it did not exist at revision {revision}, and a revert deletes nothing")
                 if key not in present:
                     raise Refusal("it is deleted; undelete it first")
-                if differences := versions.compare(key, former[key], present[key]):
+                if differences := versions.list_changed_fields(key, former[key], present[key]):
                     items[key] = RevertItem(decode_key(key), revision, tuple(each.path for each in differences))
                     is_secret = name.startswith("secrets/") or is_encrypted(present[key].value)
                     shown.append(ItemDifferences(name, differences, is_secret))
@@ -189,7 +189,7 @@ def has_same_content(versions: Versions, key: bytes, one: StoredRecord, other: S
 def select_last_burst(changes: Collection[Version]) -> list[Version]:
     burst = list[Version]()
     for each in sorted(changes, key=lambda each: each.revision, reverse=True):
-        if burst and burst[-1].at - each.at > PAUSE_S:
+        if burst and burst[-1].at - each.at > BURST_GAP_S:
             break
         burst.append(each)
     return burst[::-1]

@@ -87,7 +87,7 @@ def plan_from_source(
             return wiring.prefix_activities.plan(request, tick), recreation
         if choice.is_exact:
             return wiring.exact_activities.plan(request, tick)
-        return wiring.undelete_activities.compare(request, source.manifest, recreation), recreation
+        return wiring.undelete_activities.plan_from_objects(request, source.manifest, recreation), recreation
 
 
 def is_outdated(source: Source, plan: Plan, recreation: Recreation) -> bool:
