@@ -84,7 +84,8 @@ def test_commands_of_changes_undo_a_deleted_prefix_and_a_wrong_put(protected):
 
     def follow_changes(exit_code):
         protected.wait_for_change_log(protected.journal.write_keys())
-        return protected.type(f"{protected.type('quorate changes prod').next} --confirm prod", exit_code).said
+        command = protected.type("quorate changes prod").next.partition("  #")[0]
+        return protected.type(f"{command} --confirm prod", exit_code).said
 
     for number in range(200):  # more than one transaction takes
         put(b"/app/%d\xff" % number, b"value %d" % number)

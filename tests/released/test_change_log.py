@@ -12,6 +12,24 @@ from tests.support.released_cli import ReleasedCli
 from tests.support.released_log import Journal, read_journal, serve_snapshot
 
 pytestmark = pytest.mark.slow
+# Since 0.3.0, a deletion includes the pods that follow it. Deleted keys with a lease, and keys that were written
+# during a burst, have bursts of their own. These are the positions of the bursts of 0.3.0 that this regroups, and the
+# bursts that replace them, by their positions today.
+REGROUPED_POSITIONS = {"0.3.0": {1, 2, 7, 8, 12, 13, 14}}
+REPLACING_BURSTS = {
+    "0.3.0": {
+        1: ["written", 4, 7, "2026-12-28T06:54:24.640+00:00", 5],
+        2: ["deleted", 5, 5, "2026-12-28T06:54:24.708+00:00", 1],
+        4: ["written", 8, 10, "2026-12-28T06:54:26.520+00:00", 2],
+        6: ["deleted", 13, 13, "2026-12-28T06:54:28.258+00:00", 2],
+        9: ["deleted", 17, 22, "2026-12-28T06:54:58.794+00:00", 6],
+        13: ["deleted", 30, 35, "2026-12-28T06:56:18.127+00:00", 4],
+        14: ["deleted", 31, 31, "2026-12-28T06:56:18.214+00:00", 2],
+        15: ["deleted", 31, 40, "2026-12-28T06:56:18.214+00:00", 6],
+        16: ["deleted", 35, 41, "2026-12-28T06:56:19.128+00:00", 2],
+        17: ["deleted", 41, 41, "2026-12-28T06:56:20.102+00:00", 3],
+    }
+}
 
 
 @pytest.fixture(scope="module", params=mark_middle_versions(LOG_VERSIONS))
@@ -103,6 +121,17 @@ def test_moment_that_the_release_has_folded_is_imported_and_served(
         assert etcd.read_records() == (revision, journal.states[revision])
 
 
+def regroup_bursts(released, version):
+    bursts = [each for at, each in enumerate(released) if at not in REGROUPED_POSITIONS.get(version, ())]
+    for position, burst in REPLACING_BURSTS.get(version, {}).items():
+        bursts.insert(position, burst)
+    return bursts
+
+
+def count_deleted_keys(answer):
+    return sum(each["keys"] for each in answer["bursts"] if each["action"] == "deleted")
+
+
 def test_commands_name_the_same_moments_bursts_and_gap(cli: ReleasedCli, version: str) -> None:
     """A plan names its moment by the hash of the chain, so that hash must stay the same."""
     answers = sample(version, "answers-logged")
@@ -120,6 +149,8 @@ def test_commands_name_the_same_moments_bursts_and_gap(cli: ReleasedCli, version
         ("gaps", ("after_revision", "since", "until", "damaged")),
     ):
         assert then[part]
-        assert [[each[name] for name in fields] for each in now[part]] == [
-            [each[name] for name in fields] for each in then[part]
-        ]
+        expected = [[each[name] for name in fields] for each in then[part]]
+        if part == "bursts":
+            expected = regroup_bursts(expected, version)
+        assert [[each[name] for name in fields] for each in now[part]] == expected
+    assert count_deleted_keys(now) == count_deleted_keys(then)

@@ -62,7 +62,7 @@ async def test_taps_and_form_give_commands_on_a_phone_without_script(browser, co
     assert (await tap_lane(page, 10, y=105))[0] == ["restore", "demo", "--snapshot", day.backups[9]]
     assert await tap_lane(page, 2, y=41) == [["restore", "demo", "--snapshot", day.backups[2]]]
     undelete, _ = await tap_lane(page, 17.85, y=169)
-    assert undelete[:6] == ["undelete", "demo", "--namespace", "shop", "--revision", str(day.namespace_revision - 1)]
+    assert undelete[:6] == ["undelete", "demo", "--namespace", "shop", "--deletion", str(day.namespace_revision)]
     minute = format_iso_time(day.get_time(1.5))[:16]
     await page.get_by_label("enter a time").fill(minute)
     async with page.expect_navigation():
