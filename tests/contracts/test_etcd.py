@@ -383,15 +383,20 @@ def again(member: EtcdProcess, data: Path) -> None:
     member.start()
 
 
-def insisted(ask: Callable[[], T]) -> T:
-    """Asked again while etcd refuses: it wants to have been whole for some seconds, and a learner to catch up."""
+def insisted(ask: Callable[[], T], despite: tuple[type[Exception], ...] = (Failed, Unreachable)) -> T:
+    """Ask again while etcd refuses: it wants to have been whole for some seconds, and a learner to catch up."""
     deadline = time.monotonic() + 30
     while True:
         try:
             return ask()
-        except (Failed, Unreachable):
+        except despite:
             assert time.monotonic() < deadline
             time.sleep(0.2)
+
+
+def ask_until_answered(change: Callable[..., T], argument: object) -> T:
+    """Raft drops a change of the members without an answer if it comes right after another one."""
+    return insisted(lambda: change(argument), despite=(Unreachable,))
 
 
 def test_member_is_replaced_by_learner_that_is_promoted(trio: Trio) -> None:
@@ -401,20 +406,20 @@ def test_member_is_replaced_by_learner_that_is_promoted(trio: Trio) -> None:
     trio.dies()
     insisted(lambda: etcd.remove(mine["c"].id))
     with pytest.raises(Missing):
-        etcd.remove(mine["c"].id)
+        ask_until_answered(etcd.remove, mine["c"].id)
     assert {row.name for row in etcd.look().members} == {"a", "b"}
     new = insisted(lambda: etcd.add_learner(mine["c"].peer_urls))
     assert new != mine["c"].id
     for urls in (mine["c"].peer_urls, ("http://127.0.0.1:1",)):  # the URLs are taken; there is room for one learner
         with pytest.raises(Failed):
-            etcd.add_learner(urls)
+            ask_until_answered(etcd.add_learner, urls)
     with pytest.raises(Failed, match="in sync with leader"):
-        etcd.promote(new)
+        ask_until_answered(etcd.promote, new)
     trio.joins()
     insisted(lambda: etcd.promote(new))
     assert [(row.id, row.learner) for row in etcd.look().members if row.id == new] == [(new, False)]
     with pytest.raises(Failed, match="can only promote a learner"):
-        etcd.promote(new)
+        ask_until_answered(etcd.promote, new)
 
 
 def test_only_alarms_of_given_members_are_disarmed() -> None:
