@@ -14,7 +14,7 @@ from quorate.errors import BadInput
 from quorate.etcd.transactions import BATCH_KEYS
 from quorate.kubernetes.encryption import KMS, parse_envelope
 from quorate.kubernetes.finished_objects import is_finished
-from quorate.kubernetes.kinds import KubeObject
+from quorate.kubernetes.kinds import KubeObject, get_annotations
 from quorate.kubernetes.recreation import RecreatedObject, Recreation
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX
 from quorate.ports import EtcdClient
@@ -32,6 +32,8 @@ from quorate.undelete.comparison import (
 )
 from quorate.undelete.record_keys import SEALED_FIELD, RecordKeys
 from quorate.undelete.selection import (
+    ACCOUNT_NAME,
+    ACCOUNT_UID,
     build_recreation,
     is_uninstalling,
     list_deleted_objects,
@@ -96,6 +98,7 @@ class DeletedRecords:
             for name in undeletion.creates
             if name in present
             or name in unbound
+            or has_replaced_account(name, self.objects[name].former, present)
             or is_created_through_api(self.parse_key(name), self.objects[name].former)
         )
         return replace(undeletion, is_exact=True, through_api=through_api), untouched, present
@@ -129,6 +132,13 @@ class DeletedRecords:
 
 def is_retained(volume: KubeObject | None) -> bool:
     return bool(volume and volume["spec"].get("persistentVolumeReclaimPolicy") == "Retain")
+
+
+def has_replaced_account(name: ObjectName, former: KubeObject, present: LiveState) -> bool:
+    """Tell whether the object is a token whose account has a new uid. Kubernetes would delete its former record."""
+    annotations = get_annotations(former)
+    account = present.get(ObjectName("v1", "ServiceAccount", name.namespace, annotations.get(ACCOUNT_NAME, "")))
+    return bool(account and annotations.get(ACCOUNT_UID) not in {None, account["metadata"]["uid"]})
 
 
 def is_created_through_api(key: ObjectKey, former: KubeObject) -> bool:

@@ -9,6 +9,7 @@ from temporalio import activity
 
 from activities.cluster.queries import ask_all
 from activities.engine.services import Services
+from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_both
 from activities.undelete.control_plane import (
     LEASE_RIGHTS,
@@ -24,7 +25,7 @@ from activities.undelete.former_records import FormerRecords, RecordSources
 from activities.undelete.live_objects import LiveClusters, LiveObjects
 from activities.undelete.object_check import ObjectCheck
 from activities.undelete.record_write import RecordWrite
-from activities.undelete.undelete_activities import build_stuck_error, build_ticket, open_audit, run_step
+from activities.undelete.undelete_activities import build_stuck_error, open_audit, run_step
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Gate, Plan

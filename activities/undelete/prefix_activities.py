@@ -7,10 +7,11 @@ from functools import partial
 from temporalio import activity
 
 from activities.engine.services import Services
+from activities.engine.step_ticket import build_ticket
 from activities.undelete.deleted_objects import KeptReadings
 from activities.undelete.former_records import FormerRecords, Records, RecordSources, RecordState
 from activities.undelete.record_write import remove_written_records, write_absent_records
-from activities.undelete.undelete_activities import build_ticket, run_step
+from activities.undelete.undelete_activities import run_step
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.continuous.bursts import PLAIN_NAME
 from quorate.continuous.object_keys import decode_key

@@ -9,10 +9,11 @@ from temporalio import activity
 
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
+from activities.engine.step_ticket import build_ticket
 from activities.undelete.control_plane import ControlPlanes
 from activities.undelete.former_records import FormerRecords, Records, RecordSources
 from activities.undelete.live_objects import LiveClusters, LiveObjects
-from activities.undelete.undelete_activities import build_ticket, open_audit, run_step
+from activities.undelete.undelete_activities import open_audit, run_step
 from quorate.continuous.object_keys import decode_key, name_key
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest

@@ -7,6 +7,7 @@ from temporalio import activity
 
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
+from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import DeletedObjects
@@ -17,7 +18,6 @@ from quorate.backup.catalogue import Manifest, find_backup
 from quorate.converge import Clock, Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
-from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.undeletion import ObjectName
 from quorate.errors import DidNotConverge
 from quorate.kubernetes.recreation import Recreation
@@ -113,10 +113,6 @@ def build_stuck_error(name: ObjectName, waited_s: float) -> DidNotConverge:
         f"{name} is still terminating after {waited_s:.0f} s, and nothing was created",
         next=Advice("kubectl describe", name.arguments, "shows what the deletion waits for"),
     )
-
-
-def build_ticket(task: ClusterStepInput) -> Ticket:
-    return Ticket(task.operation, task.turn, activity.info().attempt, task.step, task.actor)
 
 
 def open_audit(services: Services, ticket: Ticket, place: str) -> AuditWriter:

@@ -287,6 +287,8 @@ class BurstCollector:
 
 
 def is_written_by_kubernetes(stored: KubeObject, transaction: Transaction) -> bool:
+    if stored["kind"] == "ReplicaSet" and "pod-template-hash" in get_labels(stored):
+        return True  # the garbage collector leaves no field manager when it makes an orphan
     managers = (each for each in list_last_managers(stored, transaction) if each.get("subresource") != "status")
     return any(each.get("manager") in SYSTEM_MANAGERS for each in managers)
 

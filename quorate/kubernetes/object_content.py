@@ -26,8 +26,9 @@ class FieldDifference:
 def read_content(kube_object: KubeObject) -> dict[str, Any]:
     """Return the object without its status, its identity, and what Kubernetes derives from these."""
     match get_group_kind(kube_object):
-        case ("batch", "Job"):
-            kube_object = clean_job(kube_object)
+        case ("batch", "Job"):  # one without labels gets those of its template with its first status
+            labels = get_labels(kube_object) or kube_object["spec"]["template"].get("metadata", {}).get("labels")
+            kube_object = clean_job(kube_object | {"metadata": kube_object["metadata"] | {"labels": labels}})
         case ("", "PersistentVolume"):
             kube_object = clean_volume(kube_object)
         case ("", "Pod"):

@@ -41,6 +41,7 @@ from quorate.report.objectives import (
 )
 from quorate.report.record_checks import build_report_checks
 from quorate.runbooks import find_runbook
+from quorate.runbooks.undelete import PAUSE_STEP, WRITE_STEP
 from quorate.sandbox.wording import describe_proof_facts
 from quorate.text.step_titles import reword_step_title
 
@@ -112,9 +113,9 @@ def list_scope(told: ReportInput) -> Iterator[ReportFact]:
         yield ReportFact("Cluster id", ids)
     if told.plan:
         yield ReportFact("Plan", f"digest {told.plan.chosen.digest()}")
-        yield ReportFact(
-            "Nodes", ", ".join(f"{share.node.name} ({share.member})" for share in told.plan.chosen.shares)
-        )
+        nodes = [f"{share.node.name} ({share.member})" for share in told.plan.chosen.shares]
+        paused = sorted({act.place for act in told.acts if act.step == PAUSE_STEP.key})
+        yield ReportFact("Nodes", ", ".join(nodes or paused) or "none")
     if told.plan and told.plan.chosen.snapshot.etcd_version:
         yield ReportFact("etcd", told.plan.chosen.snapshot.etcd_version)
     if told.plan and told.plan.incident:
@@ -336,6 +337,11 @@ def list_resources(told: ReportInput) -> Iterator[CreatedResource]:
         yield from told.drill.resources
         return
     yield from list_paired_resources(told)
+    if told.stepped and (done := told.stepped.undeleted):
+        _, written_at = told.steps_between(WRITE_STEP.key) or (0.0, told.ended)
+        for name in done.created:
+            yield CreatedResource("kept object", name.namespace or told.cluster, str(name), written_at)
+        yield from (CreatedResource("kept key", told.cluster, key, written_at) for key in done.keys)
     for act in told.acts:
         if act.done and act.argv[:2] == ("store", "put"):
             yield CreatedResource("kept object", act.place, act.argv[2], act.until or act.at, 0.0)

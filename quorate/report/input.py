@@ -112,7 +112,10 @@ class ReportInput:
 
     @property
     def ended(self) -> float:
-        return max((act.until or act.at for act in self.acts), default=self.asked)
+        """The end of the last act or step. A step that only reads has no act."""
+        steps = self.stepped.steps if self.stepped else ()
+        step_ends = (each.started + (each.duration_s or 0.0) for each in steps if each.started)
+        return max((*(act.until or act.at for act in self.acts), *step_ends), default=self.asked)
 
     @property
     def actor(self) -> str:

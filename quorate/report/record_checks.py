@@ -9,6 +9,8 @@ from quorate.etcd.difference_text import describe_changed_kinds, summarize_routi
 from quorate.report.audit_acts import RecordedAct
 from quorate.report.document import AuditTrail
 from quorate.report.input import ReportInput, format_utc
+from quorate.runbooks.undelete import COMPARE_STEP, INCOMPLETE
+from quorate.runbooks.undelete import RUNBOOK as UNDELETE
 
 NOT_REACHED = "not reached"
 SHORT_DIGEST_LENGTH = 16
@@ -25,6 +27,8 @@ def check_operation(told: ReportInput) -> tuple[Check, ...]:
         return tuple(check_restore(told))
     if told.kind == "prove":
         return tuple(check_proof(told))
+    if told.kind == "undelete" and told.word in {UNDELETE.success, INCOMPLETE}:
+        return tuple(check_undelete(told))
     return tuple(check_steps(told))
 
 
@@ -111,6 +115,14 @@ def get_manifest_figures(manifest: Manifest | None) -> dict[str, str]:
     content = {"content": manifest.content.digest} if manifest.content else {}
     hashed = {"hash": str(manifest.hash_kv.hash)} if manifest.hash_kv else {}
     return {**content, **hashed, "revision": str(manifest.revision)}
+
+
+def check_undelete(told: ReportInput) -> Iterator[Check]:
+    """Show what the comparison has found, in place of the fact that it has run."""
+    yield from (each for each in check_steps(told) if not each.id.startswith(f"{COMPARE_STEP.key}@"))
+    if told.stepped and (done := told.stepped.undeleted):
+        subjects = ", ".join(dict.fromkeys(each.subject for each in (*done.failed, *done.lost)))
+        yield Check("nothing-lost", "nothing is missing or different", subjects or "no loss on record", not subjects)
 
 
 def check_steps(told: ReportInput) -> Iterator[Check]:

@@ -191,7 +191,7 @@ def find_volume_obstacle(claim: ObjectName, former: BoundClaim, volume: KubeObje
         return f"its volume {name} is being deleted"
     policy, is_reserved = volume["spec"].get("persistentVolumeReclaimPolicy"), holder and not holder.get("uid")
     if policy != "Retain" and not is_reserved:  # Kubernetes may have begun to erase it
-        return f"its volume {name} has the reclaim policy {policy} (to rescue the data, set it to Retain first)"
+        return f"its volume {name} has the reclaim policy {policy} (only a volume with Retain is bound again)"
     return ""
 
 

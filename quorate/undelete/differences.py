@@ -67,16 +67,21 @@ class StateComparison:
                 yield Omission(self._format(name), f"{each.reason}; if you want it all the same, run `{command}`")
 
     def list_missing(self, live: LiveState) -> Iterator[Omission]:
+        """List what is missing. If it was named, the same command would end in the same way."""
         for name, each in self.objects.items():
             if name not in live and not is_superseded(each, live):
-                yield Omission(
-                    self._format(name), MISSING_REASON, next=str(self._advise("undelete", name, each.revision))
-                )
+                is_named = str(name) in self.undeletion.selectors
+                advice = MENDING_PAGE if is_named else self._advise("undelete", name, each.revision)
+                yield Omission(self._format(name), MISSING_REASON, next=str(advice))
+        for binding in self.undeletion.binds:
+            if name_volume(binding.volume) not in live:
+                reason = f"its volume {binding.volume} is deleted"
+                yield Omission(f"the data of {binding.claim}", reason, next=str(MENDING_PAGE))
 
     def list_unbound(self, live: LiveState) -> Iterator[Omission]:
         for each in self.undeletion.binds:
             claim, volume = live.get(each.claim), live.get(name_volume(each.volume))
-            if claim and not (volume and is_bound(claim, volume)):
+            if claim and volume and not is_bound(claim, volume):
                 advice = Advice("kubectl describe", each.claim.arguments)
                 yield Omission(
                     f"the data of {each.claim}", f"it is not bound to the volume {each.volume}", next=str(advice)

@@ -16,8 +16,8 @@ from quorate.continuous.object_keys import (
 from quorate.engine.undeletion import FormerState
 from quorate.errors import BadInput
 from quorate.kubernetes.claim_volumes import CLAIM, STATEFUL_SET, list_bound_claims
-from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind, get_labels
-from quorate.kubernetes.manifest_cleanup import clean_object, describe_cleanup
+from quorate.kubernetes.kinds import KubeObject, get_annotations, get_controller, get_group_kind, get_labels
+from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE, clean_object, describe_cleanup
 from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
 from quorate.kubernetes.recreation import (
     RecreatedObject,
@@ -45,6 +45,7 @@ WITHHELD_RESOURCES = {
     "persistentvolumes": "its disk may be erased, or be in use again",
 }
 ALLOCATED_RESOURCES = frozenset({"ipaddresses", "volumeattachments"})
+ACCOUNT_NAME, ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
 AUTOMATIC_LABEL = "kube-aggregator.kubernetes.io/automanaged"
 PASSING_OWNERS = frozenset({"CronJob", "Job", "Pod"})  # what these own may rightly not come back
 
@@ -77,6 +78,12 @@ def list_deleted_objects(state: FormerState) -> set[ObjectKey]:
 
 def list_containers(key: ObjectKey) -> tuple[ObjectKey, ObjectKey]:
     return ObjectKey(NAMESPACES, "", key.namespace), ObjectKey(DEFINITIONS, "", key.resource)
+
+
+def list_token_accounts(key: ObjectKey, each: KubeObject) -> tuple[ObjectKey, ...]:
+    """List the account of a token. Kubernetes deletes the token when that account is missing."""
+    account = get_annotations(each).get(ACCOUNT_NAME) if each.get("type") == TOKEN_SECRET_TYPE else None
+    return (ObjectKey("serviceaccounts", key.namespace, account),) if account else ()
 
 
 def select_objects(
@@ -119,6 +126,7 @@ def add_cascade(objects: FormerObjects, keys: Iterable[ObjectKey]) -> set[Object
     for key, each in objects.items():
         for cause in (
             *list_containers(key),
+            *list_token_accounts(key, each),
             *(owner["uid"] for owner in each["metadata"].get("ownerReferences") or ()),
         ):
             followers.setdefault(cause, []).append(key)
@@ -140,9 +148,12 @@ def build_recreation(
     unread: tuple[ObjectRemark, ...] = (),
     is_exact: bool,
 ) -> Recreation:
-    """Decide which of the selected objects come back. Each brings its namespace and its definition along."""
+    """Decide which of the selected objects come back. Each brings along what it cannot exist without."""
     revision = selection.state.moment.revision if selection.state.moment else 0
-    keys = selection.keys | {each for key in selection.keys for each in list_containers(key) if each in objects}
+    needed = (
+        each for key in selection.keys for each in (*list_containers(key), *list_token_accounts(key, objects[key]))
+    )
+    keys = selection.keys | (objects.keys() & needed)
     going = next(
         (objects[key] for key in keys if key.is_namespace and objects[key]["metadata"].get("deletionTimestamp")), None
     )
@@ -169,7 +180,9 @@ def build_recreation(
         if why == CONTROLLER_REASON and not rules.has_finished(objects[key])
     )
     changed = (
-        make_remark(each, why) for key, each in kept.items() for why in describe_losses(key, each, is_exact=is_exact)
+        make_remark(each, why)
+        for key, each in kept.items()
+        for why in describe_certain_losses(key, each, is_exact=is_exact)
     )
     return Recreation(
         objects=tuple(
@@ -229,7 +242,7 @@ def is_uninstalling(key: ObjectKey, each: KubeObject) -> bool:
     return key.is_helm_release and get_labels(each).get("status") == "uninstalling"
 
 
-def describe_losses(key: ObjectKey, each: KubeObject, *, is_exact: bool) -> Iterator[str]:
+def describe_certain_losses(key: ObjectKey, each: KubeObject, *, is_exact: bool) -> Iterator[str]:
     """Describe what the object is sure to lose."""
     if key.is_namespace and each["metadata"].get("deletionTimestamp"):
         yield f"{DELETED_REASON}; use an earlier backup"

@@ -20,7 +20,6 @@ from tests.support.mistakes.small_cluster import run_small_cluster
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
-LEFTOVERS = "find /etc/systemd/system /var/lib/quorate/fence -name '*quorate-resume*' -o -name resume.sh"
 
 
 @pytest.fixture(scope="module")
@@ -109,6 +108,31 @@ def test_encrypted_secret_comes_from_before_its_mark(cluster):
     assert cluster.shop.list_differences() == set()
 
 
+def test_token_comes_back_with_its_account_and_is_renewed_for_a_replaced_one(cluster):
+    shop, metadata = cluster.shop, {"name": "ci", "annotations": {"kubernetes.io/service-account.name": "ci"}}
+    secret = {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": metadata,
+        "type": "kubernetes.io/service-account-token",
+    }
+    shop.kubectl("create serviceaccount ci")
+    shop.kubectl("create -f -", text=json.dumps(secret))
+    wait_until(lambda: "data" in cluster.read_object("secret/ci"), poll_s=0.5)
+    token = cluster.read_object("secret/ci")["data"]["token"]
+    shop.kubectl("delete serviceaccount/ci")
+    shop.wait_until_missing("secret/ci")
+    cluster.undelete("secret/ci")
+    assert cluster.read_object("secret/ci")["data"]["token"] == token
+
+    shop.kubectl("delete serviceaccount/ci")
+    shop.wait_until_missing("secret/ci")
+    shop.kubectl("create serviceaccount ci")
+    assert [each["fields"] for each in cluster.undelete("secret/ci", exit_code=3)["lost"]] == [["data.token"]]
+    assert cluster.read_object("secret/ci")["data"]["token"] != token
+    shop.before = shop.dump()
+
+
 def test_record_with_a_lost_key_is_refused_and_is_removed_if_only_the_server_lacks_the_key(cluster):
     shop, cli = cluster.shop, cluster.cli
     write_encryption_keys(cli, NEW_KEY, OLD_KEY)
@@ -159,21 +183,14 @@ def test_undelete_survives_a_killed_daemon_in_every_step_and_the_timer_starts_th
             ("compare", "create"),
         ):
             cluster.journey.start_daemon()
-            wait_until(
-                lambda s=step, w=word: any(
-                    each.get("step") == s and w in each.get("argv", ()) for each in cli.trail(operation)
-                )
-            )
-            cli.kill("daemon")
+            cluster.kill_daemon_at(operation, step, word)
             if step == "write":
                 assert read_controller_state(cluster) == "inactive"
-                timer = "/etc/systemd/system/quorate-resume.timer"
-                run_on_node(shop.lab, f"sed -i s/=300/=1/ {timer}; systemctl daemon-reload")
-                wait_until(lambda: not run_on_node(shop.lab, LEFTOVERS).strip(), poll_s=0.5)
+                cluster.fire_timers()
                 assert read_controller_state(cluster) == "active"
     cluster.journey.start_daemon()
     assert cli.json("watch", operation)["outcome"] == "undeleted"
-    assert (shop.list_differences(), shop.restores, run_on_node(shop.lab, LEFTOVERS).strip()) == (set(), [], "")
+    assert (shop.list_differences(), shop.restores, cluster.list_timer_files()) == (set(), [], [])
 
 
 def test_object_of_a_pipeline_stays_and_its_fields_are_named(cluster):
@@ -186,5 +203,9 @@ def test_object_of_a_pipeline_stays_and_its_fields_are_named(cluster):
     assert [(each["subject"], "spec.minReadySeconds" in each["fields"]) for each in result["lost"]] == [
         ("deployment.apps/web", True)
     ]
+    report = cluster.cli.run("report", result["operation"], "-f", "md").stdout
+    assert "| nothing is missing or different | deployment.apps/web | FAILED |" in report
+    assert "| kept object | shop | secret/web |" in report
+    assert f"| Nodes | {shop.lab.nodes[0].name} |" in report
     cluster.run(result["next"])
     assert "minReadySeconds" not in cluster.read_object("deployment/web")["spec"]

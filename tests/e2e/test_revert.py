@@ -81,6 +81,21 @@ def test_definition_is_reverted_from_its_stored_version(cluster):
     assert (item["fields"], shop.list_differences()) == (["spec.names.categories"], set())
 
 
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("--namespace shop configmap/never", "has no configmap/never"),
+        ("--namespace shop configmaps", "name the objects as KIND/NAME"),
+        ("--namespace shop configmap/web --revision 2", "does not reach back"),
+        ("--prefix /registry/configmaps/", "overlaps /registry/"),
+        ("--prefix /app/ /other/key", "is no key under"),
+    ],
+)
+def test_revert_refuses_bad_input(cluster, words, message):
+    assert message in cluster.run(f"quorate revert prod {words}", exit_code=2)["error"]["message"]
+    assert cluster.shop.list_differences() == set()
+
+
 def list_content_differences(shop):
     """Uids are new on this way. The operator may be faster than the write of the status."""
     return {

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from quorate.continuous.object_keys import ObjectKey
-from quorate.engine.undeletion import FormerState, UndeleteChoice
+from quorate.engine.undeletion import FormerState, UndeleteChoice, VolumeBinding
 from quorate.errors import BadInput
-from quorate.kubernetes.object_content import build_replacement
+from quorate.kubernetes.object_content import build_replacement, compare_content
 from quorate.undelete.comparison import compare_objects, name_object
 from quorate.undelete.differences import StateComparison, advise_mending
 from quorate.undelete.selection import build_recreation, select_objects
@@ -165,3 +165,37 @@ def test_reverted_volume_stays_bound_to_its_present_claim():
         make_object("PersistentVolume", "disk", spec={"size": uid, "claimRef": {"uid": uid}}) for uid in "ab"
     )
     assert build_replacement(former, present)["spec"] == {"size": "a", "claimRef": {"uid": "b"}}
+
+
+@pytest.mark.parametrize("selector", ["secret/token", "serviceaccount/ci"])
+def test_token_and_its_account_come_back_together(selector):
+    metadata = {"annotations": {"kubernetes.io/service-account.name": "ci"}}
+    token = make_object("Secret", "token", metadata=metadata, type="kubernetes.io/service-account-token")
+    objects = (token, make_object("ServiceAccount", "ci"), make_object("ServiceAccount", "other"))
+    assert list_names(recreate(*objects, selectors=(selector,), is_exact=True)) == {"token", "ci"}
+
+
+def test_command_that_has_not_mended_an_object_is_not_advised_again():
+    comparison = compare(recreate(SECRET))
+    (first,) = comparison.list_missing(index_live())
+    repeated = replace(comparison.undeletion, selectors=(first.next.split()[-1],))
+    (second,) = replace(comparison, undeletion=repeated).list_missing(index_live())
+    assert (first.next.split()[1], second.next.split()[1]) == ("undelete", "page")
+
+
+def test_deleted_volume_is_a_loss_that_nobody_waits_for():
+    claim = make_object("PersistentVolumeClaim", "data", spec={"volumeName": "disk"})
+    comparison = compare(recreate(claim))
+    binds = (VolumeBinding(name_object(claim), "disk"),)
+    comparison = replace(comparison, undeletion=replace(comparison.undeletion, binds=binds))
+    assert [each.reason for each in comparison.list_missing(index_live(claim))] == ["its volume disk is deleted"]
+    assert list(comparison.list_unbound(index_live(claim))) == []
+
+
+def test_labels_that_a_job_takes_from_its_template_are_no_change():
+    metadata = {"labels": {"job-name": "load", "controller-uid": "1"}}
+    created, started = (
+        make_object("Job", "load", "batch/v1", metadata=each, spec={"template": {"metadata": metadata}})
+        for each in ({}, metadata)
+    )
+    assert compare_content(created, started) == []

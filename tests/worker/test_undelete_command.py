@@ -72,6 +72,23 @@ def test_source_is_the_revision_before_the_deletion_began_and_else_a_backup(tmp_
     assert other.origin.startswith("No change log has the deletion.")
 
 
+def test_claim_that_was_deleted_twice_names_its_earlier_deletion(tmp_path: Path, capsys: Capture) -> None:
+    cli, backup, claim = InProcessCli(tmp_path, capsys), manifest(), "persistentvolumeclaims/shop/data"
+    cli.keep_snapshot(backup)
+    log = WrittenLog(backup.revision, backup.created_at.timestamp())
+    first = log.delete(claim)
+    log.now += 60
+    log.put(claim, version=1)
+    second = log.delete(claim)
+    write_log(build_change_log(DirectoryStore(str(cli.root / "store"))), backup, log.transactions)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+
+    last = next(search.iterate_sources(UndeleteChoice("shop", ("pvc/data",)), None))
+    assert f"For that one, add --deletion {first} " in last.origin
+    earlier = next(search.iterate_sources(UndeleteChoice("shop", ("pvc/data",), deletion=first), None))
+    assert (earlier.moment.revision, last.moment.revision) == (first - 1, second - 1)
+
+
 def test_at_and_revision_choose_the_source_instead_of_the_deletion(tmp_path: Path, capsys: Capture) -> None:
     cli, backup = InProcessCli(tmp_path, capsys), manifest()
     cli.keep_snapshot(backup)
@@ -160,6 +177,17 @@ def test_deletion_in_a_gap_takes_the_last_moment_before_the_gap(tmp_path: Path, 
     created = log.commit(Change(SECRET, b"new", log.revision + 1, 1))
     source = list_sources(cli, log, backup, has_gap=True)[0]
     assert source.moment and source.moment.revision == created
+
+
+@pytest.mark.parametrize(("deletion", "revision"), [(0, 500), (501, None)])
+def test_revision_in_a_gap_is_refused(tmp_path: Path, capsys: Capture, deletion: int, revision: int | None) -> None:
+    cli, log = InProcessCli(tmp_path, capsys), WrittenLog()
+    backup = keep_backup(cli, log, SECRET)
+    log.delete(SECRET.decode())
+    list_sources(cli, log, backup, has_gap=True)
+    search = SourceSearch(Wiring(load_settings(cli.config), "cli"), "demo", "", LocalProgress("", {}, ""))
+    with pytest.raises(BadInput, match="has a gap"):
+        next(search.iterate_sources(UndeleteChoice("shop", deletion=deletion), read_moment_choice(None, revision)))
 
 
 def test_older_deletion_counts_only_while_the_cluster_has_the_namespace(tmp_path: Path, capsys: Capture) -> None:

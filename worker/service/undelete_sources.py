@@ -25,6 +25,7 @@ from quorate.undelete.targets import (
     choose_deletion,
     has_targets,
     list_deleted_keys,
+    list_earlier_claim_deletions,
     list_open_deletions,
     list_wanted_keys,
 )
@@ -177,6 +178,13 @@ class SourceSearch:
             f"warning: another deletion stays ({describe_burst(each)}, at {format_utc_time(each.began_at)}). "
             f"To undo that one, add --deletion {each.first_revision}."
             for each in list(others)[:OTHER_DELETIONS_SHOWN]
+        )
+        notes += (
+            f"warning: an earlier {claim} was deleted at {format_utc_time(earlier.began_at)}, and may have had "
+            f"another volume. For that one, add --deletion {earlier.first_revision} while no claim has this name."
+            for burst, selectors in chosen.items()
+            for selector in selectors
+            for claim, earlier in list_earlier_claim_deletions(bursts, burst, choice, selector)
         )
         last_deletions = {key: burst for burst in bursts for key in burst.targets}
         recreated = frozenset(key for burst in chosen for key in burst.recreated if last_deletions.get(key) is burst)

@@ -12,6 +12,7 @@ import yaml
 from tests.support.e2e.deleted_application import encrypt_secrets
 from tests.support.e2e.journey import Journey, begin_journey
 from tests.support.e2e.labs import run_lab
+from tests.support.e2e.quorate_cli import run_on_node
 from tests.support.fast_command import QUORATE
 from tests.support.mistakes.application import Shop, define_databases, run_shop
 from tests.support.mistakes.seeds import run_command
@@ -63,6 +64,26 @@ class SmallCluster:
                 yield operation
             finally:
                 command.kill()
+
+    def kill_daemon_at(self, operation, step, word):
+        """Kill the daemon when the step has begun an act with this word."""
+        trail = self.cli.trail
+        wait_until(
+            lambda: any(each.get("step") == step and word in each.get("argv", ()) for each in trail(operation)),
+            deadline_s=300,
+        )
+        self.cli.kill("daemon")
+
+    def list_timer_files(self, node=0):
+        search = "find /etc/systemd/system /var/lib/quorate/fence -name '*quorate-resume*' -o -name resume.sh"
+        return run_on_node(self.shop.lab, search, node).split()
+
+    def fire_timers(self):
+        """Let the timer of one node after another end its pause now."""
+        shorten = "sed -i 's/OnActiveSec=.*/OnActiveSec=1/' /etc/systemd/system/quorate-resume.timer"
+        for node in range(len(self.shop.lab.nodes)):
+            run_on_node(self.shop.lab, f"{shorten} && systemctl daemon-reload", node)
+            wait_until(lambda node=node: not self.list_timer_files(node), poll_s=0.5)
 
     def find_stored_values(self, *values):
         """Return the values that are in the state directory, which has the records and Temporal's database."""

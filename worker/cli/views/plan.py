@@ -45,10 +45,9 @@ def render_plan(plan: Plan, style: ViewStyle) -> str:
 def render_usual_plan(plan: Plan, colour: TextColours) -> str:
     """Show the steps, what is lost, and which gates refuse."""
     chosen = plan.chosen
-    parts = [
-        colour(f"{chosen.runbook.upper()} {chosen.cluster}", "bold"),
-        "state now:\n" + "\n".join(f"  {line}" for line in plan.seen),
-    ]
+    parts = [colour(f"{chosen.runbook.upper()} {chosen.cluster}", "bold")]
+    if plan.seen:
+        parts.append(format_section(PlanSection("state now", plan.seen)))
     parts += map(format_section, list_plan_actions(plan))
     parts.append("steps:\n" + format_steps(plan))
     if plan.losses:

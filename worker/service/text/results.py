@@ -44,7 +44,9 @@ def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
         yield "keys", f"{len(result.undeleted.keys)} written"
     elif objects := result.undeleted:  # what did not come back is among the findings
         yield "objects", f"{len(objects.created)} created, {len(objects.existing)} left as they were"
-        yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in objects.bound)
+        lost = {each.subject for each in objects.lost}
+        bound = (each for each in objects.bound if f"the data of {each.claim}" not in lost)
+        yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in bound)
     if result.moment:
         from quorate.continuous.moment_text import describe_moment
 
