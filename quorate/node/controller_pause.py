@@ -22,13 +22,14 @@ UNIT_FILES = f"{UNIT}.service {UNIT}.timer timers.target.wants/{UNIT}.timer"
 PAUSE_S = 300
 SERVER_TURN_S = 120  # for the restart of one server of K3s
 
-# systemd reads a new unit without a reload.
+# systemd reads a new unit without a reload, but it may still have the timer of an earlier pause.
 _ARM = rf"""set -e; mkdir -p {FENCE_DIRECTORY} {UNIT_DIRECTORY}/timers.target.wants; cd {UNIT_DIRECTORY}
 printf '%s\n' "$2" >{SCRIPT}.part; mv -T {SCRIPT}.part {SCRIPT}
 printf '[Service]\nType=oneshot\nExecStart=/bin/sh {SCRIPT}\n' >{UNIT}.service
 printf '[Timer]\nOnActiveSec=%s\nAccuracySec=1\n' "$1" >{UNIT}.timer
 ln -sf ../{UNIT}.timer timers.target.wants/
 sync {SCRIPT} {FENCE_DIRECTORY} {UNIT_FILES} . timers.target.wants
+if systemctl show -p NeedDaemonReload {UNIT}.timer | grep -q =yes; then systemctl daemon-reload; fi
 systemctl restart {UNIT}.timer
 """
 _DISARM = f"systemctl stop {UNIT}.timer; cd {UNIT_DIRECTORY} && rm -f {UNIT_FILES} {SCRIPT}"
