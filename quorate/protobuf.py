@@ -16,10 +16,13 @@ def read_protobuf_message(data: bytes, wanted: int) -> bytes:
 
 def read_protobuf_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
     """Read the fields of a protobuf message as far as possible; these messages have only varints and lengths."""
-    at = 0
-    while at < len(data):
-        tag, at = read_varint(data, at)
-        value, at = read_varint(data, at)
+    at, end = 0, len(data)
+    while at < end:
+        if at + 1 < end and (tag := data[at]) < 0x80 and (value := data[at + 1]) < 0x80:  # the usual, fast case
+            at += 2
+        else:
+            tag, at = read_varint(data, at)
+            value, at = read_varint(data, at)
         match tag & 7:
             case 0:
                 yield tag >> 3, value

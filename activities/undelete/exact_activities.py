@@ -41,7 +41,7 @@ from quorate.runbooks.undelete import (
     list_undelete_gates,
     plan_undelete,
 )
-from quorate.undelete.comparison import select_lasting
+from quorate.undelete.comparison import is_terminating, select_lasting
 from quorate.undelete.exact_gates import CONTROLLERS_GATE, RECORDS_GATE, list_node_gates, list_record_gates
 from quorate.undelete.rights import Right
 
@@ -155,10 +155,13 @@ class ExactActivities:
                 )
                 if (name := next((name for name in task.undeletion.creates if name in going), None)) is None:
                     return
-                if waited_s > task.patience_s:
-                    raise build_stuck_error(name, task.patience_s)
-                tick(f"{name} is terminating")
-                clock.sleep(POLL_S)
+                while True:  # reading all objects each time would slow their deletion down
+                    if clock.monotonic() - began > task.patience_s:
+                        raise build_stuck_error(name, task.patience_s)
+                    tick(f"{name} is terminating")
+                    clock.sleep(POLL_S)
+                    if not any(map(is_terminating, deleted.read_present(past.etcd, [name]).values())):
+                        break
 
     def _pause_controllers(self, request: OperationRequest, ticket: Ticket, tick: Heartbeat) -> None:
         self.planes.pause_controllers(request, self._read_nodes(request), ticket, tick)

@@ -7,6 +7,7 @@ import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 from deploy.bench.command import Quorate
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from deploy.lab.process import Say
 
 READABLE_S, MANY_READABLE_S, MANY_MEMORY_MIB = 8.0, 60.0, 400.0
-MANY_OBJECTS = 10_000
+MANY_OBJECTS, CREATORS = 10_000, 12
 DELETION_S = 900
 WRITTEN_RESOURCES = ("configmaps", "deployments", "secrets")
 
@@ -54,9 +55,9 @@ def measure_undelete(say: Say, sizes: Sizes, objects: int = OBJECTS) -> Iterator
         quorate.read("up", "--detach")
         wait_for_chains(lab.folder / "state", 1)
         create_namespace(lab)
-        api, (path, content) = connect_api(lab), KINDS["ConfigMap"]
-        for number in range(OBJECTS, objects):
-            api.call("POST", path, {"metadata": {"name": f"each-{number}"}, **content})
+        with ThreadPoolExecutor(CREATORS) as pool:
+            shares = (range(OBJECTS + first, objects, CREATORS) for first in range(CREATORS))
+            list(pool.map(partial(create_config_maps, lab), shares))
         for is_compacted in (False, True):
             what, rounds = f"`undelete` of {objects} objects{', after a compaction' * is_compacted}", []
             for _round in range(sizes.times):
@@ -70,10 +71,16 @@ def measure_undelete(say: Say, sizes: Sizes, objects: int = OBJECTS) -> Iterator
         yield Row("the daemon's memory, at most", MANY_MEMORY_MIB if is_many else None, " MiB", usage.peak_mib)
 
 
+def create_config_maps(lab: Lab, numbers: range) -> None:
+    api, (path, content) = connect_api(lab), KINDS["ConfigMap"]
+    for number in numbers:
+        api.call("POST", path, {"metadata": {"name": f"each-{number}"}, **content})
+
+
 def measure_round(lab: Lab, quorate: Quorate, objects: int, *, is_compacted: bool) -> Round:
     api, path = connect_api(lab), f"/api/v1/namespaces/{NAMESPACE}"
     before = read_records(lab, int(api.call("DELETE", path)["metadata"]["resourceVersion"]) - 1)
-    if not poll_until(lambda: api.call("GET", path, fine=(200, 404))["kind"] == "Status", DELETION_S):
+    if not poll_until(lambda: api.call("GET", path, fine=(200, 404))["kind"] == "Status", DELETION_S, poll_s=0.5):
         raise LabError(f"the namespace {NAMESPACE} is still there {DELETION_S} s after its deletion")
     if is_compacted:
         etcd = connect_etcd(lab, lab.nodes[0].client_url)

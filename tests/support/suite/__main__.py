@@ -71,7 +71,7 @@ def run_long_tests(options: argparse.Namespace) -> list[PhaseRun]:
     with_kubelets, prepared = find_test_files("long and kubeadm", files), prepare_machine()
 
     def run_file(file: str) -> PhaseRun:
-        print(f"starting {file}", flush=True)
+        print(f"starting {file}\n", end="", flush=True)  # one write, because two threads print
         run = run_phase_once(Phase(file, "long", [file], holds_output=True))
         if options.record:
             long_tests.record_duration(run)
