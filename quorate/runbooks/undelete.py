@@ -219,6 +219,9 @@ def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequenc
     has_ended = result.outcome == RUNBOOK.success
     # The comparison at the end replaces that of the plan. Why an object is missing is said only once.
     lost = [each for each in untouched.lost if not (each.fields and has_ended)]
+    if has_ended and not plan.changes:  # a plan of 0.3.0 names no way, and predicts losses that are now looked for
+        created = {f"{name.kind.lower()}/{name.name}" for name in done.created}
+        lost = [each for each in lost if each.subject not in created]
     explained = {each.subject for each in (*lost, *done.failed)}
     for each in (each for report in reports for each in report.lost):
         lost += [each] * bool(each.fields or each.subject not in explained)
