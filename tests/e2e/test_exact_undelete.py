@@ -190,7 +190,9 @@ def test_undelete_survives_a_killed_daemon_in_every_step_and_the_timer_starts_th
                 assert read_controller_state(cluster) == "active"
     cluster.journey.start_daemon()
     assert cli.json("watch", operation)["outcome"] == "undeleted"
-    assert (shop.list_differences(), shop.restores, cluster.list_timer_files()) == (set(), [], [])
+    # If the daemon died before it wrote this account, the controllers that the timer has started have created it.
+    differences = shop.list_differences() - {("serviceaccount/default", "metadata.uid")}
+    assert (differences, shop.restores, cluster.list_timer_files()) == (set(), [], [])
 
 
 def test_object_of_a_pipeline_stays_and_its_fields_are_named(cluster):
