@@ -32,11 +32,11 @@ from quorate.undelete.comparison import (
 )
 from quorate.undelete.record_keys import SEALED_FIELD, RecordKeys
 from quorate.undelete.selection import (
-    ACCOUNT_NAME,
     ACCOUNT_UID,
     build_recreation,
     is_uninstalling,
     list_deleted_objects,
+    list_token_accounts,
     merge_recreations,
     select_objects,
 )
@@ -98,7 +98,7 @@ class DeletedRecords:
             for name in undeletion.creates
             if name in present
             or name in unbound
-            or has_replaced_account(name, self.objects[name].former, present)
+            or has_replaced_account(self.parse_key(name), self.objects[name].former, present)
             or is_created_through_api(self.parse_key(name), self.objects[name].former)
         )
         return replace(undeletion, is_exact=True, through_api=through_api), untouched, present
@@ -134,11 +134,13 @@ def is_retained(volume: KubeObject | None) -> bool:
     return bool(volume and volume["spec"].get("persistentVolumeReclaimPolicy") == "Retain")
 
 
-def has_replaced_account(name: ObjectName, former: KubeObject, present: LiveState) -> bool:
+def has_replaced_account(key: ObjectKey, former: KubeObject, present: LiveState) -> bool:
     """Tell whether the object is a token whose account has a new uid. Kubernetes would delete its former record."""
-    annotations = get_annotations(former)
-    account = present.get(ObjectName("v1", "ServiceAccount", name.namespace, annotations.get(ACCOUNT_NAME, "")))
-    return bool(account and annotations.get(ACCOUNT_UID) not in {None, account["metadata"]["uid"]})
+    former_uid = get_annotations(former).get(ACCOUNT_UID)
+    accounts = (
+        ObjectName("v1", "ServiceAccount", key.namespace, each.name) for each in list_token_accounts(key, former)
+    )
+    return any(former_uid not in {None, present[each]["metadata"]["uid"]} for each in accounts if each in present)
 
 
 def is_created_through_api(key: ObjectKey, former: KubeObject) -> bool:

@@ -155,7 +155,7 @@ class ExactActivities:
                 )
                 if (name := next((name for name in task.undeletion.creates if name in going), None)) is None:
                     return
-                while True:  # reading all objects each time would slow their deletion down
+                while True:  # only this object is polled, since there may be thousands
                     if clock.monotonic() - began > task.patience_s:
                         raise build_stuck_error(name, task.patience_s)
                     tick(f"{name} is terminating")

@@ -82,6 +82,11 @@ class Omission:
         return f"{self.subject}: {self.reason}"
 
 
+def name_claim_data(claim: ObjectName) -> str:
+    """Return the subject of an omission that concerns the volume of a claim."""
+    return f"the data of {claim}"
+
+
 @dataclass(frozen=True, slots=True)
 class Undeletion:
     """The approved part of an undelete. Its steps write nothing that is not named here."""

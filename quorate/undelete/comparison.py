@@ -4,7 +4,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.advice import advise
-from quorate.engine.undeletion import ObjectName, Omission, UndeleteChoice, Undeletion, Untouched, VolumeBinding
+from quorate.engine.undeletion import (
+    ObjectName,
+    Omission,
+    UndeleteChoice,
+    Undeletion,
+    Untouched,
+    VolumeBinding,
+    name_claim_data,
+)
 from quorate.kubernetes.claim_volumes import STATEFUL_SET, BoundClaim, UnselectedClaim, give_up_volume
 from quorate.kubernetes.kinds import KubeObject, get_group_kind
 from quorate.kubernetes.namespace_contents import ObjectRemark
@@ -247,7 +255,7 @@ def choose_volumes(
     created = set(creates)
     for claim, former in index_bound_claims(recreation).items():
         name = former.volume
-        subject, volume = f"the data of {claim}", live.get(name_volume(name))
+        subject, volume = name_claim_data(claim), live.get(name_volume(name))
         obstacle = find_volume_obstacle(claim, former, volume)
         if claim not in created:
             is_replaced = claim in lasting and lasting[claim]["spec"].get("volumeName") != name
@@ -274,7 +282,7 @@ def describe_missing_claims(
     for each in recreation.unselected_claims:
         if each.stateful_set in created and name_claim(each) not in lasting:
             yield Omission(
-                f"the data of {name_claim(each)}",
+                name_claim_data(name_claim(each)),
                 f"this claim is missing too, so statefulset.apps/{each.stateful_set} creates an empty one; "
                 f"to bring it back, add `pvc/{each.name}` to the command",
             )

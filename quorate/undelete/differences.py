@@ -6,7 +6,7 @@ from functools import cached_property
 
 from quorate.advice import Advice, advise, decode_advice
 from quorate.continuous.object_keys import HELM_RELEASE_PREFIX
-from quorate.engine.undeletion import ObjectName, Omission, Undeletion
+from quorate.engine.undeletion import ObjectName, Omission, Undeletion, name_claim_data
 from quorate.kubernetes.finished_objects import is_finished
 from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
@@ -76,7 +76,7 @@ class StateComparison:
         for binding in self.undeletion.binds:
             if name_volume(binding.volume) not in live:
                 reason = f"its volume {binding.volume} is deleted"
-                yield Omission(f"the data of {binding.claim}", reason, next=str(MENDING_PAGE))
+                yield Omission(name_claim_data(binding.claim), reason, next=str(MENDING_PAGE))
 
     def list_unbound(self, live: LiveState) -> Iterator[Omission]:
         for each in self.undeletion.binds:
@@ -84,7 +84,7 @@ class StateComparison:
             if claim and volume and not is_bound(claim, volume):
                 advice = Advice("kubectl describe", each.claim.arguments)
                 yield Omission(
-                    f"the data of {each.claim}", f"it is not bound to the volume {each.volume}", next=str(advice)
+                    name_claim_data(each.claim), f"it is not bound to the volume {each.volume}", next=str(advice)
                 )
 
     def list_not_recreated(self, listed: LiveState) -> Iterator[Omission]:

@@ -30,6 +30,7 @@ from quorate.kubernetes.recreation import (
     make_remark,
 )
 from quorate.kubernetes.skipped_objects import (
+    ACCOUNT_ANNOTATION,
     CONTROLLER_REASON,
     DELETED_REASON,
     FINISHED_REASON,
@@ -45,7 +46,7 @@ WITHHELD_RESOURCES = {
     "persistentvolumes": "its disk may be erased, or be in use again",
 }
 ALLOCATED_RESOURCES = frozenset({"ipaddresses", "volumeattachments"})
-ACCOUNT_NAME, ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
+ACCOUNT_UID = "kubernetes.io/service-account.uid"
 AUTOMATIC_LABEL = "kube-aggregator.kubernetes.io/automanaged"
 PASSING_OWNERS = frozenset({"CronJob", "Job", "Pod"})  # what these own may rightly not come back
 
@@ -82,7 +83,7 @@ def list_containers(key: ObjectKey) -> tuple[ObjectKey, ObjectKey]:
 
 def list_token_accounts(key: ObjectKey, each: KubeObject) -> tuple[ObjectKey, ...]:
     """List the account of a token. Kubernetes deletes the token when that account is missing."""
-    account = get_annotations(each).get(ACCOUNT_NAME) if each.get("type") == TOKEN_SECRET_TYPE else None
+    account = get_annotations(each).get(ACCOUNT_ANNOTATION) if each.get("type") == TOKEN_SECRET_TYPE else None
     return (ObjectKey("serviceaccounts", key.namespace, account),) if account else ()
 
 

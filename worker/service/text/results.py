@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
+from quorate.engine.undeletion import name_claim_data
 from quorate.text.quantities import format_seconds, format_size
 from worker.service.results import get_operation_kind, is_restore
 
@@ -45,7 +46,7 @@ def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
     elif objects := result.undeleted:  # what did not come back is among the findings
         yield "objects", f"{len(objects.created)} created, {len(objects.existing)} left as they were"
         lost = {each.subject for each in objects.lost}
-        bound = (each for each in objects.bound if f"the data of {each.claim}" not in lost)
+        bound = (each for each in objects.bound if name_claim_data(each.claim) not in lost)
         yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in bound)
     if result.moment:
         from quorate.continuous.moment_text import describe_moment
