@@ -24,6 +24,8 @@ from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.known_hosts import HostKey
 from quorate.ssh_signatures import SshSignature
 
+CREATE_ONLY = "create-only"  # the guarantee of a store that a put overwrites nothing
+
 
 class SecretResolver(Protocol):
     """Resolve a reference to a secret where it is used. The value never leaves the process that resolves it."""

@@ -24,7 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.plan_differences import find_void_reason
     from quorate.engine.runbook import Outcome
     from quorate.errors import NotApproved
-    from quorate.restore.outage import measure_restore
+    from quorate.restore.outage import describe_unsent_objects, measure_restore
     from quorate.runbooks.adopt import list_finished_steps
     from workflows import timeouts
     from workflows.before_and_after import BeforeAndAfter
@@ -49,6 +49,7 @@ class PlannedOperation(PlanExecution):
         self.request = request
         self.is_taken_over = bool(request.adopted)
         self.comparison = BeforeAndAfter()
+        self.store_refusal = ""  # why the store has not taken the plan
 
     def use_request(self, request: OperationRequest) -> None:
         """Replace the request by the one that the daemon has admitted."""
@@ -179,7 +180,7 @@ class PlannedOperation(PlanExecution):
             cluster_id=measurements.cluster_id,
             previous_cluster_id=plan.chosen.cluster_id or plan.chosen.snapshot.cluster_id,
             previous_id_from_snapshot=bool(plan.chosen.snapshot.cluster_id and not plan.chosen.cluster_id),
-            findings=measurements.findings,
+            findings=(*measurements.findings, *describe_unsent_objects(receipts, self.store_refusal)),
             decisions=tuple(self.decisions),
             differences=measurements.differences,
             undiffered=measurements.undiffered,
@@ -202,7 +203,7 @@ class PlannedOperation(PlanExecution):
     async def write_record(self, verb: str, name: str, text: str) -> None:
         """Record and seal. An operation whose record is not written has not ended."""
         entry = RecordFile(self.request.operation, self.request.cluster, self.request.store, name, text)
-        await workflow.execute_activity(verb, entry, **timeouts.build_record_options())
+        self.store_refusal = await workflow.execute_activity(verb, entry, **timeouts.build_record_options()) or ""
 
 
 def build_not_approved(refusal: str) -> OperationError:

@@ -17,7 +17,7 @@ from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, BadInput, Denied, Missing, QuorateError, Unreachable
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
-from quorate.ports import StoredObject
+from quorate.ports import CREATE_ONLY, StoredObject
 
 READ_BYTES = 1 << 20
 PART_SUFFIX = ".part"
@@ -55,7 +55,7 @@ class DirectoryStore:
         return Path(self.directory)
 
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
-        """Store an object under a new name. A hard link, unlike a rename, never overwrites."""
+        """Store an object under a new name."""
         target = self._path(key)
         part = target.with_name(f".{target.name}.{uuid4().hex}{PART_SUFFIX}")
         with map_disk_errors(f"put {target}"):
@@ -63,12 +63,12 @@ class DirectoryStore:
         try:
             size_bytes = self._write(part, chunks, tick)
             with map_disk_errors(f"put {target}"):
-                os.link(part, target)
+                unchecked = publish_file(part, target)
                 sync_directory(target.parent)
         finally:
             with suppress(OSError):  # the first error is the one to report
                 part.unlink()
-        return StoredObject(key, size_bytes)
+        return StoredObject(key, size_bytes, unchecked=unchecked)
 
     def get(self, key: str) -> Iterator[bytes]:
         path = self._path(key)
@@ -186,6 +186,23 @@ class DirectoryStore:
 
     def _key(self, path: Path) -> str:
         return path.relative_to(self.root).as_posix()
+
+
+def publish_file(part: Path, target: Path) -> tuple[str, ...]:
+    """Give a file its name, and return the guarantees that were missing.
+
+    A hard link, unlike a rename, never overwrites. exFAT and some shares have none.
+    """
+    try:
+        os.link(part, target)
+    except OSError as error:
+        if error.errno not in {errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS}:
+            raise
+        if target.exists():
+            raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST)) from error
+        part.rename(target)
+        return (CREATE_ONLY,)
+    return ()
 
 
 def raise_unless_absent(error: OSError) -> None:

@@ -8,7 +8,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from functools import lru_cache
+from functools import lru_cache, partial
+from http.client import responses
 from typing import TYPE_CHECKING, Any
 
 import boto3
@@ -35,7 +36,7 @@ from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, Quo
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import S3
-from quorate.ports import SecretResolver, StoredObject
+from quorate.ports import CREATE_ONLY, SecretResolver, StoredObject
 
 if TYPE_CHECKING:
     from mypy_boto3_s3.client import S3Client
@@ -47,7 +48,6 @@ PART_BYTES = 5 << 20
 DELETIONS_MAX = 1000  # in one request
 CANARY_KEY = "canary/create-only"
 MARK_METADATA = "quorate-put"  # object metadata with the id of a put
-CREATE_ONLY = "create-only"
 NO_SUCH_UPLOAD = "NoSuchUpload"
 READ_BYTES = 1 << 20
 READERS = 16  # threads that read manifests
@@ -130,7 +130,18 @@ def map_s3_errors(what: str) -> Iterator[None]:
             raise Denied(
                 f"{what}: {why}", next=Advice("timedatectl", comment="correct the clock of this machine")
             ) from error
-        raise get_error_kind(error)(f"{what}: {error}") from error
+        raise get_error_kind(error)(f"{what}: {describe_error(error)}") from error
+
+
+def describe_error(error: BaseException) -> str:
+    """Add the HTTP status. It is the only reason in the answer of a proxy, which has no XML of S3."""
+    status = (
+        error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") if isinstance(error, boto.ClientError) else 0
+    )
+    if not status:
+        return str(error)
+    answer = f"HTTP {status} {responses.get(status, '')}".rstrip()
+    return f"{error} ({answer})" if "occurred ()" not in str(error) else f"the answer was {answer}"
 
 
 def explain_clock_skew(error: BaseException) -> str:
@@ -212,6 +223,8 @@ class S3Stores:
                 verify=settings.ca,
             )
         client.meta.events.register("before-sign.s3.UploadPart", skip_payload_signature)
+        if not keys[0]:
+            client.meta.events.register("needs-retry.s3", partial(retry_with_new_credentials, core))
         return client
 
     def _session(self) -> botocore.session.Session:
@@ -219,6 +232,23 @@ class S3Stores:
         core.register_component("data_loader", Loader(file_loader=MODELS))
         core.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=parse_answer_time)
         return core
+
+
+def retry_with_new_credentials(session: botocore.session.Session, response: Any, **_: Any) -> float | None:
+    """After a refusal, read the file of the credentials again. If they have changed, ask botocore for a retry.
+
+    botocore renews those of a role by itself, but reads a file only once.
+    """
+    if not response or response[0].status_code not in {400, 403}:
+        return None
+    present: Any = session.get_credentials()
+    if not present or present.method not in {"shared-credentials-file", "config-file"}:
+        return None
+    newer = session.get_component("credential_provider").get_provider(present.method).load()
+    if not newer or newer.get_frozen_credentials() == present.get_frozen_credentials():
+        return None
+    present.access_key, present.secret_key, present.token = newer.access_key, newer.secret_key, newer.token
+    return 0.0
 
 
 def parse_answer_time(value: Any) -> datetime:
@@ -404,12 +434,9 @@ class S3Store:
         """Remove every version by its id: a delete by name would only hide the object. A lock refuses this."""
         what = f"remove {self._url(key)}"
         with map_s3_errors(what):
-            found = self._versions_of(key)
-            for version in found:
+            for version in self._versions_of(key):
                 which: dict[str, Any] = {"VersionId": version} if version else {}
                 self.client.delete_object(**self._object(key), **which)
-        if not found:
-            raise Missing(f"{what}: the object does not exist")
 
     def remove_many(self, keys: Collection[str]) -> None:
         """Remove the objects together. If the store cannot or refuses a part, single requests do it or say why."""
@@ -436,15 +463,15 @@ class S3Store:
         return wanted == {each["Key"] for each in versions}
 
     def _versions_of(self, key: str) -> list[str]:
-        """List all version ids. Without the right to list them return the current one, which may have no id."""
+        """List all version ids. If the listing is refused or late, return the current one, which may have no id."""
         try:
-            return [
-                each["VersionId"] for each in self._list_rows(VERSION_LISTING, key) if each["Key"] == self._key(key)
-            ]
+            rows = self._list_rows(VERSION_LISTING, key)
+            if versions := [each["VersionId"] for each in rows if each["Key"] == self._key(key)]:
+                return versions
         except boto.ClientError as error:
             if get_error_kind(error) is not Denied:
                 raise
-            return [self.client.head_object(**self._object(key)).get("VersionId", "")]
+        return [self.client.head_object(**self._object(key)).get("VersionId", "")]
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         retention: ObjectLockRetentionUnionTypeDef = {"Mode": LOCK_MODES[mode], "RetainUntilDate": until}

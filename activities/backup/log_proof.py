@@ -28,17 +28,20 @@ class LogProver:
         except QuorateError as error:
             return LogProofs(findings=(f"the change log was not proved: {error}",))
         proved, findings = [], list(index.problems.values())
+        has_damage = bool(findings)
         for chain, earlier, later in pairs:
             part = f"the change log between {earlier.id} and {later.id}"
             self.tick(f"proving {part}")
             try:
                 if difference := self._prove_part(chain, earlier, later):
                     findings.append(f"{part} is quarantined, so its moments cannot be restored: {difference}")
+                    has_damage = True
                 else:
                     proved.append(later.id)
             except QuorateError as error:
                 findings.append(f"{part} was not proved: {error}")
-        return LogProofs(tuple(proved), tuple(findings))
+                has_damage |= isinstance(error, Corrupt) or isinstance(error.__cause__, Corrupt)
+        return LogProofs(tuple(proved), tuple(findings), has_damage)
 
     def _prove_part(self, chain: str, earlier: Manifest, later: Manifest) -> str:
         """Compare, and store the result in the log. Return how the two differ; "" if they do not."""

@@ -2,6 +2,7 @@
 
 import gzip
 import lzma
+import re
 import zipfile
 import zlib
 from collections.abc import Iterator
@@ -26,6 +27,17 @@ from quorate.runbooks.backup import BackupStepInput
 GZIP, ZIP = b"\x1f\x8b", b"PK\x03\x04"
 # zipfile raises the last two for a changed header: an unknown method, a password, a name that is not UTF-8.
 DAMAGE_ERRORS = (EOFError, gzip.BadGzipFile, zipfile.BadZipFile, zlib.error, lzma.LZMAError, RuntimeError, ValueError)
+OTHER_FORMS = {  # by the pattern of their first bytes
+    rb"age-encryption\.org/|-----BEGIN AGE ": "is encrypted with age: decrypt it first",
+    rb"-----BEGIN PGP |\x8c.\x04|\x84.\x03|\x85..\x03": "is encrypted with OpenPGP: decrypt it first",
+    rb"Salted__|U2FsdGVkX1": "is encrypted with OpenSSL: decrypt it first",
+    rb"\xfd7zXZ": "is compressed with xz: decompress it first",
+    rb"BZh[1-9]": "is compressed with bzip2: decompress it first",
+    rb"\x04\x22\x4d\x18": "is compressed with lz4: decompress it first",
+    rb"\x1f\x8b|PK\x03\x04|\x28\xb5\x2f\xfd": "is compressed twice: decompress it first",
+    rb"7z\xbc\xaf|.{257}ustar": "is an archive: extract the snapshot first",
+    rb"SQLite format 3": "is a database of SQLite, and not of etcd",
+}
 IMPORT_TITLES = {
     "check": "Check the file",
     "stream": "Stream the snapshot into the store",
@@ -47,11 +59,12 @@ class SnapshotImport:
         tick: Heartbeat,
         *,
         track_step: StepTracker = track_nothing,
+        live_revision: int = 0,
     ) -> Manifest:
         """Read the file once to check it before anything is stored. Corrupt names the defect."""
 
         def chunks() -> Iterator[bytes]:
-            return read_saved_snapshot(path)
+            return refuse_other_forms(read_saved_snapshot(path), path)
 
         examination, size_bytes = SnapshotCheck(), 0
         try:
@@ -63,12 +76,27 @@ class SnapshotImport:
                 revision = examination.facts().revision
         except Corrupt as error:
             raise Corrupt(f"{path}: {error}; nothing was stored", next=CHECKSUM_ADVICE) from error
+        if 0 < live_revision < revision:
+            raise BadInput(
+                f"{path} has revision {revision}, and {task.request.cluster} is only at revision {live_revision}: "
+                "name the cluster that the file is from with --cluster-id; nothing was stored"
+            )
         return self.snapshots.imported(task, SnapshotToImport(chunks, taken, revision), ticket, tick, track_step)
 
 
 CHECKSUM_ADVICE = Advice(
     "etcdutl snapshot status FILE", comment="a copy of member/snap/db has no checksum and cannot be imported"
 )
+
+
+def refuse_other_forms(pieces: Iterator[bytes], path: Path) -> Iterator[bytes]:
+    """Raise BadInput for a file that may be whole, in a form that Quorate does not read."""
+    first = next(pieces, b"")
+    for pattern, description in OTHER_FORMS.items():
+        if re.match(pattern, first, re.DOTALL):
+            raise BadInput(f"{path} {description}; nothing was stored")
+    yield first
+    yield from pieces
 
 
 def read_saved_snapshot(path: Path) -> Iterator[bytes]:

@@ -13,6 +13,7 @@ from activities.cluster.leave_survey import add_leave_gate
 from activities.cluster.queries import ask_all
 from activities.cluster.start_survey import survey_start
 from activities.cluster.survey import ClusterSurveyor
+from activities.continuous.fold_file import check_fold_room
 from activities.continuous.moment_search import find_latest_moment, read_moment_survey
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY
 from quorate.advice import advise
@@ -29,7 +30,7 @@ from quorate.diagnosis.startup import is_member_starting, may_soon_serve
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import Archived, BadInput, QuorateError, Refusal
+from quorate.errors import Archived, BadInput, NoSpace, QuorateError, Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.etcd_release import parse_program_version
 from quorate.node.etcd_servers_flag import list_url_searches
@@ -148,6 +149,11 @@ class RestoreSurveyor(ClusterSurveyor):
         named = replace(request, options=replace(request.options, snapshot=found.manifest.id))
         seen = self._sealed(named, self._afresh(named, seen))
         found = replace(found, manifest=find_backup(seen.manifests, found.manifest.id, request.cluster, ()))
+        if found.moment.revision > found.manifest.revision:
+            try:
+                check_fold_room(self.fold_directory, found.manifest.size_bytes)
+            except NoSpace as error:
+                seen = replace(seen, fold_problem=f"on the machine of Quorate, {error}")
         return replace(seen, moment_survey=read_moment_survey(log, found, request.settings.backup.shrink_percent))
 
     def _add_installed_versions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:

@@ -298,7 +298,8 @@ class AuditedStores:
     stores: ObjectStores
     journals: OpenJournal
     clock: Clock
+    remark: str = ""  # follows the URL in the audit trail
 
     def at(self, settings: Store, ticket: Ticket) -> ObjectStore:
-        writer = AuditWriter(self.journals(ticket.operation), ticket, settings.url, self.clock)
+        writer = AuditWriter(self.journals(ticket.operation), ticket, settings.url + self.remark, self.clock)
         return AuditedStore(self.stores.at(settings), writer)

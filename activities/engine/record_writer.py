@@ -1,4 +1,4 @@
-"""Write an operation's record and its audit trail here and, if it answers, to the store."""
+"""Write an operation's record and its audit trail here and to the store."""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -47,17 +47,19 @@ class RecordWriter:
     note_outcome: Callable[[Path], None] = lambda _directory: (
         None
     )  # notes what the daemon has to remember of a record
+    deferring_stores: ObjectStores | None = None  # for the files that the store does not take
 
     @activity.defn(name="ledger.write")
-    def write_record(self, entry: RecordFile) -> None:
+    def write_record(self, entry: RecordFile) -> str:
+        """Write one file. Return why the store has not taken it, or ""."""
         self._write_locally(entry)
-        self._copy_to_store(entry, (entry.name,))
+        return self._copy_to_store(entry, (entry.name,))
 
     @activity.defn(name="ledger.seal")
     def seal_record(self, entry: RecordFile) -> None:
         """Write the outcome, seal the audit trail, then copy everything to the store.
 
-        If that fails, log it and continue.
+        What the store does not take is sent later.
         """
         self._write_locally(entry)
         remote_heads = self.read_remote_heads()
@@ -80,17 +82,22 @@ class RecordWriter:
         partial_path.write_text(text)
         partial_path.rename(path)
 
-    def _copy_to_store(self, entry: RecordFile, names: tuple[str, ...]) -> None:
+    def _copy_to_store(self, entry: RecordFile, names: tuple[str, ...]) -> str:
         """Copy files to the store with heartbeats. A dead store takes longer to fail than the heartbeat's limit."""
-        run_with_heartbeat(lambda _tick: self._put_files(entry, names), activity.heartbeat)
+        return run_with_heartbeat(lambda _tick: self._put_files(entry, names), activity.heartbeat)
 
-    def _put_files(self, entry: RecordFile, names: tuple[str, ...]) -> None:
-        try:
-            store = self.stores.at(entry.store)
-            for name in names:
-                self._put_file(store, entry, name)
-        except QuorateError as error:
-            activity.logger.warning("the record of %s stays here only: %s", entry.operation, error)
+    def _put_files(self, entry: RecordFile, names: tuple[str, ...]) -> str:
+        refusal = ""
+        for stores in filter(None, (self.stores, self.deferring_stores)):
+            try:
+                store = stores.at(entry.store)
+                for name in names:
+                    self._put_file(store, entry, name)
+                break
+            except QuorateError as error:
+                refusal = refusal or str(error)
+                activity.logger.warning("the record of %s is not in the store: %s", entry.operation, error)
+        return refusal
 
     def _put_file(self, store: ObjectStore, entry: RecordFile, name: str) -> None:
         data = (self.root / entry.operation / name).read_bytes()

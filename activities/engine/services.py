@@ -2,13 +2,14 @@
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, OpenJournal
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.backup.signers import TrustedSigners
 from quorate.converge import Clock, Heartbeat
+from quorate.errors import Unreachable
 from quorate.inventory.stores import Store
 from quorate.ports import (
     Certificates,
@@ -53,6 +54,20 @@ class Services:
     clock: Clock = time
     disks: DiskStatsReader | None = None  # None if no disk metrics are read
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY  # for the encrypted temporary file of a fold
+    deferring_stores: ObjectStores | None = None  # they keep new objects in the state directory
+
+    def store_or_defer(self, work: Callable[["Services"], dict[str, str]]) -> dict[str, str]:
+        """Run work that stores something, and return the facts of its receipt.
+
+        After a refusal it runs again, and its objects wait in the state directory. The fact `unsent` has the error.
+        """
+        try:
+            return work(self)
+        except Unreachable as error:
+            if self.deferring_stores is None:
+                raise
+            stores = replace(self.stores, stores=self.deferring_stores, remark=" (writes deferred)")
+            return work(replace(self, stores=stores)) | {"unsent": str(error)}
 
 
 def build_services(
@@ -72,6 +87,7 @@ def build_services(
     clock: Clock = time,
     disks: DiskStatsReader | None = None,
     fold_directory: Path = DEFAULT_FOLD_DIRECTORY,
+    deferring_stores: ObjectStores | None = None,
 ) -> Services:
     """Put the recorders of the audit trail in front of the connections."""
     return Services(
@@ -90,4 +106,5 @@ def build_services(
         clock,
         disks,
         fold_directory,
+        deferring_stores,
     )

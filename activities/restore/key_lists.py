@@ -67,14 +67,19 @@ class KeyListActivities:
         target, seen = self._furthest(task, ticket)
         with self.services.etcds.at(target, ticket) as etcd:
             keys = self._keys(etcd, seen.revision, tick)
-        try:
+
+        def store_list(services: Services) -> dict[str, str]:
+            assert task.store, "a restore always has one"
             listed = encrypt_stream(
-                self.services.cipher, compress_zstd(encode_key_listing(keys)), task.snapshot.recipients
+                services.cipher, compress_zstd(encode_key_listing(keys)), task.snapshot.recipients
             )
-            self._store(task, ticket).put(build_list_key(task), listed, tick)
-        except AlreadyThere:
-            return {}
-        return {"listed": str(len(keys)), "listed_at": str(seen.revision)}
+            try:
+                services.stores.at(task.store, ticket).put(build_list_key(task), listed, tick)
+            except AlreadyThere:
+                return {}
+            return {"listed": str(len(keys)), "listed_at": str(seen.revision)}
+
+        return self.services.store_or_defer(store_list)
 
     def _differ(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
         snapshot, stored = task.snapshot, self._store(task, ticket).get(build_list_key(task))

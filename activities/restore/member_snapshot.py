@@ -35,12 +35,14 @@ class MemberSnapshotActivities:
         with self._member(task) as target:
             with self.services.etcds.at(target, ticket) as etcd:
                 wanted = build_member_backup_input(task, target, etcd.look())
-            made = run_with_heartbeat(lambda tick: self.snapshots.taken(wanted, ticket, tick), self.services.tick)
-        return Receipt(
-            started=started,
-            duration_s=self.services.clock.monotonic() - began,
-            facts=encode_snapshot_ref(made, task.snapshot.identities),
-        )
+
+            def take_snapshot(services: Services) -> dict[str, str]:
+                steps = replace(self.snapshots, services=services)
+                manifest = run_with_heartbeat(lambda tick: steps.taken(wanted, ticket, tick), services.tick)
+                return encode_snapshot_ref(manifest, task.snapshot.identities)
+
+            facts = self.services.store_or_defer(take_snapshot)
+        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     @activity.defn(name="members.log_in", no_thread_cancel_exception=True)
     def log_in(self, task: ClusterStepInput) -> Receipt:

@@ -34,8 +34,13 @@ class MomentActivities:
     def fold_moment(self, task: ClusterStepInput) -> Receipt:
         """Store the snapshot of the moment. It is folded once, and every node checks it when it is staged."""
         started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        snapshot = run_with_heartbeat(lambda tick: self._store_fold(task, ticket, tick), self.services.tick)
-        facts = {SNAPSHOT_FACT: SNAPSHOT_REF_ADAPTER.dump_json(snapshot).decode()}
+
+        def fold(services: Services) -> dict[str, str]:
+            steps = MomentActivities(services)
+            snapshot = run_with_heartbeat(lambda tick: steps.store_fold(task, ticket, tick), services.tick)
+            return {SNAPSHOT_FACT: SNAPSHOT_REF_ADAPTER.dump_json(snapshot).decode()}
+
+        facts = self.services.store_or_defer(fold)
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
     @activity.defn(name="moment.discard", no_thread_cancel_exception=True)
@@ -53,7 +58,7 @@ class MomentActivities:
             facts["left"] = f"a folded snapshot stays in the store under {prefix}, and you can delete it: {error}"
         return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
-    def _store_fold(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> SnapshotRef:
+    def store_fold(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> SnapshotRef:
         assert task.moment, "only a plan with a moment has this step"
         source, planned, services = task.moment, task.snapshot, self.services
         store = self._open_store(task, ticket)
@@ -98,6 +103,7 @@ class MomentActivities:
 
 
 def remove_objects(store: ObjectStore, prefix: str) -> None:
-    for each in store.ls(prefix):
+    """Remove the newest first: the store may refuse to remove what an earlier restore has left."""
+    for each in reversed(store.ls(prefix)):
         with suppress(Missing):
             store.remove(each.key)

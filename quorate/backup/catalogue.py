@@ -18,6 +18,8 @@ SNAPSHOT_FILE, ENCRYPTED_SNAPSHOT_FILE, MANIFEST_FILE = "snapshot.db.zst", "snap
 BUNDLE_FILE = re.compile(r"^bundle(-\d+)?\.tar\.zst(\.age)?$")
 MANIFEST_BYTES_MAX = 1 << 20
 LATEST = "latest"
+FOLD_FOLDER = "folded/"  # beside the backups of a cluster
+NO_MEMBER_ID = "0"  # the source of an imported file
 ACCEPTED_NOTE = " accepts that: "  # stands between the person and the reason in a finding
 SNAPSHOT_DIRECTORY = re.compile(r"^([^/]+/[0-9a-f]{1,16}/\d{8}T\d{6}Z-\d+)/")
 RESTORE_OUTCOME_KEY = re.compile(
@@ -196,6 +198,11 @@ class Manifest(StoredModel):
         return self.outcome != "suspect"
 
     @property
+    def is_imported(self) -> bool:
+        """Whether it was made from a file, so that its time and its cluster id are only a person's word."""
+        return self.source.id == NO_MEMBER_ID
+
+    @property
     def accepted(self) -> bool:
         """Whether a person has accepted it although the cluster had shrunk or fallen back."""
         return any(ACCEPTED_NOTE in each for each in self.findings)
@@ -247,8 +254,7 @@ class BackupIndex:
 
     `archived` are manifests that a rule of the bucket has moved to an archive: they are valid but cannot be read.
     `marks` has the state of each snapshot by its directory. `strays` has the sizes of objects, by key, that lie in a
-    snapshot's directory without a manifest or whose removal has begun. `unsigned` says by key why a mark is not
-    trusted.
+    snapshot's directory without a manifest. `unsigned` says by key why a mark is not trusted.
     """
 
     manifests: tuple[Manifest, ...]
@@ -314,10 +320,7 @@ def parse_manifest(text: bytes, key: str) -> Manifest:
 
 
 def load_backup_index(store: ObjectStore, cluster: str) -> BackupIndex:
-    """Load all valid and invalid manifests of a cluster and the marks of its snapshots.
-
-    Snapshots whose removal has begun are left out.
-    """
+    """Load all valid and invalid manifests of a cluster and the marks of its snapshots."""
     listing = store.ls(f"{cluster}/")
     return build_backup_index(
         listing, {each.key: try_read_manifest(store, each.key) for each in select_manifests(listing)}
@@ -332,10 +335,8 @@ def try_read_manifest(store: ObjectStore, key: str) -> Manifest | Corrupt | Arch
 
 
 def select_manifests(listing: Collection[StoredObject]) -> tuple[StoredObject, ...]:
-    """Select the manifests in a listing, except those whose removal has begun."""
-    found = [each for each in listing if each.key.endswith(f"/{MANIFEST_FILE}")]
-    going = {home for home, standing in read_mark_states(each.key for each in listing).items() if standing.pruned}
-    return tuple(each for each in found if find_snapshot_directory(each.key) not in going)
+    """Select the manifests in a listing. One with the mark `pruned` counts too: the store has refused its removal."""
+    return tuple(each for each in listing if each.key.endswith(f"/{MANIFEST_FILE}"))
 
 
 def select_newest_manifests(listing: Collection[StoredObject], last: int) -> tuple[StoredObject, ...]:
@@ -425,6 +426,11 @@ def age(manifest: Manifest) -> tuple[datetime, int]:
     return manifest.created_at, manifest.revision
 
 
+def prefer_own_backups(manifests: Collection[Manifest]) -> tuple[Manifest, ...]:
+    """Leave out the imported files, unless there is nothing else."""
+    return tuple(each for each in manifests if not each.is_imported) or tuple(manifests)
+
+
 def find_newest_backup(manifests: Iterable[Manifest], lineage: Collection[str]) -> Manifest | None:
     """Return the newest backup of the lineage.
 
@@ -433,7 +439,9 @@ def find_newest_backup(manifests: Iterable[Manifest], lineage: Collection[str]) 
     highest revision is the newest, because the clock that dated the backups may be wrong; only a backup that a person
     has accepted may have a lower revision.
     """
-    related = [each for each in manifests if each.counts and (not lineage or each.cluster_id in lineage)]
+    related = prefer_own_backups(
+        [each for each in manifests if each.counts and (not lineage or each.cluster_id in lineage)]
+    )
     if not related:
         return None
     last = max(related, key=age)

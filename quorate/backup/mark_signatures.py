@@ -60,7 +60,7 @@ class MarkCheck:
 
 
 def list_releasing_runs(names: Iterable[MarkName]) -> Iterator[list[MarkName]]:
-    """List the marks that hide a backup, or end its protection or quarantine. One signed mark of a run suffices."""
+    """List the marks that release leftovers, or end a protection or a quarantine. One signed mark of a run does."""
     by_snapshot: dict[str, list[MarkName]] = {}
     for name in names:
         by_snapshot.setdefault(name.directory, []).append(name)

@@ -121,8 +121,8 @@ class ClusterHistory:
             yield f"{has}, which started empty; the original cluster, {self.current}, was at revision {highest}"
 
     def _backups(self, cluster_id: str) -> tuple[Manifest, ...]:
-        """Return the backups of a cluster id. Those before an accepted fall of its revision or size are left out."""
-        own = [each for each in self.manifests if each.cluster_id == cluster_id]
+        """Return the backups of a cluster id. Imports, and those before an accepted fall, prove nothing."""
+        own = [each for each in self.manifests if each.cluster_id == cluster_id and not each.is_imported]
         since = max((each.created_at for each in own if each.accepted), default=None)
         return tuple(each for each in own if since is None or each.created_at >= since)
 

@@ -11,7 +11,11 @@ def count_revisions_since(seen: ClusterState, cluster_id: str, revision: int) ->
     """Return how many revisions at least were written since then; 0 if nothing is known."""
     related = seen.related()
     points = [(each.revision, each.cluster_id) for each in seen.answering.values()]
-    points += [(each.revision, each.cluster_id) for each in seen.manifests if each.cluster_id in related]
+    points += [
+        (each.revision, each.cluster_id)
+        for each in seen.manifests
+        if each.cluster_id in related and not each.is_imported
+    ]
     if not points or not cluster_id:
         return 0
     links = {link.after: link for link in seen.lineages}

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import Manifest, prefer_own_backups
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_survey import MomentSurvey
@@ -71,6 +71,7 @@ class ClusterState:
     latest_moment: Moment | None = None  # of the change log; read only if a restore may be needed
     is_log_asked: bool = False  # for `latest_moment`, also if the store was too slow to tell it
     moment_survey: MomentSurvey | None = None  # of the moment that a restore asks for
+    fold_problem: str = ""  # why this machine has no room to fold that moment
     bootstrap: StartFindings | None = None  # of the servers of K3s and RKE2; examined only for a restore
 
     @property
@@ -129,7 +130,7 @@ class ClusterState:
     def counting(self) -> tuple[Manifest, ...]:
         """The snapshots that `latest` may choose."""
         out = self.discounted
-        return tuple(each for each in self.manifests if each.counts and each.id not in out)
+        return prefer_own_backups([each for each in self.manifests if each.counts and each.id not in out])
 
     @property
     def discounted(self) -> frozenset[str]:

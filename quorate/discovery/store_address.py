@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from quorate.discovery.backup_settings import DEFAULT_STORE_NAME
 from quorate.errors import BadInput
-from quorate.inventory.stores import S3, Azure, Store
+from quorate.inventory.stores import S3, Azure, Store, find_prefix_problem
 
 S3_SCHEME, AZURE_SCHEME = "s3://", "azure://"
 ADDRESS_FORMS = "s3://BUCKET/PREFIX, azure://ACCOUNT/CONTAINER/PREFIX"
@@ -25,8 +25,8 @@ def parse_s3_address(address: str, settings: Mapping[str, object]) -> Store:
     """Parse `s3://bucket/prefix`. `settings` are further fields of `s3`, such as the region."""
     bucket, _, prefix = address[len(S3_SCHEME) :].partition("/")
     prefix = prefix.strip("/")
-    if prefix and {"", ".", ".."} & set(prefix.split("/")):
-        raise BadInput("the store is not valid: its prefix has an empty part, `.` or `..`; nothing was done")
+    if prefix and (problem := find_prefix_problem(prefix)):
+        raise BadInput(f"the store is not valid: its prefix {problem}; nothing was done")
     try:
         return Store(s3=S3.model_validate({"bucket": bucket, "prefix": prefix or "quorate", **settings}))
     except ValidationError as error:

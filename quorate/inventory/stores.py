@@ -30,6 +30,11 @@ def require_scheme(value: str) -> str:
 EndpointUrl = Annotated[str, AfterValidator(require_scheme)]
 
 
+def find_prefix_problem(prefix: str) -> str:
+    """Say why many S3 servers refuse a prefix. An inventory only warns: AWS takes it, and may have backups there."""
+    return "has an empty part, `.` or `..`" if {"", ".", ".."} & set(prefix.strip("/").split("/")) else ""
+
+
 class S3(StrictModel):
     """`ca` is the file of an authority that the system does not know; `expected_owner` the account of the bucket.
 

@@ -12,6 +12,7 @@ from quorate.inventory.backup_policy import Backup
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.mistakes import Mistake
 from quorate.inventory.models import Cluster, Inventory
+from quorate.inventory.stores import find_prefix_problem
 from quorate.ssh_signatures import parse_public_key
 from quorate.text.yaml_reader import FieldPath
 
@@ -35,9 +36,7 @@ def list_warnings(
         spelling = document.find_spelling(path)
         if spelling is not None and (warning := judge_number(str(path[-1]), value, spelling)):
             yield path, warning
-    for name, store in inventory.stores.items():
-        if store.s3 and bool(store.s3.access_key) != bool(store.s3.secret_key):
-            yield ("stores", name, "s3"), "has only one of access_key and secret_key: name both, or neither"
+    yield from list_store_warnings(inventory)
     for name, cluster in inventory.clusters.items():
         yield from list_backup_warnings(cluster.backup, ("clusters", name, "backup"), document)
         yield from ((("clusters", name, *each, "schedule"), LEFT_OUT) for each in list_unusable_schedules(cluster))
@@ -53,6 +52,17 @@ def list_warnings(
                 "and remedies count for both, which may turn off `maintenance`; `quorate config show` prints them"
             )
             yield ("clusters", name, "members"), warning
+
+
+def list_store_warnings(inventory: Inventory) -> Iterator[Mistake]:
+    for name, store in inventory.stores.items():
+        if store.s3 and bool(store.s3.access_key) != bool(store.s3.secret_key):
+            yield ("stores", name, "s3"), "has only one of access_key and secret_key: name both, or neither"
+        if store.s3 and (problem := find_prefix_problem(store.s3.prefix)):
+            yield (
+                ("stores", name, "s3", "prefix"),
+                f"{problem}: many S3 servers refuse such names or do not list them",
+            )
 
 
 def list_member_warnings(cluster: Cluster) -> Iterator[str]:

@@ -38,7 +38,8 @@ def check_disk_space(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin
         short += [f"{name} has {said}" for said in lacking.values()]
         more += [each.told(name) for each in extras if each.path in lacking]
     listed = ", ".join(f"{format_mib(size_bytes)} at {path}" for path, size_bytes in everywhere.items())
-    return f"{'; '.join(short)}; needed are {listed}{''.join(more)}" if short else ""
+    on_nodes = f"{'; '.join(short)}; needed are {listed}{''.join(more)}" if short else ""
+    return "; ".join(filter(None, (on_nodes, seen.fold_problem)))
 
 
 def compute_space_needs(cluster: Cluster, size_bytes: int) -> dict[str, int]:

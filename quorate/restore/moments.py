@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from quorate.advice import advise
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import FOLD_FOLDER, Manifest
 from quorate.cluster.state import ClusterState
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_survey import MomentSurvey
@@ -31,7 +31,7 @@ DISCARD_FOLD_STEP = Step(
 
 def get_fold_prefix(cluster: str) -> str:
     """Return where folded snapshots lie in a store. They have no manifest, so nothing takes them for a backup."""
-    return f"{cluster}/folded/"
+    return f"{cluster}/{FOLD_FOLDER}"
 
 
 def build_moment_source(survey: MomentSurvey) -> MomentSource:

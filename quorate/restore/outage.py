@@ -62,6 +62,15 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
     )
 
 
+def describe_unsent_objects(receipts: Mapping[str, Sequence[Receipt]], store_refusal: str) -> Iterable[str]:
+    facts = merge_facts(each for of_step in receipts.values() for each in of_step)
+    if reason := store_refusal or facts.get("unsent"):
+        yield (
+            "what this operation could not store waits in the state directory, and the daemon sends it later; "
+            f"while the store takes no writes, new writes to the cluster have no backup: {reason}"
+        )
+
+
 def describe_unreadable_secrets(said: str) -> Iterable[str]:
     """Report undecryptable Secrets. The usual cause is a change of encryption keys since the snapshot."""
     yield (

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from quorate.backup.bundle import StoredBundle
 from quorate.backup.catalogue import (
     ACCEPTED_NOTE,
+    NO_MEMBER_ID,
     Encryption,
     LiveKeyCounts,
     Manifest,
@@ -340,7 +341,7 @@ def build_import_input(request: BackupRequest, origin: ImportedSnapshot) -> Back
     """Build the input of a backup without a member. A finding names the person who vouches for its origin."""
     choice = BackupSource(
         target=EtcdTarget("imported", ""),
-        member_id="0",
+        member_id=NO_MEMBER_ID,
         version=origin.version,
         cluster_id=origin.cluster_id,
         revision=0,

@@ -39,7 +39,7 @@ def find_backup_baseline(store: ObjectStore, cluster: str, cluster_id: str) -> B
     """
     listed = [each.key for each in list_cluster_objects(store, cluster)]
     marks = read_mark_states(listed)
-    keys = [key for key in listed if key.endswith(f"/{MANIFEST_FILE}") and not is_set_aside(marks, key)]
+    keys = [key for key in listed if key.endswith(f"/{MANIFEST_FILE}") and not is_quarantined(marks, key)]
     if same := find_newest_counting(store, (key for key in keys if key.startswith(f"{cluster}/{cluster_id}/"))):
         return BackupBaseline(same.id, get_key_total(same), same.revision)
     if cluster_id in {link.after for link in load_lineages(store, cluster)}:
@@ -48,9 +48,8 @@ def find_backup_baseline(store: ObjectStore, cluster: str, cluster_id: str) -> B
     return BackupBaseline(other.id, get_key_total(other)) if other else None
 
 
-def is_set_aside(marks: Mapping[str, MarkState], key: str) -> bool:
-    standing = marks.get(find_snapshot_directory(key), UNMARKED)
-    return standing.pruned or standing.quarantined is not None
+def is_quarantined(marks: Mapping[str, MarkState], key: str) -> bool:
+    return marks.get(find_snapshot_directory(key), UNMARKED).quarantined is not None
 
 
 def find_newest_counting(store: ObjectStore, keys: Iterable[str]) -> Manifest | None:

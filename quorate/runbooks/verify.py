@@ -63,11 +63,12 @@ class LogProofs:
 
     proved: tuple[str, ...] = ()
     findings: tuple[str, ...] = ()
+    has_damage: bool = False  # else the findings only name what could not be checked
 
 
 @dataclass(frozen=True, slots=True)
 class VerifyResult:
-    """The JSON result. `outcome` is `sound`, or `unsound` if there are findings."""
+    """The JSON result. `outcome` is `sound`, `unsound` after damage, or `degraded` if a check was impossible."""
 
     operation: str
     outcome: str
@@ -177,7 +178,7 @@ def build_verify_result(
     )
     return VerifyResult(
         operation=task.request.operation,
-        outcome="unsound" if found else "sound",
+        outcome=choose_outcome(found, has_damage=bool(task.due.findings or quarantined or bundles)),
         verified=tuple(each.id for each in sound),
         quarantined=tuple(quarantined),
         newest=good,
@@ -187,9 +188,14 @@ def build_verify_result(
     )
 
 
+def choose_outcome(findings: Collection[str], *, has_damage: bool) -> str:
+    return "unsound" if has_damage else "degraded" if findings else "sound"
+
+
 def add_log_proofs(result: VerifyResult, proofs: LogProofs) -> VerifyResult:
     findings = (*result.findings, *proofs.findings)
-    return replace(result, outcome="unsound" if findings else "sound", findings=findings, log_proved=proofs.proved)
+    outcome = choose_outcome(findings, has_damage=proofs.has_damage or result.outcome == "unsound")
+    return replace(result, outcome=outcome, findings=findings, log_proved=proofs.proved)
 
 
 RUNBOOK = Runbook(
@@ -198,6 +204,7 @@ RUNBOOK = Runbook(
     steps=VERIFY_STEPS,
     endings=(
         Ending("sound", 0, Judgement.PASSED, "Every verified backup matches its manifest."),
+        Ending("degraded", 3, Judgement.FINDINGS, "No damage was found, but something could not be checked."),
         Ending(
             "unsound",
             3,

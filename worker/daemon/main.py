@@ -36,6 +36,7 @@ from worker.daemon.shared_followers import SharedFollowers
 from worker.daemon.systemd_notify import notify_systemd
 from worker.daemon.task_queues import GRACE, build_workers
 from worker.daemon.task_threads import ThreadPerTask
+from worker.daemon.unsent_watch import keep_sending_objects
 from worker.inventory_file import Settings
 from worker.key_checks import list_trust_warnings
 from worker.runtime import daemon_status, temporal_connection
@@ -210,6 +211,7 @@ async def run_active_daemon(
     async with AsyncExitStack() as stack:
         stack.enter_context(inventory_watch.inventory.keep_current(wiring))
         stack.callback(wiring.hosts.close)
+        stack.enter_context(keep_sending_objects(wiring))
         for worker in build_workers(operations.client, wiring, inventory_watch.inventory, ownership, stack):
             await stack.enter_async_context(worker)
         background = stack.enter_context(BackgroundWork(wiring, operations, readiness))

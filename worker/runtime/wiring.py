@@ -30,6 +30,7 @@ from activities.engine.audited import AuditedHosts, AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.step_tracker import track_nothing
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
+from activities.engine.unsent_objects import StoreWithUnsent, list_keys_to_send, open_unsent_objects, send_object
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.signers import TrustedSigners
@@ -101,6 +102,7 @@ class ConfiguredStores:
     state: Path  # where this machine notes the directory stores that it knows
     is_interactive: bool = False  # a user waits at a terminal
     hung_at: dict[str, float] = field(default_factory=dict)  # when a store last gave no answer, by place
+    defers_writes: bool = False  # new objects wait in the state directory
 
     @cached_property
     def s3(self) -> "S3Stores":
@@ -115,6 +117,19 @@ class ConfiguredStores:
         return load_azure_stores(self.secrets)
 
     def at(self, settings: StoreSettings) -> ObjectStore:
+        return StoreWithUnsent(
+            self._open_store(settings), open_unsent_objects(self.state, settings), self.defers_writes
+        )
+
+    def send_unsent(self, settings: StoreSettings) -> int:
+        """Send the objects that wait for a store, and return their number."""
+        unsent = open_unsent_objects(self.state, settings)
+        keys = list_keys_to_send(unsent)
+        for key in keys:
+            send_object(unsent, self._open_store(settings), key)
+        return len(keys)
+
+    def _open_store(self, settings: StoreSettings) -> ObjectStore:
         store = (
             TimeLimitedStore(self._open_adapter(settings), settings.place, hung_at=self.hung_at)
             if self.is_interactive
@@ -208,6 +223,10 @@ class Wiring:
         return ConfiguredStores(
             self.secrets, self.store_cache, self.settings.state, is_interactive=self.chain == CLI_CHAIN
         )
+
+    @cached_property
+    def deferring_stores(self) -> ConfiguredStores:
+        return replace(self.stores, defers_writes=True)
 
     @cached_property
     def store_cache(self) -> StoreCache:
@@ -515,6 +534,7 @@ class Wiring:
             find_signers=self.find_signers,
             read_backup_index=self.read_backup_index,
             disks=ForwardedDisks(self.etcd_metrics, self.hosts),
+            deferring_stores=self.deferring_stores,
             fold_directory=self.fold_directory,
         )
 
@@ -528,7 +548,12 @@ class Wiring:
         from activities.engine.record_writer import RecordWriter
 
         return RecordWriter(
-            self.settings.operations, self.journals.at, self.stores, self.read_remote_heads, self.note_outcome
+            self.settings.operations,
+            self.journals.at,
+            self.stores,
+            self.read_remote_heads,
+            self.note_outcome,
+            self.deferring_stores,
         )
 
     def note_outcome(self, record_directory: Path) -> None:

@@ -25,6 +25,7 @@ class PreparedImport:
     taken_at: datetime
     origin: ImportedSnapshot
     request: BackupRequest
+    live_revision: int = 0  # if the file is only assumed to be from this cluster
 
     @property
     def step_titles(self) -> dict[str, str]:
@@ -44,15 +45,17 @@ def prepare_import(
         raise BadInput(
             f"--cluster-id {cluster_id!r}: expected up to 16 hexadecimal digits, as `cluster-id` in etcd's log"
         )
+    live_revision = 0
     if not (cluster_id and version):
         state = wiring.surveyor.survey(cluster, settings.get_cluster(cluster), settings.get_store(cluster))
+        live_revision = 0 if cluster_id else max((each.revision for each in state.answering.values()), default=0)
         cluster_id = cluster_id or state.cluster_id
         version = version or min((each.version for each in state.answering.values()), default="")
     if not (cluster_id and version):
         option = "--etcd-version" if cluster_id else "--cluster-id"
         raise BadInput(f"no member of {cluster} answers, so the value is unknown: add {option}; nothing was stored")
     remark = f"its time, cluster and version are unverified; the file was {file.name}"
-    return PreparedImport(file, taken_at, ImportedSnapshot(cluster_id, version, remark), request)
+    return PreparedImport(file, taken_at, ImportedSnapshot(cluster_id, version, remark), request, live_revision)
 
 
 def store_import(wiring: Wiring, source: PreparedImport, progress: Progress, fields: dict[str, Any]) -> BackupResult:
@@ -67,6 +70,7 @@ def store_import(wiring: Wiring, source: PreparedImport, progress: Progress, fie
             Ticket(request.operation, 1, 1, "import", request.actor),
             progress.report_activity,
             track_step=progress.track_step,
+            live_revision=source.live_revision,
         )
         result = build_backup_result(manifest)
         fields.update(asdict(result), cluster=request.cluster)

@@ -1,5 +1,6 @@
 """Check whether backups can be stored: store, read, list and remove a test object."""
 
+import time
 from datetime import UTC, datetime
 
 from quorate.advice import advise
@@ -8,7 +9,9 @@ from quorate.ports import ObjectStore
 from worker.service.doctor.check import WarningText
 
 STORE_CANARY = "canary/store"  # followed by the date
-CANARY_CONTENT = b"this shows that backups can be stored here\n"
+CANARY_LINE = b"this shows that backups can be stored here\n"
+CANARY_BYTES = 5 << 20  # one part of an upload to S3, which is the largest body that Quorate sends there
+LISTING_S, LISTING_POLL_S = 15.0, 0.5
 RIGHTS_PAGE = advise("page", "stores", comment="the permissions that Quorate needs in a store")
 
 
@@ -21,11 +24,12 @@ def check_store(store: ObjectStore, cluster: str, now: datetime | None = None) -
     store.check()
     key = f"{cluster}/{STORE_CANARY}-{now or datetime.now(UTC):%Y-%m-%d}"
     put_canary(store, key)
-    if (content := read_canary(store, key)) != CANARY_CONTENT:
+    if (content := read_canary(store, key)) not in {build_canary(), CANARY_LINE}:  # 0.3.0 leaves one line
         raise Corrupt(f"the store returned {len(content)} bytes that differ from what was written to {key}")
-    if not any(each.key == key for each in store.ls(key)):
+    if not wait_for_listing(store, key):
         raise Denied(
-            f"{key} was written, but the store does not list it, so backups would not be found", next=RIGHTS_PAGE
+            f"{key} was written, but the store does not list it within {LISTING_S:.0f} s, so no backup is found",
+            next=RIGHTS_PAGE,
         )
     is_removed, upload_problems = remove_canary(store, key), check_upload_listing(store, cluster)
     ending = " and removed" if is_removed else ", but not removed: retention cannot remove backups"
@@ -33,13 +37,30 @@ def check_store(store: ObjectStore, cluster: str, now: datetime | None = None) -
     return description if is_removed and not upload_problems else WarningText(description)
 
 
+def build_canary() -> bytes:
+    return CANARY_LINE.ljust(CANARY_BYTES)
+
+
 def put_canary(store: ObjectStore, key: str) -> None:
     try:
-        store.put(key, (CANARY_CONTENT,), lambda _: None)
+        store.put(key, (build_canary(),), lambda _: None)
     except AlreadyThere:
         return  # a store says that only to clients that may write
     except Denied as error:
-        raise Denied(f"objects cannot be written: {error}", next=error.advice or RIGHTS_PAGE) from error
+        raise Denied(
+            f"objects cannot be written (tried with {CANARY_BYTES >> 20} MiB): {error}",
+            next=error.advice or RIGHTS_PAGE,
+        ) from error
+
+
+def wait_for_listing(store: ObjectStore, key: str) -> bool:
+    """Tell whether the store lists the object. Some stores do so only after a while."""
+    deadline = time.monotonic() + LISTING_S
+    while not any(each.key == key for each in store.ls(key)):
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(LISTING_POLL_S)
+    return True
 
 
 def read_canary(store: ObjectStore, key: str) -> bytes:

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain
 from pathlib import Path
 
@@ -79,8 +79,8 @@ class ProtectionQuestions:
             raise self.store.explain_error(error) from error
         cluster = cluster or self._choose_name(stored_names)
         try:
-            self.store.check_writable(cluster)
             earlier = self.store.read_backups(cluster)
+            self._try_writing(cluster, has_backups=bool(earlier.manifests))
         except QuorateError as error:
             raise self.store.explain_error(error) from error
         keys = self._choose_keys(cluster, earlier, age_keys)
@@ -96,6 +96,16 @@ class ProtectionQuestions:
         if plan.newest:
             check_decryptable(plan.newest, keys)
         return plan
+
+    def _try_writing(self, cluster: str, *, has_backups: bool) -> None:
+        """Refuse a store that takes no writes, unless it has backups: their restore only needs to read."""
+        try:
+            self.store.check_writable(cluster)
+        except QuorateError as error:
+            if not has_backups:
+                raise
+            finding = f"You can restore from this store, but new backups will fail: {error}"
+            self.store = replace(self.store, finding=f"{self.store.finding} {finding}".lstrip())
 
     def _choose_name(self, stored_names: list[str]) -> str:
         """Never choose a name silently if the store has backups: they may be this cluster's, or another one's."""

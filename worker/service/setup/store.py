@@ -5,8 +5,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
-from activities.adapters.directory_store import DirectoryStore
+from activities.adapters.directory_store import DirectoryStore, map_disk_errors
 from activities.adapters.local_secrets import LocalSecrets
 from activities.cluster.cached_backup_index import read_manifests
 from quorate.backup.catalogue import BackupIndex, build_backup_index, select_manifests
@@ -112,6 +113,8 @@ class ChosenStore:
         parent = next(each for each in path.parents if os.access(each, os.F_OK))
         if not parent.is_dir() or not os.access(parent, os.W_OK | os.X_OK):
             raise Denied(f"{path} cannot be created, because this account cannot write to {parent}")
+        with map_disk_errors(f"directory {parent}"), TemporaryDirectory(prefix=".quorate-", dir=parent) as trial:
+            check_store(DirectoryStore(trial), cluster)
 
     def refer_to_key_files(self, folder: Path) -> tuple[Store, Mapping[Path, str]]:
         """Return settings that read the keys from files, and those files. A daemon then needs no variables."""

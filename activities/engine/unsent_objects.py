@@ -1,0 +1,76 @@
+"""Keep in the state directory what a store does not take, and send it later. So a restore only needs to read."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from hashlib import sha256
+from pathlib import Path
+
+from activities.adapters.directory_store import DirectoryStore
+from activities.engine.store_wrappers import StoreWrapper
+from activities.streams.checksums import StreamChecksum, drain_stream
+from quorate.backup.catalogue import FOLD_FOLDER, MANIFEST_FILE, find_snapshot_directory
+from quorate.converge import Heartbeat
+from quorate.errors import AlreadyThere, Corrupt, QuorateError
+from quorate.inventory.stores import Store
+from quorate.ports import ObjectStore, StoredObject
+
+UNSENT_FOLDER = "unsent"
+
+
+def open_unsent_objects(state: Path, settings: Store) -> DirectoryStore:
+    return DirectoryStore(str(state / UNSENT_FOLDER / sha256(settings.place.encode()).hexdigest()[:16]))
+
+
+@dataclass(frozen=True, slots=True)
+class StoreWithUnsent(StoreWrapper):
+    """A store together with the objects that wait for it. With `defers_writes`, new objects wait too."""
+
+    unsent: DirectoryStore
+    defers_writes: bool = False
+
+    def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
+        return (self.unsent if self.defers_writes else self.store).put(key, chunks, tick)
+
+    def get(self, key: str) -> Iterator[bytes]:
+        with suppress(QuorateError):
+            return self.unsent.get(key)
+        return self.store.get(key)
+
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
+        """List both. An unsent backup is left out, because it would be lost together with this machine."""
+        waiting: list[StoredObject] = []
+        with suppress(QuorateError):
+            waiting = [each for each in self.unsent.ls(prefix, skip=skip) if not find_snapshot_directory(each.key)]
+        stored = self.store.ls(prefix, skip=skip)
+        if not waiting:
+            return stored
+        by_key = {each.key: each for each in (*waiting, *stored)}
+        return tuple(by_key[key] for key in sorted(by_key))
+
+    def remove(self, key: str) -> None:
+        try:
+            self.unsent.remove(key)
+        except QuorateError:
+            self.store.remove(key)
+
+
+def list_keys_to_send(unsent: ObjectStore) -> list[str]:
+    """List manifests last, so that none arrives before its data. A folded snapshot is only temporary."""
+    keys = (each.key for each in unsent.ls("") if not each.key.partition("/")[2].startswith(FOLD_FOLDER))
+    return sorted(keys, key=lambda key: (key.endswith(MANIFEST_FILE), bool(find_snapshot_directory(key))))
+
+
+def send_object(unsent: ObjectStore, store: ObjectStore, key: str) -> None:
+    """Send an object, and remove it here. The data of a backup is read back first."""
+    with suppress(AlreadyThere):
+        store.put(key, unsent.get(key), lambda _: None)
+    if find_snapshot_directory(key) and hash_object(store, key) != hash_object(unsent, key):
+        raise Corrupt(f"the store returned other data than was written to {key}")
+    unsent.remove(key)
+
+
+def hash_object(store: ObjectStore, key: str) -> str:
+    checksum = StreamChecksum()
+    drain_stream(checksum.of(store.get(key)))
+    return checksum.sha256

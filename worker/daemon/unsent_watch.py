@@ -1,0 +1,37 @@
+"""Send the objects that wait in the state directory, as soon as their store takes writes again."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from threading import Event, Thread
+
+import structlog
+
+from quorate.errors import QuorateError
+from worker.runtime.wiring import Wiring
+
+SEND_EVERY_S = 15.0
+log = structlog.get_logger("quorate.daemon")
+
+
+@contextmanager
+def keep_sending_objects(wiring: Wiring) -> Iterator[None]:
+    """Send in a thread, which does not delay the end of the daemon if a store hangs."""
+    stop, failing = Event(), set[str]()
+
+    def send_until_stopped() -> None:
+        while not stop.wait(SEND_EVERY_S):
+            for name, settings in wiring.settings.inventory.stores.items():
+                try:
+                    if count := wiring.stores.send_unsent(settings):
+                        log.info("the store has taken the objects that waited", store=name, objects=count)
+                    failing.discard(name)
+                except QuorateError as error:
+                    if name not in failing:
+                        log.warning("objects wait in the state directory", store=name, error=str(error))
+                    failing.add(name)
+
+    Thread(target=send_until_stopped, name="unsent-objects", daemon=True).start()
+    try:
+        yield
+    finally:
+        stop.set()
