@@ -1,7 +1,7 @@
 """The watch over all keys of an etcd member, and the calls beside it, on an event loop (grpc.aio)."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
@@ -40,7 +40,7 @@ class GrpcWatchedMembers:
                 target = await self._open_tunnel(target, stack)
             password = self.etcds.read_password(target) if target.user else ""
             async with self.etcds.open_channel(target, grpc.aio) as channel:
-                yield GrpcWatchedMember(target, channel, password)
+                yield GrpcWatchedMember(self.etcds, target, channel, password)
 
     async def _open_tunnel(self, target: EtcdTarget, stack: ExitStack) -> EtcdTarget:
         """Log in to the node in a thread. After a cancellation, the tunnel is closed as soon as it is open."""
@@ -53,6 +53,7 @@ class GrpcWatchedMembers:
 
 @dataclass(slots=True)
 class GrpcWatchedMember:
+    etcds: GrpcEtcds
     target: EtcdTarget
     channel: Any
     password: str = field(repr=False)
@@ -76,6 +77,20 @@ class GrpcWatchedMember:
 
     async def count_members(self) -> int:
         return len((await self._call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse)).members)
+
+    async def is_leader(self) -> bool:
+        status = await self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+        return status.leader == status.header.member_id
+
+    def read_snapshot(self) -> Iterator[bytes]:
+        with self.etcds.at(self.target) as etcd:
+            yield from etcd.snapshot()
+
+    async def read_first_value(self, prefix: bytes, revision: int) -> bytes:
+        request = rpc.RangeRequest(
+            key=prefix, range_end=prefix + b"\xff", limit=1, revision=revision, serializable=True
+        )
+        return b"".join(each.value for each in (await self._call("KV/Range", request, rpc.RangeResponse)).kvs)
 
     async def read_setup(self) -> ClusterSetup:
         status = await self._call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)

@@ -8,7 +8,15 @@ from dataclasses import dataclass, field, replace
 
 from activities.continuous.chain_recorder import ChainRecorder
 from activities.continuous.chain_survey import ChainSurvey, find_newest_first, list_reached_backups, survey_chain
-from quorate.continuous.backup_triggers import FUTILE_EVERY_S, NO_BACKUP, ChainBase, find_backup_reason
+from quorate.continuous.backup_triggers import (
+    FUTILE_EVERY_S,
+    NEW_KEY,
+    NO_BACKUP,
+    ChainBase,
+    find_backup_reason,
+    name_secret_key,
+)
+from quorate.continuous.changes import Change
 from quorate.continuous.listing_pace import compute_listing_pause_s
 from quorate.continuous.watch import ClusterSetup
 from quorate.errors import Busy, QuorateError, Unreachable
@@ -29,6 +37,8 @@ class BackupKeeper:
     recorder: ChainRecorder
     take_backup: Callable[[str], Awaitable[None]]
     auth: str = ""  # users and roles as of the last backup
+    secret_keys: frozenset[str] = frozenset()  # by name, as of the last backup
+    new_secret_keys: set[str] = field(default_factory=set)
     survey: ChainSurvey = field(default_factory=ChainSurvey)
     setup: ClusterSetup | None = None
     problem: str = ""
@@ -59,6 +69,12 @@ class BackupKeeper:
     def note_setup(self, setup: ClusterSetup) -> None:
         self.setup, self.auth = setup, self.auth or setup.auth
         self.new_setup.set()
+
+    def note_changes(self, changes: tuple[Change, ...]) -> None:
+        for name in filter(None, map(name_secret_key, changes)):
+            if name not in self.secret_keys and name not in self.new_secret_keys:
+                self.new_secret_keys.add(name)
+                self.new_setup.set()
 
     async def keep_restorable(self) -> None:
         """Run until the chain is no longer the current one in the store, or has lost a segment."""
@@ -97,9 +113,10 @@ class BackupKeeper:
         recorder = self.recorder
         expansion = max(1.0, recorder.plain_bytes / max(1, recorder.sealed_bytes))
         log_bytes = int(self.base.log_bytes * expansion) + recorder.plain_bytes - self.plain_bytes_at_look
-        return find_backup_reason(
+        reason = find_backup_reason(
             self.base.backup, self.setup, backup_auth=self.auth, log_bytes=log_bytes, now=recorder.clock.time()
         )
+        return reason or (NEW_KEY if self.new_secret_keys else "")
 
     def _is_backup_due(self) -> bool:
         clock, suspect = self.recorder.clock, self.survey.suspect
@@ -134,7 +151,7 @@ class BackupKeeper:
         return False
 
     async def _take_backup(self, reason: str) -> None:
-        auth = self.setup.auth if self.setup else ""
+        auth, secret_keys = self.setup.auth if self.setup else "", self.secret_keys | self.new_secret_keys
         try:
             await self.take_backup(reason)
         except Busy:
@@ -143,7 +160,8 @@ class BackupKeeper:
             self._postpone_next_backup(FAILED_RETRY_S_MAX)
             raise
         self._postpone_next_backup(FUTILE_EVERY_S)  # it ends as soon as no backup is needed
-        self.auth = auth or self.auth
+        self.auth, self.secret_keys = auth or self.auth, secret_keys
+        self.new_secret_keys -= secret_keys
         await self._wait_for_watch()
         await self.read_base()
         if self._find_reason() == NO_BACKUP:

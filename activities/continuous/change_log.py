@@ -9,7 +9,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Literal
+from itertools import islice
 
 from activities.continuous.segment_codec import (
     CheckedSegment,
@@ -29,14 +29,18 @@ from quorate.continuous.log_moments import MomentFinder, ResolvedMoment, advise_
 from quorate.continuous.log_records import (
     RECORD_KEY,
     RECORD_NAMESPACE,
+    InferredBeginning,
     LogRecord,
+    RecordKind,
     build_unread_quarantine,
     format_chain_id,
     get_chain_cluster_id,
     get_chain_number,
+    infer_beginning,
     parse_log_record,
 )
 from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import (
     EncodedSegment,
     LogPosition,
@@ -56,6 +60,8 @@ from quorate.remote.command import Ticket
 READERS = 16  # the S3 adapter has a connection for each
 AHEAD_SEGMENTS, AHEAD_BYTES = 64, 32 << 20  # fetched before the reader needs them
 SEGMENT_BYTES_MAX = 256 << 20
+RECENT_KEYS_MAX = 256
+INFERRING_SEGMENTS_MAX = 10
 UNUSABLE = (Corrupt, Missing, Archived)  # errors of one object, after which another object may do
 
 KnownRecords = dict[str, tuple[object, LogRecord]]  # by key: the version that was checked, and its content
@@ -79,6 +85,8 @@ class ChangeLog:
     read_backup_index: Callable[[ObjectStore, str], BackupIndex] = load_backup_index
     strict: bool = False
     known_records: KnownRecords = field(default_factory=dict, repr=False)
+    # What this object has written, and no listing has shown yet. Some stores list an object only after a while.
+    recent_keys: deque[str] = field(default_factory=lambda: deque(maxlen=RECENT_KEYS_MAX), repr=False)
 
     def begin_chain(
         self, *, cluster_id: str, revision: int, now: float, reason: str = "", backup: str = ""
@@ -88,6 +96,19 @@ class ChangeLog:
         chain = format_chain_id(number, now, cluster_id)
         self._write_record("begin", chain, first=revision, last=revision, now=now, reason=reason, backup=backup)
         return build_first_position(chain, cluster_id, revision, now)
+
+    def record_base(self, chain: str, restored: RestoredState, *, now: float) -> None:
+        first, last, backup = restored.revision, restored.base_revision, restored.backup
+        self._write_record(
+            "base",
+            chain,
+            first=first,
+            last=last,
+            now=now,
+            reason=restored.operation,
+            backup=backup,
+            source_chain=restored.chain,
+        )
 
     def end_chain(self, position: LogPosition, *, now: float, reason: str) -> None:
         revision = position.revision
@@ -126,6 +147,7 @@ class ChangeLog:
             assert name, "an encoded segment has a valid key"
             if self.fetch_segment(name).header.hash != segment.position.chain_hash:
                 raise Corrupt(f"the store already has {segment.key}, with other changes") from None
+        self.recent_keys.append(segment.key)
         self.lock_object(segment.key, segment.position.not_after)
 
     def lock_object(self, key: str, written: float) -> str:
@@ -149,8 +171,8 @@ class ChangeLog:
         return build_first_position(chain.id, chain.cluster_id, chain.base_revision, chain.beginning.at)
 
     def read_index(self) -> LogIndex:
-        """List the log, and read its small records. No segment is fetched."""
-        listing = self.store.ls(format_log_prefix(self.cluster))
+        """List the log, and read its small records. A segment is fetched only in place of a missing record."""
+        listing = self._list_objects()
         segments = [name for each in listing if (name := parse_segment_key(each.key, each.size_bytes))]
         stored_records = {each.key: each for each in listing if RECORD_KEY.fullmatch(each.key)}
         for key in set(self.known_records).difference(stored_records):
@@ -166,7 +188,37 @@ class ChangeLog:
             except (Corrupt, Archived) as error:
                 problems[key] = str(error)
                 records += filter(None, [build_unread_quarantine(key, str(error))])
+        begun = {each.chain for each in records if each.kind == "begin"}
+        for chain in {each.chain for each in segments} - begun:
+            records += islice(self._infer_beginnings(each for each in segments if each.chain == chain), 1)
         return build_log_index(self.cluster, segments, records, problems)
+
+    def is_unlisted(self, key: str, index: LogIndex) -> bool:
+        """Tell whether the store has an object that the listing of the index did not show."""
+        listed = (each.key for chain in index.chains for part in (chain.records, chain.segments) for each in part)
+        return bool(key) and key not in index.problems and key not in listed and self._find_object(key) is not None
+
+    def _list_objects(self) -> list[StoredObject]:
+        recent = self.recent_keys.copy()
+        listing = {each.key: each for each in self.store.ls(format_log_prefix(self.cluster))}
+        for key in recent:
+            if key not in listing and (found := self._find_object(key)):
+                listing[key] = found
+            else:
+                with suppress(ValueError):
+                    self.recent_keys.remove(key)
+        return list(listing.values())
+
+    def _find_object(self, key: str) -> StoredObject | None:
+        try:
+            return StoredObject(key, len(self.fetch_object(key)))
+        except UNUSABLE:
+            return None
+
+    def _infer_beginnings(self, segments: Iterable[SegmentName]) -> Iterator[LogRecord]:
+        for name in sorted(segments, key=lambda each: each.first)[:INFERRING_SEGMENTS_MAX]:
+            with suppress(*UNUSABLE, ValueError):
+                yield infer_beginning(self.fetch_segment(name).header.name)
 
     def list_following(self, chain: str, revision: int) -> list[SegmentName] | None:
         """List the segments that continue a chain after a revision; None if a newer chain has begun.
@@ -240,7 +292,7 @@ class ChangeLog:
                 return
             try:
                 for transaction, chain_hash in self.read_records(moment.chain, reached, last, index):
-                    reached = transaction.revision
+                    reached = transaction.bumped_from or transaction.revision
                     if reached == last and chain_hash.hex() != moment.chain_hash:
                         raise Corrupt(f"the change log of {self.cluster} up to revision {last} has changed")
                     yield transaction
@@ -281,12 +333,22 @@ class ChangeLog:
     ) -> Iterator[tuple[Transaction, bytes]]:
         """Read transactions, each with the hash of the chain after it.
 
-        If a segment is unusable, others with the same revisions take its place.
+        From a revision before a restore, they lead to the restored moment, and from there into the chain.
         """
-        chain = self._require_chain(index or self.read_index(), chain_id)
-        until = until or chain.last_revision
+        index = index or self.read_index()
+        chain = self._require_chain(index, chain_id)
+        if (base := chain.base) and after <= base.first:
+            if after < base.first:
+                yield from self.read_records(base.source_chain, after, base.first, index)
+            began_at, after = chain.beginning.at, base.last
+            yield Transaction(base.last, (), began_at, began_at, bumped_from=base.first), b""
+        yield from self._read_chain(chain, after, until or chain.last_revision)
+
+    def _read_chain(self, chain: Chain, after: int, until: int) -> Iterator[tuple[Transaction, bytes]]:
+        """Read within one chain. If a segment is unusable, others with the same revisions take its place."""
         self._refuse_quarantine(chain, after, until)
-        known_hash = bytes.fromhex(compute_first_hash(chain_id)) if after == chain.base_revision else b""
+        is_at_start = after == chain.base_revision and not isinstance(chain.beginning, InferredBeginning)
+        known_hash = bytes.fromhex(compute_first_hash(chain.id)) if is_at_start else b""
         unusable: dict[SegmentName, str] = {}
         while after < until:
             names = select_path([each for each in chain.segments if each not in unusable], after, until)
@@ -303,7 +365,7 @@ class ChangeLog:
                     except UNUSABLE as error:
                         unusable[name] = str(error)
                         if isinstance(error, Missing):  # it may have been merged since it was listed
-                            chain = self._require_chain(self.read_index(), chain_id)
+                            chain = self._require_chain(self.read_index(), chain.id)
                         break
 
     def fetch_segment(self, name: SegmentName) -> CheckedSegment:
@@ -359,7 +421,7 @@ class ChangeLog:
 
     def _write_record(
         self,
-        kind: Literal["begin", "end", "quarantine", "proof"],
+        kind: RecordKind,
         chain: str,
         *,
         first: int,
@@ -367,6 +429,7 @@ class ChangeLog:
         now: float,
         reason: str,
         backup: str = "",
+        source_chain: str = "",
     ) -> None:
         record = LogRecord(
             kind=kind,
@@ -378,10 +441,12 @@ class ChangeLog:
             at=now,
             reason=reason,
             backup=backup,
+            source_chain=source_chain,
         )
         with suppress(AlreadyThere):
             document = sign_line(record.encode(), RECORD_NAMESPACE, self.load_key())
             self.store.put(record.key, (document,), lambda _: None)
+        self.recent_keys.append(record.key)
         self.lock_object(record.key, now)
 
     def _require_chain(self, index: LogIndex, chain_id: str) -> Chain:

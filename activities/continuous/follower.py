@@ -1,25 +1,30 @@
 """The follower of one cluster: it continues the chain in the store, and begins a new one where that ends."""
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from dataclasses import dataclass, replace
-from itertools import cycle
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any
 
+from activities.continuous.backlog import LONG_BACKLOG, SHORT_BACKLOG, open_backlog
 from activities.continuous.backup_keeper import BackupKeeper
 from activities.continuous.chain_recorder import ChainRecorder
 from activities.continuous.majority_check import MajorityCheck
+from activities.continuous.member_rotation import MemberRotation
 from activities.continuous.member_watch import MemberWatch
 from activities.continuous.outbox import Outbox
 from activities.continuous.tasks import run_until_first_ends
+from activities.engine.services import DEFAULT_FOLD_DIRECTORY
 from quorate.continuous.continuation import Contradiction, choose_new_history
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.continuous.head_readings import HeadReading
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.lost_segments import LostSegments, find_lost_segments
+from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import LogPosition
-from quorate.continuous.watch import ClusterHead, WatchedMembers
+from quorate.continuous.watch import ClusterHead, WatchedMember, WatchedMembers
 from quorate.converge import Clock
 from quorate.errors import QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
@@ -28,6 +33,7 @@ NEXT_MEMBER_S = 0.05
 ROUND_S_MIN, ROUND_S_MAX = 0.25, 5.0  # the pause after all members have failed
 RETRY_S = 5.0
 SHUTDOWN_S = 5.0  # for the store; what it has not taken by then goes to the spool
+SNAPSHOT_EVERY_S = 60.0  # at most, for a backlog
 GAPS_KEPT = 10
 
 
@@ -50,9 +56,19 @@ class Follower:
     take_backup: Callable[[str], Awaitable[None]]
     clock: Clock
     state: FollowerState
+    read_restore: Callable[[], RestoredState | None] = lambda: None  # the last one of this daemon
+    backlog_directory: Path = DEFAULT_FOLD_DIRECTORY
     keeper: BackupKeeper | None = None  # of the present chain
     watched_member: str = ""
     problem: str = ""
+    followed_restore: str = ""  # the last restore at whose base a chain was begun
+    chain_without_base: str = ""  # that chain, until the store has its base
+    has_spared_leader: bool = False
+    snapshot_at: float = -math.inf
+    rotation: MemberRotation = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.rotation = MemberRotation(self.members, self.targets)
 
     async def follow(self) -> None:
         """Follow until cancelled, then store or spool all that was received."""
@@ -75,7 +91,7 @@ class Follower:
         now, state, keeper, stored = self.clock.time(), self.state, self.keeper, self.outbox.stored
         if keeper:
             recorder = keeper.recorder
-            has_backup = keeper.base.backup is not None if keeper.has_looked else state.has_backup
+            has_backup = keeper.base.has_moments if keeper.has_looked else state.has_backup
             state = replace(
                 state,
                 chain=recorder.sealed.chain,
@@ -84,14 +100,17 @@ class Follower:
                 received_revision=recorder.revision,
                 complete_at=recorder.find_complete_time() or state.complete_at,
                 auth=keeper.auth,
+                secret_keys=tuple(sorted(keeper.secret_keys)),
             )
         if stored:
             state = replace(state, stored_revision=stored.revision, stored_at=stored.not_after)
-        if keeper and keeper.base.backup and state.gaps and not state.gaps[-1].closed_at:
+        if keeper and keeper.base.has_moments and state.gaps and not state.gaps[-1].closed_at:
             state = replace(state, gaps=tuple(replace(gap, closed_at=gap.closed_at or now) for gap in state.gaps))
         self.state = replace(
             state,
             published_at=now,
+            stored_key=self.outbox.stored_key or state.stored_key,
+            unserved_since=self.rotation.unserved_since,
             member=self.watched_member,
             spooled_bytes=self.outbox.spooled_bytes,
             stuck_reason=self.outbox.problem
@@ -130,7 +149,9 @@ class Follower:
     def _read_store_end(self, state: FollowerState) -> tuple[LogPosition | None, float, LostSegments | None]:
         """Return the end of the log, a time before which no later revision was written, and what `state` misses."""
         log = self.outbox.open_log()
-        position, index = log.find_position(), log.read_index()
+        index, position = log.read_index(), log.find_position()
+        if log.is_unlisted(state.stored_key, index):
+            raise Unreachable(f"the store has {state.stored_key}, but does not list it yet")
         if (
             position and index.chains
         ):  # the segments after the position are damaged, or another daemon has just added them
@@ -147,7 +168,7 @@ class Follower:
         if position.chain != self.state.chain:
             self.state = FollowerState(self.state.cluster, chain=position.chain, gaps=self.state.gaps)
         recorder = ChainRecorder(self.outbox, position, known_at, self.every_s, self.clock)
-        self.keeper = BackupKeeper(recorder, self.take_backup, self.state.auth)
+        self.keeper = BackupKeeper(recorder, self.take_backup, self.state.auth, frozenset(self.state.secret_keys))
         return self.keeper
 
     async def _record_chain(self, keeper: BackupKeeper) -> NewHistory | None:
@@ -156,8 +177,34 @@ class Follower:
             self._watch_members(keeper),
             keeper.recorder.seal_forever(),
             keeper.keep_restorable(),
+            self._record_base(keeper),
         )
         return await run_until_first_ends(*work)
+
+    async def _record_base(self, keeper: BackupKeeper) -> None:
+        """Store the base of the chain as soon as the restore admits clients. This never returns."""
+        while (chain := keeper.recorder.sealed.chain) == self.chain_without_base:
+            restored = self.read_restore()
+            if restored and restored.is_admitted and restored.operation == self.followed_restore:
+                with suppress(QuorateError):  # the outbox reports a store that takes nothing
+                    log = await asyncio.to_thread(self.outbox.open_log)
+                    await asyncio.to_thread(log.record_base, chain, restored, now=self.clock.time())
+                    await keeper.read_base()
+                    self.chain_without_base = ""
+                await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(NEXT_MEMBER_S)
+        await asyncio.sleep(math.inf)
+
+    def _find_new_restore(self) -> RestoredState | None:
+        restored = self.read_restore()
+        return restored if restored and restored.operation != self.followed_restore else None
+
+    async def _pause_after_round(self, rounds: int) -> None:
+        """Pause longer with each round, unless a restore is about to admit clients."""
+        for _ in range(min(rounds, int(ROUND_S_MAX / ROUND_S_MIN))):
+            await asyncio.sleep(ROUND_S_MIN)
+            if (restored := self._find_new_restore()) and restored.is_awaited(self.clock.time()):
+                return
 
     async def _leave_chain(self) -> None:
         if self.keeper:
@@ -181,12 +228,13 @@ class Follower:
         """Watch one member after another, until the members agree on a history that the chain does not have."""
         dissent: dict[str, tuple[ClusterHead, NewHistory]] = {}
         dissent_since, failures = 0.0, 0
-        for target in cycle(self.targets):
-            began = self.clock.monotonic()
+        while self.targets:
+            target, began = self.rotation.take_next_target(), self.clock.monotonic()
             try:
                 head, history = await self._watch_member(target, keeper)
             except QuorateError as error:
                 self.problem, head, history = str(error), None, None
+                self.rotation.note_question(target, self.clock.time())
             finally:
                 was_watched, self.watched_member = bool(self.watched_member), ""
             now = self.clock.monotonic()
@@ -207,23 +255,45 @@ class Follower:
                 return dissent[chosen][1]
             failures += 1
             rounds, remainder = divmod(failures, len(self.targets))
-            await asyncio.sleep(NEXT_MEMBER_S if remainder else min(ROUND_S_MIN * rounds, ROUND_S_MAX))
+            await (asyncio.sleep(NEXT_MEMBER_S) if remainder else self._pause_after_round(rounds))
         raise Unreachable("the inventory lists no member")
 
     async def _watch_member(self, target: EtcdTarget, keeper: BackupKeeper | None) -> tuple[ClusterHead, NewHistory]:
         """Record the member's writes. Return only if it does not continue the chain."""
+        self.rotation.note_question(target, self.clock.time())
         async with self.members.connect(target) as member:
             majority = MajorityCheck(self.members, self.targets, target, member)
             await majority.refuse_outvoted_member()
             head = await member.read_head()
+            self.rotation.note_answer()
             if keeper is None:
                 return head, NewHistory(target, None)
-            watch = MemberWatch(member, keeper.recorder, keeper)
-            if contradiction := await watch.find_contradiction(head):
-                return head, NewHistory(target, contradiction)
-            self.watched_member, self.problem = target.name, ""
-            contradiction = await run_until_first_ends(watch.record_writes(), majority.wait_until_outvoted())
+            watch = MemberWatch(member, keeper.recorder, keeper, self.rotation, target)
+            async with watch.backlog_files:
+                await self._prepare_catching_up(watch, head)
+                if contradiction := await watch.find_contradiction(head):
+                    return head, NewHistory(target, contradiction)
+                self.watched_member, self.problem, self.has_spared_leader = target.name, "", False
+                contradiction = await run_until_first_ends(watch.record_writes(), majority.wait_until_outvoted())
             return head, NewHistory(target, contradiction)
+
+    async def _prepare_catching_up(self, watch: MemberWatch, head: ClusterHead) -> None:
+        """With a backlog, pass the leader over once. Fetch a long one as a snapshot."""
+        member, last = watch.member, watch.recorder.revision
+        behind = head.revision - last if head.cluster_id == watch.recorder.sealed.cluster_id else 0
+        if behind <= SHORT_BACKLOG or not await member.has_revision(last):
+            return
+        if len(self.targets) > 1 and not self.has_spared_leader and await member.is_leader():
+            self.has_spared_leader = True
+            raise Unreachable(f"{watch.target.name} leads, so another member is asked for the missing revisions")
+        if behind > LONG_BACKLOG and self.clock.monotonic() - self.snapshot_at > SNAPSHOT_EVERY_S:
+            self.snapshot_at = self.clock.monotonic()
+            try:
+                backlog = await watch.backlog_files.enter_async_context(open_backlog(member, self.backlog_directory))
+            except QuorateError as error:
+                self.outbox.warn(f"a watch reads {behind} revisions, which slows {watch.target.name} down: {error}")
+            else:
+                watch.backlog = backlog if await member.has_revision(last) else None
 
     async def _begin_chain(self, history: NewHistory) -> None:
         """End the present chain and begin the next, unless another daemon has gone on meanwhile."""
@@ -243,11 +313,21 @@ class Follower:
             asked, now = self.clock.monotonic(), self.clock.time()
             head = await member.read_head()
             reading = HeadReading(asked, self.clock.monotonic(), head.revision)
+            restored = self._find_new_restore()
+            restored = restored if restored and await begins_at(member, restored.base_revision) else None
+        revision, now = (restored.base_revision, min(now, restored.started_at)) if restored else (head.revision, now)
         position = await asyncio.to_thread(
-            log.begin_chain, cluster_id=head.cluster_id, revision=head.revision, now=now, reason=reason
+            log.begin_chain, cluster_id=head.cluster_id, revision=revision, now=now, reason=reason
         )
+        if restored:
+            self.followed_restore, self.chain_without_base = restored.operation, position.chain
         self.outbox.stored = position
         self._enter_chain(position, known_at=now).recorder.readings.add_reading(reading)
+
+
+async def begins_at(member: WatchedMember, revision: int) -> bool:
+    """Tell whether the history of a member begins with this revision, as it does after a restore with a bump."""
+    return await member.has_revision(revision) and not await member.has_revision(revision - 1)
 
 
 async def wait_for_task(task: "asyncio.Task[None]") -> None:

@@ -2,21 +2,27 @@
 
 import asyncio
 from collections.abc import AsyncGenerator
-from contextlib import aclosing, suppress
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, field
 
+from activities.continuous.backlog import LONG_BACKLOG, Backlog
 from activities.continuous.backup_keeper import BackupKeeper
 from activities.continuous.chain_recorder import ChainRecorder
+from activities.continuous.member_rotation import MemberRotation
 from activities.continuous.tasks import run_until_first_ends
 from quorate.backup.catalogue import Manifest
+from quorate.continuous.backup_triggers import name_secret_key
 from quorate.continuous.changes import Change
 from quorate.continuous.continuation import Contradiction, KeyComparison, compare_head
 from quorate.continuous.head_readings import HeadReading
 from quorate.continuous.read_pace import ReadPace
 from quorate.continuous.watch import ClusterHead, WatchAnswer, WatchedMember
 from quorate.errors import Corrupt, Denied, QuorateError, Unreachable
+from quorate.etcd.members import EtcdTarget
 
 BUSY_READ_S, IDLE_READ_S = 1.0, 2.0
+QUIET_S = 0.8  # after this long without a word of the member, a reading tests whether it is still there
+SECRETS_PREFIX = b"/registry/secrets/"
 SETUP_S = 30.0
 SILENT_S = 10.0  # for a watch that is behind a reading
 SILENT_DOUBLINGS_MAX = 5
@@ -29,6 +35,11 @@ class MemberWatch:
     member: WatchedMember
     recorder: ChainRecorder
     keeper: BackupKeeper
+    rotation: MemberRotation
+    target: EtcdTarget
+    backlog: Backlog | None = None
+    backlog_files: AsyncExitStack = field(default_factory=AsyncExitStack)
+    heard_at: float = 0.0  # when the member last sent anything, by the monotonic clock
     new_leases: asyncio.Event = field(default_factory=asyncio.Event)
 
     @property
@@ -70,6 +81,10 @@ class MemberWatch:
     async def record_writes(self) -> Contradiction:
         """Record until the member contradicts the chain. Unreachable if the connection has to be given up."""
         await self._read_head()  # so that what was written meanwhile has an upper bound
+        if not self.keeper.secret_keys:
+            with suppress(QuorateError):  # then the first encrypted write starts a backup
+                value = await self.member.read_first_value(SECRETS_PREFIX, self.recorder.revision)
+                self.keeper.secret_keys = frozenset(filter(None, [name_secret_key(Change(SECRETS_PREFIX, value))]))
         return await run_until_first_ends(
             self._receive(), self._read_heads(), self._ask_leases(), self._read_setups()
         )
@@ -80,6 +95,8 @@ class MemberWatch:
 
     async def _read_changes(self, revision: int, wait_s: float) -> tuple[Change, ...]:
         """Read the changes of one revision; none if the member does not deliver them."""
+        if self.backlog:
+            return dict((await anext(self.backlog.read_answers(revision))).revisions).get(revision, ())
         with suppress(TimeoutError):
             async with asyncio.timeout(wait_s), aclosing(self._open_watch(revision)) as answers:
                 async for answer in answers:
@@ -113,23 +130,48 @@ class MemberWatch:
         return comparison
 
     async def _receive(self) -> Contradiction:
+        async with self.backlog_files:
+            if self.backlog:
+                async for answer in self.backlog.read_answers(self.recorder.revision + 1):
+                    if contradiction := await self._record_answer(answer):
+                        return contradiction
+        self.backlog = None
+        return await self._receive_watch()
+
+    async def _record_answer(self, answer: WatchAnswer) -> Contradiction | None:
+        recorder = self.recorder
+        for revision, changes in answer.revisions:
+            if revision != recorder.revision + 1:
+                reason = f"etcd delivered revision {revision} after revision {recorder.revision}"
+                return Contradiction("missing-revision", reason)
+            recorder.add_revision(revision, changes)
+            self.keeper.note_changes(changes)
+            if recorder.leases.unasked:
+                self.new_leases.set()
+            if not recorder.has_room.is_set():
+                await self._wait_for_room()
+        return None
+
+    async def _wait_for_room(self) -> None:
+        """Wait for the store or the spool. A long backlog of that time is left to the next connection."""
+        readings = self.recorder.readings
+        newest = readings.newest_revision
+        await self.recorder.has_room.wait()
+        if not self.backlog and readings.newest_revision - max(newest, self.recorder.revision) > LONG_BACKLOG:
+            raise Unreachable("the watch has fallen far behind while the store took nothing")
+
+    async def _receive_watch(self) -> Contradiction:
         recorder, pace = self.recorder, ReadPace(self.recorder.every_s)
         async with aclosing(self._open_watch(recorder.revision + 1)) as answers:
             asked_at = recorder.clock.monotonic()
             async for answer in answers:
-                now = recorder.clock.monotonic()
+                now = self.heard_at = recorder.clock.monotonic()
                 late_s = now - recorder.readings.find_interval(recorder.revision + 1, now)[1]
                 pause_s = pace.choose_pause_s(now=now, waited_s=now - asked_at, late_s=late_s)
                 if self._may_lack_deletions(answer) and not await self.member.has_revision(recorder.revision):
                     break
-                for revision, changes in answer.revisions:
-                    if revision != recorder.revision + 1:
-                        reason = f"etcd delivered revision {revision} after revision {recorder.revision}"
-                        return Contradiction("missing-revision", reason)
-                    recorder.add_revision(revision, changes)
-                    if recorder.leases.unasked:
-                        self.new_leases.set()
-                    await recorder.has_room.wait()
+                if contradiction := await self._record_answer(answer):
+                    return contradiction
                 if pause_s:
                     await asyncio.sleep(pause_s)
                 asked_at = recorder.clock.monotonic()
@@ -143,7 +185,14 @@ class MemberWatch:
     async def _read_head(self) -> Contradiction | None:
         recorder = self.recorder
         asked_at, received = recorder.clock.monotonic(), recorder.revision
-        head = await self.member.read_head()
+        self.rotation.note_question(self.target, recorder.clock.time())
+        if len(self.rotation.targets) > 1 and not self.backlog:
+            overtaking = self.rotation.leave_if_overtaken(self.target, recorder)
+            head = await run_until_first_ends(self.member.read_head(), overtaking)
+        else:
+            head = await self.member.read_head()
+        self.rotation.note_answer()
+        self.heard_at = recorder.clock.monotonic()
         contradiction = compare_head(head, cluster_id=recorder.sealed.cluster_id, revision=received)
         if not contradiction:
             recorder.readings.add_reading(HeadReading(asked_at, recorder.clock.monotonic(), head.revision))
@@ -153,16 +202,28 @@ class MemberWatch:
         recorder, silent_s = self.recorder, 0.0
         while silent_s < self.silent_limit_s:
             received, expected = recorder.revision, recorder.readings.newest_revision
-            pause_s = BUSY_READ_S if recorder.buffer.first_write else IDLE_READ_S
-            await asyncio.sleep(pause_s)
-            if recorder.revision > received and not recorder.buffer.first_write and pause_s == IDLE_READ_S:
-                await asyncio.sleep(pause_s)  # the heartbeats have just shown that the member works
+            began = recorder.clock.monotonic()
+            await self._wait_for_next_reading()
             is_silent = recorder.revision == received < expected and recorder.has_room.is_set()
-            silent_s = silent_s + pause_s if is_silent else 0.0
+            silent_s = silent_s + recorder.clock.monotonic() - began if is_silent and not self.backlog else 0.0
             if contradiction := await self._read_head():
                 return contradiction
         recorder.silent_watches += 1
         raise Unreachable(f"the watch has been silent for {silent_s:.0f} s, although the cluster has newer revisions")
+
+    async def _wait_for_next_reading(self) -> None:
+        """Wait longer while only heartbeats arrive. Silence ends the wait, if other members could go on alone."""
+        recorder, began = self.recorder, self.recorder.clock.monotonic()
+        received, has_writes = recorder.revision, False
+        while True:
+            has_writes = has_writes or bool(recorder.buffer.first_write)
+            pause_s = BUSY_READ_S if has_writes else IDLE_READ_S * (2 if recorder.revision > received else 1)
+            due_at = (
+                min(began + pause_s, self.heard_at + QUIET_S) if len(self.rotation.targets) > 2 else began + pause_s
+            )
+            if (wait_s := due_at - recorder.clock.monotonic()) <= 0:
+                return
+            await asyncio.sleep(wait_s)
 
     async def _ask_leases(self) -> Contradiction:
         leases = self.recorder.leases

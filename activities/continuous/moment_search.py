@@ -24,7 +24,7 @@ def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: in
     later = read_later_transactions(log, found.moment, index)
     totals = read_long_log_totals(log, found, index)
     if totals and not may_have_shrunk(found.manifest, totals, shrink_percent):
-        return survey_moment_by_totals(found, totals, later)
+        return survey_moment_by_totals(found, totals, last=read_last_transactions(log, found, index), later=later)
     earlier = log.build_reader(found.moment, found.manifest.revision, index)()
     return survey_moment(found, earlier=earlier, later=later, shrink_percent=shrink_percent)
 
@@ -45,6 +45,17 @@ def read_long_log_totals(log: ChangeLog, found: ResolvedMoment, index: LogIndex)
     except UNUSABLE:
         return None
     return at_moment.subtract(at_backup) if at_backup and at_moment else None
+
+
+def read_last_transactions(log: ChangeLog, found: ResolvedMoment, index: LogIndex) -> Iterator[Transaction]:
+    """Read as much before the moment as a short log has. Damage is left to the fold."""
+    chain, until = index.find_chain(found.moment.chain), found.moment.revision
+    path = select_path(chain.segments, found.manifest.revision, until)[-SHORT_LOG_SEGMENTS:] if chain else []
+    while len(path) > 1 and sum(each.size_bytes for each in path) > SHORT_LOG_BYTES:
+        del path[0]
+    after = max(path[0].first - 1, found.manifest.revision)
+    with suppress(QuorateError):
+        yield from log.read_transactions(found.moment.chain, after=after, until=until, index=index)
 
 
 def read_later_transactions(log: ChangeLog, moment: Moment, index: LogIndex) -> Iterator[Transaction]:

@@ -36,6 +36,7 @@ class Outbox:
     warn: Callable[[str], None]
     waiting: deque[WaitingSegment] = field(default_factory=deque)
     stored: LogPosition | None = None
+    stored_key: str = ""  # of the last segment that the store has taken
     memory_bytes: int = 0
     spooled_bytes: int = 0
     lost_segments: int = 0  # damaged or removed while they waited in the spool
@@ -145,6 +146,7 @@ class Outbox:
         segment = self._read_spooled(content) if isinstance(content, Path) else content
         if segment:
             self.open_log().store_segment(segment)
+            self.stored_key = segment.key
         return segment is not None
 
     def _read_spooled(self, path: Path) -> EncodedSegment | None:

@@ -11,6 +11,7 @@ from activities.streams.compression import decompress_zstd
 from activities.streams.encryption import decrypt_stream
 from activities.streams.node_upload import send_release_program, send_restore_tool, send_to_node
 from activities.streams.shared_reads import SharedReads
+from quorate.continuous.restored_state import RestoredState
 from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, Wait, converge, require_success
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
@@ -24,6 +25,7 @@ from quorate.node.member_join_trial import MemberJoinTrial
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import IMAGE_ETCD, UploadedTool
 from quorate.node.systemd import merge_acts
+from quorate.operation_ids import parse_operation_time
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Ticket
 from quorate.remote.disk_sync import list_missing_syncs
@@ -41,6 +43,7 @@ def define_activity(name: str) -> Callable[..., Callable[..., Receipt]]:
 class NodeActivities:
     services: Services
     readings: SharedReads = field(default_factory=SharedReads)
+    restored_states: dict[str, RestoredState] = field(default_factory=dict)  # by cluster, for the followers
 
     @define_activity("nodes.claim")
     def claim(self, task: NodeStepInput) -> Receipt:
@@ -141,6 +144,7 @@ class NodeActivities:
 
     @define_activity("nodes.admit")
     def admit(self, task: NodeStepInput) -> Receipt:
+        self._note_restore(task, is_admitted=True)
         return self._converge(task, task.share.clients.look(), task.share.clients.admit_soon)
 
     @define_activity("nodes.note")
@@ -183,6 +187,8 @@ class NodeActivities:
     @define_activity("nodes.start")
     def start(self, task: NodeStepInput) -> Receipt:
         """Start etcd or the control plane. If a unit does not start, the error quotes its journal."""
+        if not task.control:
+            self._note_restore(task, is_admitted=False)
         host = self._host(task, task.step_services.look() | task.share.clients.look() | task.data_dir.look_for_pair())
 
         def start(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
@@ -321,6 +327,27 @@ class NodeActivities:
             host, pushed, self.services.stores.at(task.store, ticket), ticket, self.services.tick
         )
         return (*placed, *self._loop(task, host, pushed.proved).receipt.ran)
+
+    def _note_restore(self, task: NodeStepInput, *, is_admitted: bool) -> None:
+        """Tell the follower what the cluster begins with. It recognises that state only by its raised revision."""
+        cluster, snapshot, now = task.share.node.cluster, task.snapshot, self.services.clock.time()
+        if not task.bump or not snapshot.id.startswith(f"{cluster}/"):
+            return
+        noted = self.restored_states.get(cluster)
+        if noted and noted.operation == task.operation:
+            started_at = noted.started_at
+        else:  # unless this is the start, another daemon has made it
+            started_at = parse_operation_time(task.operation) if is_admitted else now
+        self.restored_states[cluster] = RestoredState(
+            operation=task.operation,
+            backup=snapshot.id,
+            chain=task.folded_chain,
+            revision=snapshot.revision,
+            base_revision=snapshot.revision + task.bump,
+            started_at=started_at,
+            noted_at=now,
+            is_admitted=is_admitted,
+        )
 
     def _send(self, task: NodeStepInput, host: RemoteNode, *, unpack_there: bool) -> None:
         """Send the snapshot, compressed if the node can decompress it.

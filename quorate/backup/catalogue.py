@@ -11,6 +11,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 from quorate.advice import advise
 from quorate.audit import canonical_json
 from quorate.backup.marks import UNMARKED, MarkState, find_misdated_marks, is_notable_mark, read_mark_states
+from quorate.continuous.heartbeats import count_heartbeats
 from quorate.errors import Archived, BadInput, Corrupt, Unreachable
 from quorate.ports import ObjectStore, StoredObject
 
@@ -196,6 +197,11 @@ class Manifest(StoredModel):
     def counts(self) -> bool:
         """Whether it counts as a backup for `latest` and for retention."""
         return self.outcome != "suspect"
+
+    @property
+    def heartbeats(self) -> int | None:
+        """The number of Kubernetes' leases and events among its keys; None if they were not counted."""
+        return count_heartbeats({prefix: each.keys for prefix, each in self.live.items()}) if self.live else None
 
     @property
     def is_imported(self) -> bool:

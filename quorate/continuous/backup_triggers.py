@@ -4,12 +4,16 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.log_index import BACKUP_TIME_ERROR_S, Chain, LogIndex
+from quorate.continuous.changes import Change
+from quorate.continuous.log_index import BACKUP_TIME_ERROR_S, Chain, LogIndex, find_restored_backup
 from quorate.continuous.watch import ClusterSetup
+from quorate.kubernetes.encryption import is_encrypted, parse_envelope
 
 LOG_BYTES_MIN = 256 << 20
 OUTGROWN_EVERY_S = 15 * 60.0
 FUTILE_EVERY_S = 24 * 3600.0  # while backups succeed and do not count
+ENVELOPE_HEAD_BYTES = 512
+NEW_KEY = "the cluster uses a new encryption key or token"
 NO_BACKUP = "the chain has no full backup"
 
 
@@ -19,15 +23,26 @@ class ChainBase:
 
     backup: Manifest | None = None
     log_bytes: int = 0
+    is_restored: bool = False  # it has no backup of its own yet, and its moments are folded from the restored one
+
+    @property
+    def has_moments(self) -> bool:
+        return bool(self.backup) or self.is_restored
 
 
 def find_chain_base(index: LogIndex, chain: Chain, backups: Collection[Manifest]) -> ChainBase:
     """Find the base. A backup before a hole or a quarantine is none."""
-    for each in index.list_ranges(backups):
-        if each.chain == chain.id and each.last == chain.last_revision:
+    ranges = index.list_ranges(backups)
+    for each in ranges:
+        if (
+            each.chain == chain.id
+            and each.last == chain.last_revision
+            and each.backups[-1].revision >= chain.base_revision
+        ):
             backup = each.backups[-1]
             return ChainBase(backup, sum(name.size_bytes for name in chain.cover if name.last > backup.revision))
-    return ChainBase()
+    is_whole = chain.runs == ((chain.base_revision, chain.last_revision),)
+    return ChainBase(is_restored=is_whole and find_restored_backup(chain, ranges, backups) is not None)
 
 
 def find_suspect_backup(chain: Chain, backups: Collection[Manifest]) -> Manifest | None:
@@ -36,6 +51,19 @@ def find_suspect_backup(chain: Chain, backups: Collection[Manifest]) -> Manifest
     if not newest or newest.counts or newest.cluster_id != chain.cluster_id or newest.revision < chain.base_revision:
         return None
     return newest if newest.created_at.timestamp() + BACKUP_TIME_ERROR_S >= chain.beginning.at else None
+
+
+def name_secret_key(change: Change) -> str:
+    """Name the key that opens a written value, or return "". Such a key is on the nodes, and so only in a bundle.
+
+    K3s and RKE2 name their record after the token. The keys of a KMS are not on the nodes, so only its name counts.
+    """
+    if change.version == 1 and change.key.startswith(b"/bootstrap/"):
+        return f"the token of revision {change.create_revision}"
+    if not is_encrypted(change.value):
+        return ""
+    envelope = parse_envelope(change.value[:ENVELOPE_HEAD_BYTES])
+    return f"the key {envelope.name} of {envelope.provider}"
 
 
 def find_backup_reason(

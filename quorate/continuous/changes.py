@@ -3,6 +3,8 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
+from quorate.continuous.heartbeats import is_heartbeat_key
+
 
 # Nothing changes a Change or a Transaction. They are not frozen, because a fold builds millions of them, and a
 # frozen dataclass is several times slower to build.
@@ -34,11 +36,16 @@ class Transaction:
     not_before: float
     not_after: float
     leases: tuple[tuple[int, int], ...] = ()  # id and granted seconds of each lease that the follower had not seen
+    bumped_from: int = 0  # a restore has raised this revision to `revision`; no segment stores such a transaction
+
+
+def has_only_heartbeats(changes: tuple[Change, ...]) -> bool:
+    return all(is_heartbeat_key(change.key) for change in changes)
 
 
 @dataclass(frozen=True, slots=True)
 class KeyTotals:
-    """The keys that a chain has created and deleted so far. `created_bytes` covers names and first values."""
+    """The keys that a chain has created and deleted, heartbeats aside. `created_bytes` has names and first values."""
 
     created: int = 0
     deleted: int = 0
@@ -47,10 +54,12 @@ class KeyTotals:
     def add_changes(self, changes: Iterable[Change]) -> "KeyTotals":
         created, deleted, created_bytes = self.created, self.deleted, self.created_bytes
         for change in changes:
-            if change.version == 1:
+            if change.version > 1 or is_heartbeat_key(change.key):
+                continue
+            if change.version:
                 created += 1
                 created_bytes += len(change.key) + len(change.value)
-            elif not change.version:
+            else:
                 deleted += 1
         is_same = created == self.created and deleted == self.deleted
         return self if is_same else KeyTotals(created, deleted, created_bytes)

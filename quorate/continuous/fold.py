@@ -118,7 +118,9 @@ class Fold:
         others[META_BUCKET] |= dict.fromkeys(COMPACTION_KEYS, encode_record_name(self.revision))
         for lease in leases - {0}:  # a key whose lease is missing would never expire
             granted_s = max(index.granted_s.get(lease, 0), SHORTEST_LEASE_S)
-            others.setdefault(LEASE_BUCKET, {}).setdefault(encode_lease_name(lease), encode_lease(lease, granted_s))
+            bucket, name = others.setdefault(LEASE_BUCKET, {}), encode_lease_name(lease)
+            if lease in index.granted_s or name not in bucket:  # a client may have used the id again since the backup
+                bucket[name] = encode_lease(lease, granted_s)
         return {
             KEY_BUCKET: BucketContent(names, sizes, self._read_records, index.sequences[KEY_BUCKET]),
             **{name: build_bucket_content(each, index.sequences.get(name, 0)) for name, each in others.items()},

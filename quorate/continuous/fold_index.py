@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from hashlib import sha256
 
 from quorate.continuous.changes import Change, Transaction, TransactionReader
+from quorate.continuous.lease_times import SHORTEST_S
 from quorate.converge import Heartbeat
 from quorate.database.last_revision import ReadAt
 from quorate.database.page_reader import COMPACTION_KEYS
@@ -44,7 +45,7 @@ class KeyIndex:
     def __init__(self, read: ReadAt, tick: Heartbeat, *, hash_values: bool = False) -> None:
         self.live: dict[bytes, bytes] = {}
         self.deleted: dict[bytes, bytes] = {}  # the tombstones of `revision`, or the record of its bump
-        self.granted_s: dict[int, int] = {}  # of the leases that the log names
+        self.granted_s: dict[int, int] = {}  # of the leases whose time the log knows
         self.revision = 1
         self._recent: RecentPuts = {}
         self._recent_bytes = 0
@@ -77,8 +78,9 @@ class KeyIndex:
         changes = tuple[Change, ...]()
         for transaction in read_revisions(read_transactions, self.backup_revision, revision, self._tick):
             self.revision, changes = transaction.revision, transaction.changes
-            for lease, granted_s in transaction.leases:  # the follower logs the shortest time until it knows better
-                self.granted_s[lease & UINT64_MASK] = max(granted_s, self.granted_s.get(lease & UINT64_MASK, 0))
+            for lease, granted_s in transaction.leases:
+                if granted_s > SHORTEST_S:  # the follower logs the shortest time until it knows better
+                    self.granted_s[lease & UINT64_MASK] = granted_s
             for position, change in enumerate(changes):
                 self._apply_change(change, position)
             if self._recent_bytes > RECENT_BYTES_MAX:
@@ -188,6 +190,9 @@ def read_revisions(
             break
         if revision < expected:
             raise Corrupt(f"the change log has revision {revision} again after revision {expected - 1}")
+        if transaction.bumped_from == expected - 1:
+            expected = revision + 1
+            continue
         if revision > expected or not transaction.changes:
             break
         yield transaction

@@ -30,7 +30,7 @@ class FollowerState:
     published_at: float = 0.0
     chain: str = ""
     member: str = ""  # the member that is watched; "" if none is
-    has_backup: bool = False  # without a full backup, no moment of the chain can be restored
+    has_backup: bool = False  # without a full backup or a restored base, no moment of the chain can be restored
     cluster_revision: int = 0  # the newest that the cluster is known to have
     received_revision: int = 0
     stored_revision: int = 0  # the newest in the store
@@ -41,6 +41,9 @@ class FollowerState:
     auth: str = ""  # etcd's users and roles as of the last full backup; only compared
     gaps: tuple[ChainEnd, ...] = ()  # the last ones, the oldest first
     upkeep_findings: tuple[str, ...] = ()  # of the last merging, copying and removal of segments
+    stored_key: str = ""  # of the newest segment, so that a late listing is not taken for a loss
+    secret_keys: tuple[str, ...] = ()  # the names of the encryption keys and tokens as of the last full backup
+    unserved_since: float = 0.0  # no quorum has answered the follower since then
 
     @property
     def behind_revisions(self) -> int:

@@ -1,6 +1,7 @@
 """The keys that Kubernetes writes all the time, also in an idle cluster. A restore hardly misses them."""
 
-from quorate.continuous.changes import Change
+from collections.abc import Mapping
+
 from quorate.etcd.compaction import KUBERNETES_KEY
 
 HEARTBEAT_PREFIXES = tuple(
@@ -15,5 +16,6 @@ def is_heartbeat_key(key: bytes) -> bool:
     return key.startswith(HEARTBEAT_PREFIXES) or key == COMPACTION_KEY
 
 
-def has_only_heartbeats(changes: tuple[Change, ...]) -> bool:
-    return all(is_heartbeat_key(change.key) for change in changes)
+def count_heartbeats(keys_by_prefix: Mapping[str, int]) -> int:
+    """Count the heartbeats among the keys of a backup, which are counted by prefixes such as `/registry/events`."""
+    return sum(count for prefix, count in keys_by_prefix.items() if is_heartbeat_key(f"{prefix}/".encode()))

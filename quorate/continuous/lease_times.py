@@ -15,16 +15,26 @@ class LeaseTimes:
 
     granted_s: dict[int, int] = field(default_factory=dict)
     unasked: set[int] = field(default_factory=set)
+    known: set[int] = field(default_factory=set)  # the values of `lease_by_key`
     logged_s: dict[int, int] = field(default_factory=dict)  # the time that the log has
     corrections: dict[int, int] = field(default_factory=dict)
+    lease_by_key: dict[bytes, int] = field(default_factory=dict)  # the first key of each lease that was asked for
 
     def note_changes(self, changes: Iterable[Change]) -> None:
-        self.unasked.update(each.lease for each in changes if each.lease and each.lease not in self.granted_s)
+        """Note the leases to ask for. One that loses its first key may have ended, and its id may be used again."""
+        for change in changes:
+            if (former := self.lease_by_key.get(change.key)) and former != change.lease:
+                del self.lease_by_key[change.key]
+                self.known.discard(former)
+            if change.lease and change.lease not in self.known:
+                self.lease_by_key[change.key] = change.lease
+                self.known.add(change.lease)
+                self.unasked.add(change.lease)
 
     def note_answer(self, lease: int, granted_s: int) -> None:
         """Remember etcd's answer, which is 0 for a lease that has ended."""
         self.unasked.discard(lease)
-        self.granted_s[lease] = granted_s = max(granted_s, SHORTEST_S)
+        self.granted_s[lease] = granted_s = granted_s or self.granted_s.get(lease, SHORTEST_S)
         if self.logged_s.get(lease, granted_s) != granted_s:
             self.corrections[lease] = granted_s
 
@@ -42,4 +52,6 @@ class LeaseTimes:
             for lease in list(self.logged_s)[: LEASES_MAX // 2]:
                 del self.logged_s[lease]
                 self.granted_s.pop(lease, None)
+            self.known &= self.logged_s.keys()
+            self.lease_by_key = {key: lease for key, lease in self.lease_by_key.items() if lease in self.known}
         return attached

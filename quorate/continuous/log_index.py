@@ -8,7 +8,7 @@ from functools import cached_property
 from itertools import pairwise
 
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.log_records import LogRecord, get_chain_number
+from quorate.continuous.log_records import InferredBeginning, LogRecord, get_chain_number
 from quorate.continuous.segment import SegmentName
 
 BACKUP_TIME_ERROR_S = 1.0  # the time in a manifest may lack its fraction of a second
@@ -33,7 +33,7 @@ class Gap:
 
 @dataclass(frozen=True, slots=True)
 class RestorableRange:
-    """Revisions of one chain that can all be restored. The first one is that of a backup."""
+    """Revisions of one chain that can all be restored. The first one is that of a backup, or follows a restore."""
 
     chain: str
     cluster_id: str
@@ -41,7 +41,7 @@ class RestorableRange:
     last: int
     since: float
     until: float
-    backups: tuple[Manifest, ...] = field(default=(), repr=False)  # those in the range, by revision
+    backups: tuple[Manifest, ...] = field(default=(), repr=False)  # by revision; a restored one lies before `first`
 
     def find_backup(self, revision: int) -> Manifest:
         """Return the backup from which the fewest changes lead to a revision of the range."""
@@ -57,6 +57,7 @@ class Chain:
     end: LogRecord | None = None
     quarantines: tuple[LogRecord, ...] = ()
     proofs: tuple[LogRecord, ...] = ()
+    base: LogRecord | None = None  # if the chain begins with a restore
 
     @property
     def id(self) -> str:
@@ -77,7 +78,9 @@ class Chain:
 
     @property
     def records(self) -> tuple[LogRecord, ...]:
-        return (self.beginning, *self.quarantines, *self.proofs, *filter(None, (self.end,)))
+        """The records that the store has."""
+        records = (self.beginning, self.base, *self.quarantines, *self.proofs, self.end)
+        return tuple(each for each in records if each and not isinstance(each, InferredBeginning))
 
     @property
     def last_revision(self) -> int:
@@ -149,6 +152,13 @@ class LogIndex:
     def find_chain(self, chain_id: str) -> Chain | None:
         return next((each for each in self.chains if each.id == chain_id), None)
 
+    def list_folded_chains(self, chain_id: str, backup: Manifest) -> Iterator[str]:
+        """List a chain, and the earlier ones that lie between a restored backup and its base."""
+        for chain in reversed(self.chains):
+            if chain.id == chain_id:
+                yield chain_id
+                chain_id = chain.base.source_chain if chain.base and backup.revision < chain.base_revision else ""
+
     def drop_segments(self, problems: Mapping[str, str]) -> "LogIndex":
         """Return the index without the segments that have turned out to be unusable."""
         chains = tuple(
@@ -185,11 +195,19 @@ class LogIndex:
 
     def list_ranges(self, backups: Collection[Manifest]) -> tuple[RestorableRange, ...]:
         """List what can be restored with these backups, oldest first."""
-        ranges = []
+        ranges: list[RestorableRange] = []
         for chain in self.chains:
             own = self.select_backups(chain, backups)
             for after, last in chain.runs:
-                if inside := tuple(each for each in own if after <= each.revision <= last):
+                inside = tuple(each for each in own if after <= each.revision <= last)
+                if after == chain.base_revision < last and (restored := find_restored_backup(chain, ranges, backups)):
+                    since, until = chain.estimate_time(after), chain.estimate_time(last)
+                    ranges.append(
+                        RestorableRange(
+                            chain.id, chain.cluster_id, after + 1, last, since, until, (restored, *inside)
+                        )
+                    )
+                elif inside:
                     since = inside[0].created_at.timestamp()
                     until = chain.estimate_time(last) if last > inside[0].revision else since
                     ranges.append(
@@ -230,6 +248,22 @@ class LogIndex:
         return tuple(gaps)
 
 
+def find_restored_backup(
+    chain: Chain, ranges: Iterable[RestorableRange], backups: Iterable[Manifest]
+) -> Manifest | None:
+    """Find the backup from which the base of a chain is folded; None if a part of that base is missing."""
+    if (base := chain.base) is None:
+        return None
+    if base.source_chain:
+        sources = (
+            each for each in ranges if each.chain == base.source_chain and each.first <= base.first <= each.last
+        )
+        return next((each.find_backup(base.first) for each in sources), None)
+    return next(
+        (each for each in backups if each.counts and (each.id, each.revision) == (base.backup, base.first)), None
+    )
+
+
 def build_log_index(
     cluster: str, segments: Iterable[SegmentName], records: Collection[LogRecord], problems: Mapping[str, str]
 ) -> LogIndex:
@@ -248,7 +282,8 @@ def build_log_index(
             quarantines, proofs = (
                 tuple(each for each in own if each.kind == kind) for kind in ("quarantine", "proof")
             )
-            chains.append(Chain(beginning, names, end, quarantines, proofs))
+            base = next((each for each in own if each.kind == "base" and each.last == beginning.first), None)
+            chains.append(Chain(beginning, names, end, quarantines, proofs, base))
         elif names:
             folder = names[0].key.rpartition("/")[0]
             problems[folder] = f"{folder} does not count: it has no trusted record of the beginning of its chain"

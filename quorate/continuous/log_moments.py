@@ -138,7 +138,7 @@ class MomentFinder:
     def _build_moment(self, found: RestorableRange, revision: int, notes: tuple[str, ...]) -> ResolvedMoment:
         backup = found.find_backup(revision)
         segment = self._get_chain(found).find_segment(revision)
-        if segment is None or revision == found.first:
+        if segment is None or revision == found.backups[0].revision:
             moment = replace(build_backup_moment(backup).moment, chain=found.chain)
         else:
             last, chain_hash = next(each for each in self.read_segment(segment) if each[0].revision == revision)
@@ -152,8 +152,9 @@ class MomentFinder:
             return None
         if backup.cluster_id == found.cluster_id and backup.revision > found.last:
             return backup
-        is_same_end = (backup.cluster_id, backup.revision) == (found.cluster_id, found.last)
-        return backup if backup.created_at.timestamp() > found.until and not is_same_end else None
+        # A member that was cut off gives a later backup of earlier data. Only a person can vouch for a fall.
+        is_other_history = backup.cluster_id != found.cluster_id or (backup.accepted and backup.revision < found.last)
+        return backup if is_other_history and backup.created_at.timestamp() > found.until else None
 
     def _explain_unreachable(
         self, wanted: str, before: RestorableRange | None, after: RestorableRange | None

@@ -1,4 +1,4 @@
-"""The small signed records beside the segments of a chain: its beginning, its end, a quarantine, and a proof."""
+"""The small signed records beside the segments of a chain: its beginning, base and end, a quarantine, a proof."""
 
 import re
 from datetime import UTC, datetime
@@ -9,14 +9,15 @@ from pydantic import Field, ValidationError
 from quorate.audit import canonical_json
 from quorate.backup.catalogue import HexId, NonNegativeCount, StoredModel
 from quorate.backup.signers import TrustedSigners
-from quorate.continuous.segment import CHAIN_PATTERN, LOG_FOLDER, ChainId, format_log_prefix
+from quorate.continuous.segment import CHAIN_PATTERN, LOG_FOLDER, ChainId, SegmentName, format_log_prefix
 from quorate.errors import Corrupt, NotApproved
 from quorate.ssh_signatures import parse_signature
 
+RecordKind = Literal["begin", "base", "end", "quarantine", "proof"]
 RECORD_NAMESPACE = "quorate-log-record"
 RECORD_KEY = re.compile(
     rf"{LOG_FOLDER}(?P<cluster>[^/]+)/(?P<chain>{CHAIN_PATTERN})/"
-    r"(?P<kind>begin|end|quarantine|proof)-(?P<first>[0-9]{1,19})-(?P<last>[0-9]{1,19})\.json"
+    r"(?P<kind>begin|base|end|quarantine|proof)-(?P<first>[0-9]{1,19})-(?P<last>[0-9]{1,19})\.json"
 )
 
 
@@ -24,12 +25,14 @@ class LogRecord(StoredModel):
     """One fact about a chain, written at the time `at`.
 
     `begin`: the chain has the changes after the revision `first`, which is that of `backup` if it names one.
+    `base`: a restore has given the revision `last` the data of the revision `first`. That is `backup`, with the
+    changes of `source_chain` if it names one.
     `end`: it was not continued after the revision `last`. `quarantine`: no moment may use `first` to `last`.
     `proof`: the changes `first` to `last` lead from one full backup to the records of the next.
     """
 
     format: Literal["quorate/log-record/v1"] = "quorate/log-record/v1"
-    kind: Literal["begin", "end", "quarantine", "proof"]
+    kind: RecordKind
     cluster: str
     cluster_id: HexId
     chain: ChainId
@@ -38,6 +41,7 @@ class LogRecord(StoredModel):
     at: Annotated[float, Field(ge=0, le=1e11)]
     reason: str = ""
     backup: str = ""
+    source_chain: str = Field(default="", exclude_if=lambda value: not value)  # 0.3.0 refuses the field
 
     @property
     def key(self) -> str:
@@ -45,6 +49,23 @@ class LogRecord(StoredModel):
 
     def encode(self) -> bytes:
         return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
+
+
+class InferredBeginning(LogRecord):
+    """Stands for the record `begin` after the store has lost it. A rule by age removes that one first."""
+
+
+def infer_beginning(oldest: SegmentName) -> InferredBeginning:
+    """Infer the beginning of a chain from its oldest segment, whose signature covers the id of the chain."""
+    return InferredBeginning(
+        kind="begin",
+        cluster=oldest.cluster,
+        cluster_id=get_chain_cluster_id(oldest.chain),
+        chain=oldest.chain,
+        first=oldest.first - 1,
+        last=oldest.first - 1,
+        at=datetime.fromisoformat(oldest.chain.split("-")[1]).timestamp(),
+    )
 
 
 def format_chain_id(number: int, now: float, cluster_id: str) -> str:

@@ -88,7 +88,8 @@ def list_needed_backups(
             continue
         since = found.find_backup(found.last if oldest is None else max(found.first, oldest)).revision
         first_by_revision = {each.revision: each for each in reversed(found.backups) if each.revision >= since}
-        yield from ((chain.id, each) for each in first_by_revision.values())
+        for backup in first_by_revision.values():
+            yield from ((each, backup) for each in index.list_folded_chains(chain.id, backup))
 
 
 def find_backups_for_moments(

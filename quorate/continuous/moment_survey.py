@@ -6,9 +6,14 @@ from datetime import UTC, datetime
 from itertools import islice
 
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.changes import KeyTotals, Moment, Transaction
+from quorate.continuous.burst_collector import BurstCollector
+from quorate.continuous.burst_text import describe_burst
+from quorate.continuous.changes import Change, KeyTotals, Moment, Transaction, has_only_heartbeats
 from quorate.continuous.heartbeats import is_heartbeat_key
 from quorate.continuous.log_moments import ResolvedMoment
+from quorate.continuous.log_records import get_chain_cluster_id
+from quorate.continuous.object_keys import parse_object_key
+from quorate.kubernetes.stored_objects import decode_stored_object
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.times import format_utc_time
 
@@ -16,6 +21,8 @@ LOST_WRITES_MAX = 5
 LATER_REVISIONS_MAX = 5000  # that are read in search of writes that are no heartbeats
 KEY_LENGTH_MAX = 200
 RECORD_OVERHEAD_BYTES = 64  # of a record in etcd's database, beside its key and value
+LARGE_DELETION_KEYS, DELETIONS_SHOWN = 20, 3
+CONTAINER_RESOURCES = frozenset({"namespaces", "customresourcedefinitions"})
 PAUSE_S = 10.0  # deletions with a longer pause between them do not belong together
 
 
@@ -30,6 +37,8 @@ class MomentSurvey:
     notes: tuple[str, ...] = ()  # why the moment is not simply the one that was asked for
     suspicion: str = ""  # how many keys are gone, if they are more than `shrink_percent`
     revision_before_shrink: int = 0
+    warnings: tuple[str, ...] = ()  # deletions that the moment contains, or that go on after its restore
+    first_lost_between: tuple[float, float] | None = None  # the times of the first of `lost_writes`
 
     @property
     def origin(self) -> Manifest:
@@ -39,17 +48,19 @@ class MomentSurvey:
             "size_bytes": self.size_bytes,
             "created_at": max(self.backup.created_at, datetime.fromtimestamp(self.moment.not_before, UTC)),
         }
+        if self.moment.chain:  # after a restore, the chain has another id than the backup
+            update["cluster_id"] = get_chain_cluster_id(self.moment.chain)
         if self.suspicion:
             update |= {"outcome": "suspect", "findings": (self.suspicion,)}
         return self.backup.model_copy(update=update)
 
 
 class KeyTally:
-    """Follows the number of keys from a backup through the transactions after it."""
+    """Follows the number of keys from a backup through the transactions after it, heartbeats aside."""
 
     def __init__(self, backup: Manifest, shrink_percent: int) -> None:
         self._backup, self._shrink_percent = backup, shrink_percent
-        self._keys = self._most_keys = self._keys_before_shrink = backup.keys.get("", 0)
+        self._keys = self._most_keys = self._keys_before_shrink = count_lasting_keys(backup)
         self._deleted_at = 0.0
         self._new_sizes: dict[int, int] = {}  # by the hash of the key, which takes less memory than its name
         self.revision_before_shrink = backup.revision
@@ -59,15 +70,23 @@ class KeyTally:
         if (has_paused or self._keys >= self._keys_before_shrink) and not self.has_shrunk:
             self.revision_before_shrink, self._keys_before_shrink = transaction.revision - 1, self._keys
         for change in transaction.changes:
+            is_lasting = not is_heartbeat_key(change.key)
             if change.is_deletion:
-                self._keys -= 1
+                self._keys -= is_lasting
                 self._new_sizes.pop(hash(change.key), None)
-                if not is_heartbeat_key(change.key):
+                if is_lasting:
                     self._deleted_at = transaction.not_after
             elif change.create_revision > self._backup.revision:
-                self._keys += change.version == 1
+                self._keys += is_lasting and change.version == 1
                 self._new_sizes[hash(change.key)] = len(change.key) + len(change.value) + RECORD_OVERHEAD_BYTES
         self._most_keys = max(self._most_keys, self._keys)
+
+    def go_back_to_mark(self, collector: BurstCollector) -> None:
+        """Go back before the put with which the deletions began. Otherwise Kubernetes would take them up again."""
+        first_deletion = self.revision_before_shrink + 1
+        for burst in collector.bursts:
+            if burst.is_deletion and burst.targets and burst.first_revision <= first_deletion <= burst.last_revision:
+                self.revision_before_shrink = min(self.revision_before_shrink, burst.revision_before)
 
     @property
     def size_bytes(self) -> int:
@@ -90,21 +109,44 @@ class KeyTally:
         )
 
 
+def count_lasting_keys(backup: Manifest) -> int:
+    return backup.keys.get("", 0) - (backup.heartbeats or 0)
+
+
 def is_shrink(keys: int, most_keys: int, shrink_percent: int) -> bool:
     return keys <= 0 or 100 * (most_keys - keys) > shrink_percent * most_keys
 
 
 def may_have_shrunk(backup: Manifest, totals: KeyTotals, shrink_percent: int) -> bool:
     """Tell from the totals since a backup if too many keys can be gone, in whatever order they came and went."""
-    most_keys = backup.keys.get("", 0) + totals.created
+    most_keys = count_lasting_keys(backup) + totals.created
     return "" in backup.keys and is_shrink(most_keys - totals.deleted, most_keys, shrink_percent)
 
 
-def survey_moment_by_totals(found: ResolvedMoment, totals: KeyTotals, later: Iterable[Transaction]) -> MomentSurvey:
-    """Survey a moment that cannot have shrunk, from the totals since its backup."""
+def survey_moment_by_totals(
+    found: ResolvedMoment, totals: KeyTotals, *, last: Iterable[Transaction], later: Iterable[Transaction]
+) -> MomentSurvey:
+    """Survey a moment that cannot have shrunk, from the totals since its backup and its `last` transactions."""
     average_bytes = totals.created_bytes // max(totals.created, 1) + RECORD_OVERHEAD_BYTES
     size_bytes = found.manifest.size_bytes + max(totals.created - totals.deleted, 0) * average_bytes
-    return MomentSurvey(found.moment, found.manifest, size_bytes, list_lost_writes(later), found.notes)
+    collector, (lost_writes, first_lost) = BurstCollector(), list_lost_writes(later)
+    for transaction in last:
+        collector.add_transaction(transaction)
+    warnings = list(describe_deletions(collector))
+    if totals.deleted >= LARGE_DELETION_KEYS:
+        warnings.append(
+            f"{totals.deleted} keys were deleted between the backup and this moment; "
+            f"`quorate changes {found.manifest.cluster}` lists the deletions"
+        )
+    return MomentSurvey(
+        found.moment,
+        found.manifest,
+        size_bytes,
+        lost_writes,
+        found.notes,
+        warnings=tuple(warnings),
+        first_lost_between=first_lost,
+    )
 
 
 def survey_moment(
@@ -115,30 +157,61 @@ def survey_moment(
     shrink_percent: int,
 ) -> MomentSurvey:
     """Survey a moment. `earlier` leads from the backup to the moment, and `later` continues after it."""
-    tally = KeyTally(found.manifest, shrink_percent)
+    tally, collector = KeyTally(found.manifest, shrink_percent), BurstCollector()
     for transaction in earlier:
         tally.add_transaction(transaction)
+        collector.add_transaction(transaction)
+    tally.go_back_to_mark(collector)
+    lost_writes, first_lost = list_lost_writes(later)
     return MomentSurvey(
         moment=found.moment,
         backup=found.manifest,
         size_bytes=tally.size_bytes,
-        lost_writes=list_lost_writes(later),
+        lost_writes=lost_writes,
+        first_lost_between=first_lost,
+        warnings=tuple(describe_deletions(collector)),
         notes=found.notes,
         suspicion=tally.describe_shrink(),
         revision_before_shrink=tally.revision_before_shrink,
     )
 
 
-def list_lost_writes(later: Iterable[Transaction]) -> tuple[str, ...]:
-    lines = (line for each in islice(later, LATER_REVISIONS_MAX) for line in describe_writes(each))
-    return tuple(islice(lines, LOST_WRITES_MAX))
+def describe_deletions(collector: BurstCollector) -> Iterator[str]:
+    """Name what is terminating with all that it contains, and the largest deletions."""
+    for key, burst in collector.terminating.items():
+        if (name := parse_object_key(key)) and name.resource in CONTAINER_RESOURCES:
+            yield (
+                f"{show_on_one_line(str(name))} is terminating at this moment, so Kubernetes deletes it again with "
+                f"all its objects; `--revision {burst.revision_before}` is before that"
+            )
+    large = [each for each in collector.bursts if each.is_deletion and len(each.targets) >= LARGE_DELETION_KEYS]
+    for burst in sorted(large, key=lambda each: -each.total)[:DELETIONS_SHOWN]:
+        yield (
+            f"this moment contains a large deletion of {format_utc_time(burst.began_at)} "
+            f"({show_on_one_line(describe_burst(burst))}); `--revision {burst.revision_before}` is before it"
+        )
+
+
+def list_lost_writes(later: Iterable[Transaction]) -> tuple[tuple[str, ...], tuple[float, float] | None]:
+    """Describe the first lost writes, and return the times between which the very first was made."""
+    writes = (each for each in islice(later, LATER_REVISIONS_MAX) if not has_only_heartbeats(each.changes))
+    first = list(islice(writes, LOST_WRITES_MAX))
+    lines = tuple(islice((line for each in first for line in describe_writes(each)), LOST_WRITES_MAX))
+    return lines, (first[0].not_before, first[0].not_after) if first else None
+
+
+def name_action(change: Change) -> str:
+    if change.version < 2:
+        return "delete" if change.is_deletion else "create"
+    stored = decode_stored_object(change.value) if parse_object_key(change.key) else None
+    return "terminate" if stored and stored["metadata"].get("deletionTimestamp") else "update"
 
 
 def describe_writes(transaction: Transaction) -> Iterator[str]:
     """Describe each change that is no heartbeat by its time, revision and key."""
     for change in transaction.changes:
         if not is_heartbeat_key(change.key):
-            action = "delete" if change.is_deletion else "create" if change.version == 1 else "update"
+            action = name_action(change)
             name = show_on_one_line(change.key[:KEY_LENGTH_MAX].decode(errors="backslashreplace"))
             cut = "…" if len(change.key) > KEY_LENGTH_MAX else ""
             yield f"{format_utc_time(transaction.not_after)}  revision {transaction.revision}  {action} {name}{cut}"

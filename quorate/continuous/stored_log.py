@@ -18,6 +18,7 @@ class StoredLog:
     complete_at: float = 0.0  # the store has every write before this time
     quarantines: tuple[LogRecord, ...] = ()
     chain: str = ""  # of the newest moment
+    is_listed_late: bool = False  # the store has the follower's newest segment, and did not list it
 
     def compute_behind_s(self, now: float) -> float | None:
         """Return how many seconds of writes a restore from the log could lose now; None if that is unknown."""
@@ -28,7 +29,12 @@ class StoredLog:
 
         The follower itself notices that only at its next listing.
         """
-        if not self.chain or self.chain != follower.chain or self.revision >= follower.stored_revision:
+        if (
+            self.is_listed_late
+            or not self.chain
+            or self.chain != follower.chain
+            or self.revision >= follower.stored_revision
+        ):
             return follower
         reason = f"the change log in the store has a gap after revision {self.revision}"
         return replace(

@@ -1,6 +1,6 @@
 """The answers of a member to the follower, and the interface through which the follower asks."""
 
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol
@@ -52,6 +52,14 @@ class WatchedMember(Protocol):
 
     async def count_members(self) -> int:
         """Count the members of this member's own cluster."""
+
+    async def is_leader(self) -> bool: ...
+
+    def read_snapshot(self) -> Iterator[bytes]:
+        """Read a snapshot. This blocks, so call it in a thread."""
+
+    async def read_first_value(self, prefix: bytes, revision: int) -> bytes:
+        """Read the value of the first key under a prefix; b"" if there is none."""
 
     async def read_setup(self) -> ClusterSetup: ...
 

@@ -3,8 +3,7 @@
 import math
 from dataclasses import dataclass, field
 
-from quorate.continuous.changes import Transaction
-from quorate.continuous.heartbeats import has_only_heartbeats
+from quorate.continuous.changes import Transaction, has_only_heartbeats
 
 HEARTBEAT_WAIT_S = 60.0
 BUSY_STORE_WAIT_S = 5.0

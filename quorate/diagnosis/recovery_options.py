@@ -19,6 +19,7 @@ from quorate.cluster.history import (
 from quorate.cluster.revision_loss import describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.cluster.unreadable_members import find_unreadable_members, is_member_hanging
+from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
@@ -223,7 +224,8 @@ def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
     moment = find_newer_moment(case.seen, case.newest.revision) if case.newest else None
     if moment is None or case.newest is None:
         return None
-    if moment.backup != case.newest.id and moment.not_after < case.newest.created_at.timestamp():
+    is_other_history = case.newest.accepted or case.newest.cluster_id != get_chain_cluster_id(moment.chain)
+    if is_other_history and moment.backup != case.newest.id and moment.not_after < case.newest.created_at.timestamp():
         return None  # the log ends before that backup, so its higher revision is one of an earlier history
     age = format_age_limit(max(0.0, case.now.timestamp() - moment.not_before))
     losses = (

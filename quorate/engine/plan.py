@@ -217,6 +217,7 @@ class Plan:
             absent=self.chosen.absent if step.key in {"shut-out", "check"} else None,
             replaced=self._get_joining(step),
             size_bytes=self.size_bytes,
+            folded_chain=self.chosen.moment.moment.chain if self.chosen.moment else "",
             bundle=self.chosen.bundle,
         )
 

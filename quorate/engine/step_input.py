@@ -45,6 +45,7 @@ class NodeStepInput:
     replaced: MemberReplacement | None = None
     size_bytes: int = 0  # of the database that a joining member receives from the others
     bundle: BundleRef | None = None
+    folded_chain: str = ""  # of the change log, if `snapshot` is a moment
 
     @property
     def operation_files(self) -> OperationFiles:

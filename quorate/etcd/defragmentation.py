@@ -8,6 +8,7 @@ from quorate.etcd.members import EtcdStatus
 
 NOSPACE_ALARM = "NOSPACE"
 QUOTA_PART_TIGHT = 0.9  # of the quota: above it writes will soon be refused again
+QUOTA_PART_ROOMY = 0.5  # of the quota: with no more in use, a defragmentation makes enough room
 QUOTA_PART_DATA = 0.8  # of the quota: above it the data itself is the problem, and no free pages
 FREE_PART_LEFT = 0.1  # of the file: a member with less was defragmented a moment ago
 FREE_PART_WORTHWHILE = 0.45  # of the file; this and the next are OpenShift's limits
@@ -71,8 +72,9 @@ def is_defragmentation_worthwhile(seen: EtcdStatus) -> bool:
 
 
 def is_use_near_quota(seen: Mapping[str, EtcdStatus], quotas: Mapping[str, int]) -> bool:
-    """Tell whether keys and their old revisions nearly fill a quota, so that only a compaction can free space."""
-    return any(0 < QUOTA_PART_DATA * quotas.get(name, 0) < each.db_in_use_bytes for name, each in seen.items())
+    """Tell whether a file nearly fills its quota, and a defragmentation alone frees little."""
+    full = list_members_above(seen, quotas, QUOTA_PART_DATA)
+    return any(seen[name].db_in_use_bytes > QUOTA_PART_ROOMY * quotas[name] for name in full)
 
 
 def estimate_defragmentation_s(seen: EtcdStatus) -> float:

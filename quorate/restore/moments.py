@@ -8,6 +8,7 @@ from quorate.advice import advise
 from quorate.backup.catalogue import FOLD_FOLDER, Manifest
 from quorate.cluster.state import ClusterState
 from quorate.continuous.changes import Moment
+from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource, SnapshotRef, Step
@@ -53,7 +54,7 @@ def build_moment_snapshot_ref(survey: MomentSurvey, settings: Cluster) -> Snapsh
         NO_SNAPSHOT,
         id=backup.id,
         revision=survey.moment.revision,
-        cluster_id=backup.cluster_id,
+        cluster_id=survey.origin.cluster_id,
         created_at=backup.created_at.isoformat(),
         etcd_version=backup.version,
         recipients=recipients,
@@ -63,6 +64,7 @@ def build_moment_snapshot_ref(survey: MomentSurvey, settings: Cluster) -> Snapsh
 
 def describe_lost_writes(survey: MomentSurvey, seen: ClusterState) -> Iterator[str]:
     yield from survey.notes
+    yield from (f"warning: {each}" for each in survey.warnings)
     if (newest := find_newer_moment(seen, survey.moment.revision)) and newest.chain == survey.moment.chain:
         yield f"the change log continues to {describe_moment_in_utc(newest)}; it stays in the store"
     if survey.lost_writes:
@@ -85,7 +87,7 @@ def find_newer_moment(seen: ClusterState, revision: int) -> Moment | None:
 def describe_saved_writes(backup: Manifest, seen: ClusterState) -> Iterator[str]:
     """Say what `--at latest` would save, compared with the backup that its moment is folded from."""
     moment = find_newer_moment(seen, backup.revision)
-    if moment and moment.backup == backup.id:
+    if moment and moment.backup == backup.id and get_chain_cluster_id(moment.chain) == backup.cluster_id:
         count = moment.revision - backup.revision
         yield (
             f"`--at latest` would save {count} revision{'s' * (count > 1)} of these: the change log reaches "

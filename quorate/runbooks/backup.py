@@ -22,6 +22,7 @@ from quorate.backup.catalogue import (
 )
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import NodeTool
+from quorate.continuous.heartbeats import count_heartbeats
 from quorate.database.page_check import PageCheckResult
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
@@ -242,8 +243,11 @@ def build_manifest(task: BackupStepInput) -> Manifest:
         get_node_information(task),
         task.bundled or StoredBundle(),
     )
+    heartbeats = count_heartbeats({name: each.keys for name, each in members.live.items()}) if members.live else None
     why = tuple(
-        list_shrink_suspicions(streamed.before, streamed.revision, members.keys.get(""), request.shrink_percent)
+        list_shrink_suspicions(
+            streamed.before, streamed.revision, members.keys.get(""), request.shrink_percent, heartbeats
+        )
     )
     found = (
         *choice.findings,

@@ -30,6 +30,7 @@ class BackupBaseline:
     snapshot: str
     keys: int
     revision: int = 0
+    heartbeats: int | None = None  # among the keys; None if they were not counted
 
 
 def find_backup_baseline(store: ObjectStore, cluster: str, cluster_id: str) -> BackupBaseline | None:
@@ -41,11 +42,11 @@ def find_backup_baseline(store: ObjectStore, cluster: str, cluster_id: str) -> B
     marks = read_mark_states(listed)
     keys = [key for key in listed if key.endswith(f"/{MANIFEST_FILE}") and not is_quarantined(marks, key)]
     if same := find_newest_counting(store, (key for key in keys if key.startswith(f"{cluster}/{cluster_id}/"))):
-        return BackupBaseline(same.id, get_key_total(same), same.revision)
+        return BackupBaseline(same.id, get_key_total(same), same.revision, same.heartbeats)
     if cluster_id in {link.after for link in load_lineages(store, cluster)}:
         return None
     other = find_newest_counting(store, keys)
-    return BackupBaseline(other.id, get_key_total(other)) if other else None
+    return BackupBaseline(other.id, get_key_total(other), 0, other.heartbeats) if other else None
 
 
 def is_quarantined(marks: Mapping[str, MarkState], key: str) -> bool:
@@ -69,9 +70,9 @@ def get_key_total(manifest: Manifest) -> int:
 
 
 def list_shrink_suspicions(
-    before: BackupBaseline | None, revision: int, keys: int | None, shrink_percent: int
+    before: BackupBaseline | None, revision: int, keys: int | None, shrink_percent: int, heartbeats: int | None = None
 ) -> Iterator[str]:
-    """Say why a backup looks too small; `keys` is None if they could not be counted."""
+    """Say why a backup looks too small; `keys` is None if they could not be counted. Heartbeats come and go."""
     if before is None:
         return
     if revision < before.revision:
@@ -79,11 +80,14 @@ def list_shrink_suspicions(
             f"its revision is {revision}, that of {before.snapshot} was {before.revision}: an empty cluster can have "
             "the same ids"
         )
-    if keys is None or not before.keys:
+    former_keys, aside = before.keys, ""
+    if keys is not None and heartbeats is not None and before.heartbeats:
+        keys, former_keys, aside = keys - heartbeats, former_keys - before.heartbeats, " beside heartbeats and events"
+    if keys is None or not former_keys:
         return
-    fell_percent = 100 - 100 * keys / before.keys
+    fell_percent = 100 - 100 * keys / former_keys
     if fell_percent > shrink_percent or not keys:
         yield (
-            f"it holds {keys} keys, {before.snapshot} held {before.keys}: {fell_percent:.0f} % are gone, "
+            f"it holds {keys} keys{aside}, {before.snapshot} held {former_keys}: {fell_percent:.0f} % are gone, "
             f"{shrink_percent} % may be (backup.shrink_percent)"
         )

@@ -112,7 +112,17 @@ class Followers:
             lambda warning: log.warning("change log", cluster=name, warning=warning),
         )
         targets = list_etcd_targets(cluster)
-        return Follower(targets, wiring.watched_members, outbox, policy.every, take_backup, time, state)
+        return Follower(
+            targets,
+            wiring.watched_members,
+            outbox,
+            policy.every,
+            take_backup,
+            time,
+            state,
+            lambda: wiring.restored_states.get(name),
+            wiring.fold_directory,
+        )
 
     async def _run_follower(self, name: str, follower: Follower) -> None:
         try:

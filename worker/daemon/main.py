@@ -164,6 +164,7 @@ async def work_while_active(
             active_since=time.time(),
             read_remote_heads=make_heads_reader(operations.client),
             follower_states=followers.wiring.follower_states,
+            restored_states=followers.wiring.restored_states,
         )
         await followers.start()
         async with (

@@ -86,7 +86,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
         ComparisonActivities(ClusterObserver(wiring.hosts, apis, wiring.certificate_reader)),
         wiring.record_writer,
         # Restores and replacements.
-        NodeActivities(services),
+        NodeActivities(services, restored_states=wiring.restored_states),
         BootstrapActivities(services),
         LostFilesActivities(services),
         ClusterActivities(services, wiring.hosts),

@@ -36,6 +36,7 @@ from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.signers import TrustedSigners
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.restored_state import RestoredState
 from quorate.errors import Denied, QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
@@ -159,6 +160,7 @@ class Wiring:
     active_since: float = 0.0  # if other daemons stand by
     read_remote_heads: Callable[[], Mapping[str, str]] = dict  # heads of audit chains on other daemons
     follower_states: dict[str, FollowerState] = field(default_factory=dict)  # by cluster; only the daemon has any
+    restored_states: dict[str, RestoredState] = field(default_factory=dict)  # by cluster, for the followers
 
     @cached_property
     def secrets(self) -> SecretResolver:

@@ -295,7 +295,7 @@ def read_log_state(
     is_recent = follower is not None and not follower.is_stale(context.now.timestamp())
     if is_recent and not is_detailed:
         return follower, None
-    stored = read_stored_log(wiring, context.name, context.seen)
+    stored = read_stored_log(wiring, context.name, context.seen, follower.stored_key if follower else "")
     if not follower or not isinstance(stored, StoredLog):
         return follower, stored
     if not is_recent and stored.complete_at > follower.published_at + STALE_S:

@@ -1,6 +1,7 @@
 """Read the state of a change log from its store, within a time limit."""
 
 import time
+from dataclasses import replace
 
 from activities.cluster.queries import collect_answers, try_asking
 from activities.continuous.moment_search import find_latest_moment
@@ -14,7 +15,7 @@ LISTING_S = 5.0
 SUBJECT = "the listing of the change log"
 
 
-def read_stored_log(wiring: Wiring, name: str, survey: ClusterState) -> StoredLog | NoAnswer:
+def read_stored_log(wiring: Wiring, name: str, survey: ClusterState, newest_key: str) -> StoredLog | NoAnswer:
     """List the log. A late listing goes on in a thread that does not keep the command from ending."""
     if survey.store:
         return NoAnswer("the store cannot be read")
@@ -26,7 +27,8 @@ def read_stored_log(wiring: Wiring, name: str, survey: ClusterState) -> StoredLo
         log = wiring.surveyor.open_change_log(name, cluster, wiring.settings.get_store(name))
         index = log.read_index()
         latest = find_latest_moment(log, index, survey.counting, survey.related())
-        return summarize_stored_log(index, latest, kept_since=kept_since)
+        summary = summarize_stored_log(index, latest, kept_since=kept_since)
+        return replace(summary, is_listed_late=log.is_unlisted(newest_key, index))
 
     answer = start_detached(lambda: try_asking(list_log))
     return collect_answers({SUBJECT: answer}, time.monotonic(), max(LISTING_S, wiring.timeout_s))[SUBJECT]

@@ -1,0 +1,63 @@
+"""Choose the member that a follower watches next, and note since when no quorum answers."""
+
+import asyncio
+from dataclasses import dataclass, field
+from typing import NoReturn
+
+from activities.continuous.chain_recorder import ChainRecorder
+from activities.continuous.tasks import run_until_first_ends
+from quorate.continuous.watch import WatchedMembers
+from quorate.errors import QuorateError, Unreachable
+from quorate.etcd.members import EtcdTarget, compute_quorum
+
+LATE_S = 0.4  # after this long without the answer to a reading, the other members are asked too
+
+
+@dataclass(slots=True)
+class MemberRotation:
+    members: WatchedMembers
+    targets: tuple[EtcdTarget, ...]
+    turn: int = 0
+    unanswered_since: dict[str, float] = field(default_factory=dict)  # by member; any answer empties it
+
+    @property
+    def unserved_since(self) -> float:
+        """Since when so many members have answered no reading that the rest is no quorum; else 0."""
+        times, spare = sorted(self.unanswered_since.values()), len(self.targets) - compute_quorum(len(self.targets))
+        return times[spare] if len(times) > spare else 0.0
+
+    def take_next_target(self) -> EtcdTarget:
+        self.turn += 1
+        return self.targets[(self.turn - 1) % len(self.targets)]
+
+    def note_question(self, target: EtcdTarget, now: float) -> None:
+        self.unanswered_since.setdefault(target.name, now)
+
+    def note_answer(self) -> None:
+        self.unanswered_since.clear()
+
+    async def leave_if_overtaken(self, watched: EtcdTarget, recorder: ChainRecorder) -> NoReturn:
+        """Run beside a reading. If that is late, raise Unreachable as soon as another member has newer writes.
+
+        A machine without power or network closes no connection, and the others go on without it.
+        """
+        await asyncio.sleep(LATE_S)
+        others = (self._wait_for_newer_write(each, recorder) for each in self.targets if each != watched)
+        ahead = await run_until_first_ends(*others)
+        self.turn = self.targets.index(ahead)
+        raise Unreachable(f"{watched.name} answers late, and {ahead.name} has newer writes")
+
+    async def _wait_for_newer_write(self, target: EtcdTarget, recorder: ChainRecorder) -> EtcdTarget:
+        while True:
+            self.note_question(target, recorder.clock.time())
+            received = recorder.revision
+            try:
+                async with self.members.connect(target) as member:
+                    head = await member.read_head()
+            except QuorateError:
+                head = None
+            if head and head.cluster_id == recorder.sealed.cluster_id:
+                self.note_answer()
+                if head.revision > recorder.revision == received and recorder.has_room.is_set():
+                    return target
+            await asyncio.sleep(LATE_S)
