@@ -1,11 +1,19 @@
 """Advice: the command that a person should run next. It is a value until it is printed or stored."""
 
+import re
 import shlex
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 PROGRAM = "quorate"
 COMMENT_MARK = "  # "
+DECISION_FLAGS = {  # only a person may add them, so no `next:` has one
+    "--confirm": "carries this out without a further question",
+    "--override-gate": "goes on although a gate refuses",
+    "--break-glass": "goes on without a second person",
+    "--powered-off": "is your word that this machine is off and stays off",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,11 +78,26 @@ def advise(command: str, *arguments: str, comment: str = "", then: Advice | None
 
 def decode_advice(line: str) -> Advice:
     """Read advice from a payload or a stored file, which hold it as one line. Formatting it gives the same line."""
-    command, _, remarks = line.partition(COMMENT_MARK)
+    command, remarks = split_comment(line)
     comment, separator, following = remarks.partition(f": {PROGRAM} ")
     then = decode_advice(f"{PROGRAM} {following}") if separator else None
     advice = Advice(*_split_arguments(command), comment, then)
     return advice if str(advice) == line else Advice(line)
+
+
+def split_comment(line: str) -> tuple[str, str]:
+    """Split a line into its command and its comment. A mark inside a quoted argument begins no comment."""
+    for mark in re.finditer(COMMENT_MARK, line):
+        with suppress(ValueError):
+            shlex.split(line[: mark.start()])
+            return line[: mark.start()], line[mark.end() :]
+    return line, ""
+
+
+def explain_decisions(command: str) -> list[str]:
+    """Say what each flag of a command means that only a person may add."""
+    words = command.split()
+    return [f"{flag} {meaning}" for flag, meaning in DECISION_FLAGS.items() if flag in words]
 
 
 def _split_arguments(line: str) -> tuple[str, tuple[str, ...]]:

@@ -214,3 +214,8 @@ class NoAnswer:
 
     def __str__(self) -> str:
         return self.reason
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the machine has answered that nothing listens on the port."""
+        return "connection refused" in self.reason.lower()

@@ -100,8 +100,9 @@ class PlanExecution:
             self.decisions.append(str(emergency))
             people = 1
         approved_by = (self.actor,) if confirmed_digest else ()
+        loss = next((each for each in plan.losses if plan.loss and each.startswith("every write")), "")
         awaiting = AwaitedApproval(
-            digest, people, approved_by, until, plan.chosen.approvers, plan.chosen.signers, plan.reason
+            digest, people, approved_by, until, plan.chosen.approvers, plan.chosen.signers, plan.reason, loss
         )
         self.show_awaited_approval(awaiting)
         try:

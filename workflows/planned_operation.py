@@ -183,6 +183,7 @@ class PlannedOperation(PlanExecution):
             findings=(*measurements.findings, *describe_unsent_objects(receipts, self.store_refusal)),
             decisions=tuple(self.decisions),
             differences=measurements.differences,
+            compared_revision=measurements.compared_revision,
             undiffered=measurements.undiffered,
             where=self.describe_data_locations() if outcome == Outcome.HELD or self.is_rolled_back else (),
             approved_at=self.approved_at,

@@ -11,8 +11,10 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import Plan
     from quorate.engine.runbook import Outcome
+    from quorate.errors import NotApproved
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
+    from quorate.restore.outage import close_loss_account
     from quorate.runbooks.restore import RUNBOOK
     from quorate.runbooks.restore_from_member import decode_snapshot_ref
     from workflows.planned_operation import PlannedOperation
@@ -48,21 +50,36 @@ class Restore(PlannedOperation):
     def build_result(self, plan: Plan, outcome: str, started_at: float) -> OperationResult:
         """Add what is left to do. After a restore from a member's data, that includes a new backup."""
         result = super().build_result(plan, outcome, started_at)
+        objectives = self.request.settings.objectives
+        result = replace(result, objectives=(objectives.rto, objectives.rpo) if objectives else (None, None))
         if plan.chosen.moment:
             receipts = (*self.list_receipts(DISCARD_FOLD_STEP.key), *self.list_receipts(f"undo-{FOLD_STEP.key}"))
             leftovers = (each.facts["left"] for each in receipts if "left" in each.facts)
             findings = tuple(dict.fromkeys((*result.findings, *leftovers)))
             result = replace(result, moment=plan.chosen.moment.moment, findings=findings)
         if plan.chosen.shares[0].site and outcome == Outcome.UNDONE and result.error and not result.error.next:
-            revision = ("--revision", str(result.moment.revision)) if result.moment else ()
-            again = advise("plan restore", plan.chosen.cluster, "--snapshot", result.snapshot, *revision)
-            return replace(result, error=replace(result.error, next=str(again)))
+            return replace(result, error=replace(result.error, next=advise_planning_again(plan)))
         if outcome != self.runbook.success:
             return result
         advice = str(advise("backup", plan.chosen.cluster)) if plan.taken and plan.chosen.source else ""
         if site := plan.chosen.shares[0].site:
             advice = str(advise("thaw" if site.stopped_controllers else "backup", plan.chosen.cluster))
-        return replace(result, findings=(*result.findings, *plan.afterwards), next=advice)
+        loss = close_loss_account(plan.loss, {key: self.list_receipts(key) for key in self.answers})
+        return replace(result, findings=(*result.findings, *plan.afterwards), next=advice, loss=loss)
+
+    def build_refusal(self, error: OperationError) -> OperationResult:
+        if self.plan and error.kind == NotApproved.kind:
+            error = replace(error, next=advise_planning_again(self.plan))
+        return super().build_refusal(error)
+
+    def list_hold_notes(self, note: str) -> tuple[str, ...]:
+        """Add that started members look dead from outside, which would make a rollback seem right."""
+        started = [each.host for each in self.steps if (each.id, each.state) == ("start", "done")]
+        has_firewall = self.plan and all(share.clients.firewall for share in self.plan.chosen.shares)
+        if not started or not has_firewall or any(each.id in {"admit", "undo-start"} for each in self.steps):
+            return super().list_hold_notes(note)
+        closed = f"the restored etcd has started on {', '.join(sorted(started))}; clients stay out until `admit`"
+        return (*super().list_hold_notes(note), closed)
 
     def describe_data_locations(self) -> tuple[str, ...]:
         """Describe none for blank machines whose undo keeps no data."""
@@ -70,3 +87,8 @@ class Restore(PlannedOperation):
         if not (plan and plan.moves_data) or (plan.chosen.shares[0].site and not plan.get_step("stage").keeps):
             return ()
         return describe_data_locations(plan, self.all_steps)
+
+
+def advise_planning_again(plan: Plan) -> str:
+    without = (word for name in plan.chosen.without for word in ("--without", name))
+    return str(advise("plan restore", plan.chosen.cluster, *plan.list_source_options(), *without))

@@ -224,7 +224,8 @@ class S3Stores:
             )
         client.meta.events.register("before-sign.s3.UploadPart", skip_payload_signature)
         if not keys[0]:
-            client.meta.events.register("needs-retry.s3", partial(retry_with_new_credentials, core))
+            retry: Any = partial(retry_with_new_credentials, core)
+            client.meta.events.register("needs-retry.s3", retry)
         return client
 
     def _session(self) -> botocore.session.Session:

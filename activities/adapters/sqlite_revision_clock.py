@@ -60,7 +60,7 @@ class SqliteRevisionSamples:
         if not self.path.exists():
             return {}
         with self._opened() as database:
-            asked = "SELECT cluster_id, max(revision) FROM ticks WHERE cluster = ? GROUP BY cluster_id"
+            asked = "SELECT cluster_id, max(revision) FROM ticks WHERE cluster = ? AND cluster_id != '' GROUP BY 1"
             return {str(cluster_id): int(revision) for cluster_id, revision in database.execute(asked, (cluster,))}
 
     def last(self, cluster: str) -> RevisionSample | None:

@@ -20,6 +20,7 @@ from quorate.advice import advise
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, parse_manifest, read_small_object
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.cluster.control_plane import is_kubelet_starting
+from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
 from quorate.continuous.moment_choice import MomentChoice
@@ -109,6 +110,17 @@ class RestoreSurveyor(ClusterSurveyor):
         return self.with_forwarding(request.cluster, request.settings, seen)
 
     def _plan_surveyed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
+        if (
+            request.options.moment
+            and request.options.moment.is_default
+            and seen.has_quorum
+            and not find_impostor_evidence(seen)
+        ):
+            raise BadInput(
+                f"{request.cluster} has a quorum, so its newest moment has the present data. Name the source with "
+                "--at TIME, --revision N or --snapshot ID; nothing was changed",
+                next=advise("changes", request.cluster, comment="shows what has happened, and how to take it back"),
+            )
         if request.options.from_kept:
             seen = self._formerly(request, seen)
         if request.options.without:
@@ -125,6 +137,7 @@ class RestoreSurveyor(ClusterSurveyor):
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
                 why = self.why_no_rights(request.cluster, request.settings)
             seen = replace(seen, kubeconfig=why)
+        seen = self.add_write_times(request.cluster, seen)
         context = build_restore_context(request, seen)
         seen = replace(seen, bootstrap=survey_start(self, context, self.fold_directory))
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))

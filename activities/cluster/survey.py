@@ -28,12 +28,14 @@ from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
 from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.continuous.changes import Moment
+from quorate.continuous.follower_state import FollowerState
 from quorate.database.last_revision import build_file_part_command, find_last_revision
 from quorate.database.wal import LogPosition, build_last_segment_command, read_log_position
 from quorate.engine.operation_records import load_lineages
 from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget, build_etcd_target, compute_quorum
 from quorate.etcd.membership import get_member_list
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
@@ -134,6 +136,8 @@ class ClusterSurveyor:
     read_own_key: Callable[[], str] = str  # the public key with which this machine signs; "" if it has none
     patient: PatientClients | None = None  # to take a longer look by itself after a time-out
     is_logged_in: Callable[[Node], bool] = assume_no_login
+    read_samples: Callable[[str, float], tuple[RevisionSample, ...]] = lambda _cluster, _since: ()
+    read_follower: Callable[[str], FollowerState | None] = lambda _cluster: None
     log_listing_locks: dict[str, Lock] = field(default_factory=dict, repr=False, compare=False)  # by cluster
 
     def survey(self, name: str, cluster: Cluster, store: Store, gone: Collection[str] = ()) -> ClusterState:
@@ -221,7 +225,19 @@ class ClusterSurveyor:
             whole = self._elected(cluster, whole)
         whole = self._tooled(cluster, store, self._closer(name, cluster, whole))
         may_need_restore = not whole.has_quorum or find_impostor_evidence(whole)
-        return self.add_latest_moment(name, cluster, store, whole) if may_need_restore else whole
+        return (
+            self.add_write_times(name, self.add_latest_moment(name, cluster, store, whole))
+            if may_need_restore
+            else whole
+        )
+
+    def add_write_times(self, name: str, seen: ClusterState) -> ClusterState:
+        """Add what this machine knows about the times of the last writes."""
+        since = seen.counting[-1].created_at.timestamp() if seen.counting else seen.asked_at
+        samples = try_asking(self.read_samples, name, since)
+        return replace(
+            seen, samples=() if isinstance(samples, NoAnswer) else samples, follower=self.read_follower(name)
+        )
 
     def add_latest_moment(self, name: str, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
         """Add the newest moment of the change log, if the cluster has continuous backup."""

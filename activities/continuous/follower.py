@@ -308,6 +308,8 @@ class Follower:
             if stored:
                 await asyncio.to_thread(log.end_chain, own, now=self.clock.time(), reason=reason)
             gap = ChainEnd(own.chain, own.revision, history.contradiction.cause, reason, self.clock.time())
+            if gap.cause == "compacted":
+                gap = replace(gap, complete_at=self.read_state().find_recovery_point(gap.found_at))
             self.state, self.keeper = replace(self.read_state(), gaps=(*self.state.gaps, gap)[-GAPS_KEPT:]), None
         async with self.members.connect(history.target) as member:
             asked, now = self.clock.monotonic(), self.clock.time()

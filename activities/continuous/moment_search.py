@@ -83,5 +83,6 @@ def find_latest_moment(
             except UNUSABLE as error:
                 index = index.drop_segments({segment.key: str(error)})
                 continue
-        return Moment(newest.find_backup(newest.last).id, newest.chain, newest.last, "", newest.until, newest.until)
+        not_before = min(segment.not_before, newest.until) if segment else newest.until
+        return Moment(newest.find_backup(newest.last).id, newest.chain, newest.last, "", not_before, newest.until)
     return None

@@ -15,16 +15,15 @@ from activities.engine.step_ticket import build_ticket
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.continuous.follower_state import FollowerState
 from quorate.converge import Decide, Heartbeat, Receipt, converge
-from quorate.diagnosis.change_log import estimate_loss_with_log
+from quorate.diagnosis.change_log import estimate_least_loss
 from quorate.drill import fault_effects, steady_state
 from quorate.drill.fault_effects import FaultObservation
 from quorate.drill.steady_state import ClusterReadings
 from quorate.engine.recovery_times import Check
 from quorate.errors import NoAnswer, QuorateError
+from quorate.etcd.data_loss import account_loss
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV
 from quorate.etcd.membership import order_leader_last
-from quorate.etcd.revision_clock import estimate_loss
-from quorate.monitoring.metrics import estimate_snapshot_loss
 from quorate.node.client_firewall import NFT_PATH
 from quorate.node.data_directory import NodeClaim
 from quorate.node.probe import NodeState, Probe
@@ -265,13 +264,16 @@ class DrillActivities:
         if found is None:
             return DataLoss()
         ticks = self.ticks.since(request.cluster, found.created_at.timestamp())
-        if task.moment:  # the later revisions may all be heartbeats, so there is no lower bound
+        if task.moment:
             since = max(task.moment.not_before, found.created_at.timestamp())
-            loss = estimate_loss(ticks, found.cluster_id, task.moment.revision, since, task.declared)
-            return DataLoss(0.0, loss.most_s)
-        loss = estimate_snapshot_loss(found, ticks, task.declared)
+            account = account_loss(ticks, found.cluster_id, task.moment.revision, since, task.declared)
+            return DataLoss(0.0, account.estimate(task.declared).most_s)
+        loss = estimate_least_loss(found, ticks, None, task.declared)
         if request.restore is None and request.settings.backup.continuous:  # a restore has lost what it has lost
-            loss = estimate_loss_with_log(loss, self.follower_states.get(request.cluster), self.services.clock.time())
+            with_log = estimate_least_loss(
+                found, ticks, self.follower_states.get(request.cluster), self.services.clock.time()
+            )
+            loss = min(loss, with_log, key=lambda each: each.most_s)
         return DataLoss(loss.least_s, loss.most_s)
 
 

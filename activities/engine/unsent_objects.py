@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 
-from activities.adapters.directory_store import DirectoryStore
 from activities.engine.store_wrappers import StoreWrapper
 from activities.streams.checksums import StreamChecksum, drain_stream
 from quorate.backup.catalogue import FOLD_FOLDER, MANIFEST_FILE, find_snapshot_directory
@@ -18,15 +17,15 @@ from quorate.ports import ObjectStore, StoredObject
 UNSENT_FOLDER = "unsent"
 
 
-def open_unsent_objects(state: Path, settings: Store) -> DirectoryStore:
-    return DirectoryStore(str(state / UNSENT_FOLDER / sha256(settings.place.encode()).hexdigest()[:16]))
+def get_unsent_directory(state: Path, settings: Store) -> str:
+    return str(state / UNSENT_FOLDER / sha256(settings.place.encode()).hexdigest()[:16])
 
 
 @dataclass(frozen=True, slots=True)
 class StoreWithUnsent(StoreWrapper):
     """A store together with the objects that wait for it. With `defers_writes`, new objects wait too."""
 
-    unsent: DirectoryStore
+    unsent: ObjectStore
     defers_writes: bool = False
 
     def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:

@@ -5,12 +5,15 @@ A failure here never fails the restore; it is described in the result.
 
 import json
 from collections.abc import Callable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
 from temporalio import activity
 
+from activities.cluster.queries import ask_all, try_asking
+from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
 from activities.restore.cluster_verification import read_member_states
+from activities.restore.lost_writes import LostWrites, read_lost_writes
 from activities.restore.node_activities import build_node_ticket
 from activities.streams.compression import compress_zstd, decompress_zstd
 from activities.streams.encryption import decrypt_stream, encrypt_stream
@@ -18,7 +21,8 @@ from activities.streams.pipeline import run_with_heartbeat
 from quorate.converge import Heartbeat, Receipt
 from quorate.engine.operation_records import get_record_directory
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import AlreadyThere, Failed, QuorateError, Unreachable
+from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Unreachable
+from quorate.etcd.data_loss import LossAccount, account_loss
 from quorate.etcd.key_differences import (
     KEYS_MAX,
     KeyRecord,
@@ -28,10 +32,11 @@ from quorate.etcd.key_differences import (
     parse_key_listing,
 )
 from quorate.etcd.members import EtcdStatus, EtcdTarget
+from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
 from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Ticket
 
-LIST_S = 20.0
+LIST_S, LOG_S = 20.0, 15.0
 STOPPED_BEFORE = "etcd was stopped before the restore"
 KEYS_FILE = "keys-before.zst"
 
@@ -39,6 +44,7 @@ KEYS_FILE = "keys-before.zst"
 @dataclass(frozen=True)
 class KeyListActivities:
     services: Services
+    read_samples: Callable[[str, float], tuple[RevisionSample, ...]] = lambda _cluster, _since: ()
 
     @activity.defn(name="members.list", no_thread_cancel_exception=True)
     def before(self, task: ClusterStepInput) -> Receipt:
@@ -50,7 +56,7 @@ class KeyListActivities:
 
     @activity.defn(name="members.differ", no_thread_cancel_exception=True)
     def differ(self, task: ClusterStepInput) -> Receipt:
-        """Compare by kind with the restored keys. Keys that were written afterwards do not count."""
+        """Compare by kind with the restored keys, and account for the loss. Later writes do not count."""
         return self._said(task, self._differ)
 
     def _said(
@@ -82,16 +88,51 @@ class KeyListActivities:
         return self.services.store_or_defer(store_list)
 
     def _differ(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
+        saved = try_asking(self._read_saved_keys, task, ticket)
+        lost = self._read_lost_writes(
+            task, ticket, 0 if isinstance(saved, NoAnswer) else max(saved.values(), default=0)
+        )
+        facts = {"loss": json.dumps(asdict(self._account_by_clock(task).narrow(lost.account)))}
+        if isinstance(saved, NoAnswer):
+            return facts | {"unlisted": saved.reason}
+        former = {name: revision for name, revision in (saved | lost.late_keys).items() if revision}
+        differences = try_asking(self._compare_keys, task, ticket, former, tick)
+        if isinstance(differences, NoAnswer):
+            return facts | {"unlisted": differences.reason}
+        return facts | {"differs": differences, "listed_at": str(lost.last_revision)}
+
+    def _read_lost_writes(self, task: ClusterStepInput, ticket: Ticket, listed_revision: int) -> LostWrites:
+        """Read the change log. If it is slow or damaged, the bounds of the loss only stay wider."""
+        assert task.store, "a restore always has one"
+        log = open_change_log(self.services, task.store, task.cluster, task.snapshot.identities, ticket)
+        log = replace(log, store=self.services.stores.stores.at(task.store))  # a late read must not follow the seal
+        lost = ask_all(("log",), lambda _: read_lost_writes(log, task, listed_revision), LOG_S)["log"]
+        return LostWrites() if isinstance(lost, NoAnswer) else lost
+
+    def _account_by_clock(self, task: ClusterStepInput) -> LossAccount:
+        """Take the last write from the revision clock, and for a member's data also the first lost one."""
+        snapshot, now = task.snapshot, self.services.clock.time()
+        samples = try_asking(self.read_samples, task.cluster, now - DENSE_SPAN_S)
+        if isinstance(samples, NoAnswer):
+            return LossAccount(0.0)
+        account = account_loss(samples, snapshot.cluster_id, snapshot.revision, 0.0, now)
+        return LossAccount(
+            account.began_after if task.source else 0.0, ended_after=account.ended_after, revisions=account.revisions
+        )
+
+    def _read_saved_keys(self, task: ClusterStepInput, ticket: Ticket) -> dict[str, int]:
         snapshot, stored = task.snapshot, self._store(task, ticket).get(build_list_key(task))
         clear = decrypt_stream(
             self.services.cipher, stored, snapshot.recipients, snapshot.identities, build_list_key(task)
         )
-        was = parse_key_listing(b"".join(decompress_zstd(clear, build_list_key(task))))
+        return parse_key_listing(b"".join(decompress_zstd(clear, build_list_key(task))))
+
+    def _compare_keys(self, task: ClusterStepInput, ticket: Ticket, former: dict[str, int], tick: Heartbeat) -> str:
         with self.services.etcds.at(task.shares[0].target, ticket) as etcd:
             restored = min(task.snapshot.revision + task.bump, etcd.linearizable_revision())
             now = {each.name: each.revision for each in self._keys(etcd, 0 if task.mark else restored, tick)}
-        found = limit_differences(compare_keys(was, now))
-        return {"differs": json.dumps([asdict(each) for each in found])}
+        found = limit_differences(compare_keys(former, now))
+        return json.dumps([asdict(each) for each in found])
 
     def _furthest(self, task: ClusterStepInput, ticket: Ticket) -> tuple[EtcdTarget, EtcdStatus]:
         """Return the member with the highest revision. Unreachable quotes all members if none answers."""

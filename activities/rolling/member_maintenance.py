@@ -132,8 +132,9 @@ class MaintenanceActivities:
         readings = cluster.look()
         seen = get_statuses(readings)
         raised = list_nospace_members(seen)
+        tight = list_members_above(seen, get_quotas(readings), QUOTA_PART_DATA)
         if not raised:
-            return {}
+            return {"tight": describe_contents(cluster, readings, tight[0])} if tight else {}
         above = list_members_above(seen, get_quotas(readings), QUOTA_PART_TIGHT)
         if loose := [name for name in above if has_free_pages(seen[name])]:
             raise DidNotConverge(
@@ -144,7 +145,6 @@ class MaintenanceActivities:
         with cluster.member(find_leader(seen)) as etcd:
             disarmed = etcd.disarm(raised, NOSPACE_ALARM)
         cluster.write()
-        tight = list_members_above(seen, get_quotas(readings), QUOTA_PART_DATA)
         more = {"tight": describe_contents(cluster, readings, tight[0])} if tight else {}
         return {"disarmed": ", ".join(disarmed), **more}
 

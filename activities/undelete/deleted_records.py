@@ -7,10 +7,10 @@ from functools import cached_property
 
 from activities.undelete.former_records import SYSTEM_NAMESPACE_SUFFIX, FormerRecords, Records, RecordState
 from activities.undelete.live_objects import LiveObjects
-from quorate.continuous.heartbeats import is_heartbeat_key
 from quorate.continuous.object_keys import DEFINITIONS, ObjectKey, format_object_key, parse_object_key
 from quorate.engine.undeletion import FormerState, ObjectName, UndeleteChoice, Undeletion, Untouched
 from quorate.errors import BadInput
+from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.transactions import BATCH_KEYS
 from quorate.kubernetes.encryption import KMS, parse_envelope
 from quorate.kubernetes.finished_objects import is_finished

@@ -11,11 +11,11 @@ from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_records import REGISTRY, DeletedRecords, is_retained
 from activities.undelete.former_records import Records
 from activities.undelete.live_objects import LiveObjects
-from quorate.continuous.heartbeats import is_heartbeat_key
 from quorate.continuous.object_keys import parse_object_key
 from quorate.converge import Heartbeat
 from quorate.engine.undeletion import ObjectName, UndeletedObjects, Undeletion
 from quorate.errors import Failed, Refusal, Unreachable
+from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.own_keys import UNDO_KEY
 from quorate.etcd.transactions import ABSENT, GuardedWrite, StoredRecord, split_into_batches
 from quorate.kubernetes.encryption import is_encrypted

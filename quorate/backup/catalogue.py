@@ -11,8 +11,8 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 from quorate.advice import advise
 from quorate.audit import canonical_json
 from quorate.backup.marks import UNMARKED, MarkState, find_misdated_marks, is_notable_mark, read_mark_states
-from quorate.continuous.heartbeats import count_heartbeats
 from quorate.errors import Archived, BadInput, Corrupt, Unreachable
+from quorate.etcd.heartbeats import count_heartbeats
 from quorate.ports import ObjectStore, StoredObject
 
 SNAPSHOT_FILE, ENCRYPTED_SNAPSHOT_FILE, MANIFEST_FILE = "snapshot.db.zst", "snapshot.db.zst.age", "manifest.json"

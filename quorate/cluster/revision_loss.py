@@ -1,10 +1,43 @@
-"""Count the revisions between restorable data and the cluster's present state.
+"""Account for what lies between restorable data and the surveyed cluster: revisions and time.
 
 Each restore raises the revision by a thousand million or more, so that no client sees a revision twice. The skipped
 revisions were never written, so they do not count as lost.
 """
 
+from dataclasses import replace
+
+from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import ClusterState, Lineage
+from quorate.continuous.changes import Moment
+from quorate.continuous.log_records import get_chain_cluster_id
+from quorate.etcd.data_loss import LossAccount, account_loss, choose_stop_time
+
+
+def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, since: float) -> LossAccount:
+    """Account for data that lacks no write from before `since`. Only the survey tells whether the loss has ended."""
+    account = account_loss(seen.samples, cluster_id, revision, since, seen.asked_at)
+    follower = seen.follower if seen.follower and not seen.follower.is_stale(seen.asked_at) else None
+    ended_before = 0.0
+    if not seen.has_quorum and seen.is_write_stop_seen:
+        ended_before = account.ended_before or choose_stop_time(
+            follower.unserved_since if follower else 0.0, seen.asked_at
+        )
+    return replace(account, ended_before=ended_before, revisions=count_revisions_since(seen, cluster_id, revision))
+
+
+def account_backup_loss(seen: ClusterState, backup: Manifest) -> LossAccount:
+    return account_source_loss(seen, backup.cluster_id, backup.revision, backup.created_at.timestamp())
+
+
+def account_moment_loss(seen: ClusterState, moment: Moment) -> LossAccount:
+    """Account for a moment of a chain, heartbeats aside."""
+    cluster_id, follower, survey = get_chain_cluster_id(moment.chain), seen.follower, seen.moment_survey
+    account = account_source_loss(seen, cluster_id, moment.revision, moment.not_before).without_heartbeats()
+    if survey and survey.moment == moment and survey.first_lost_between:
+        return account.narrow(LossAccount(*survey.first_lost_between))
+    if follower and follower.chain == moment.chain and follower.stored_revision <= moment.revision:
+        return account.narrow(LossAccount(follower.complete_at))
+    return account
 
 
 def count_revisions_since(seen: ClusterState, cluster_id: str, revision: int) -> int:

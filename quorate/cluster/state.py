@@ -6,6 +6,7 @@ from datetime import datetime
 from quorate.backup.catalogue import Manifest, prefer_own_backups
 from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
 from quorate.continuous.changes import Moment
+from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_survey import MomentSurvey
 from quorate.database.wal import LogPosition
 from quorate.distributions.start_checks import StartFindings
@@ -13,6 +14,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.latencies import ClusterVitals
 from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
 from quorate.etcd.membership import get_member_list
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.node.certificates import Certificate
 from quorate.node.probe import NodeState
 
@@ -71,6 +73,8 @@ class ClusterState:
     latest_moment: Moment | None = None  # of the change log; read only if a restore may be needed
     is_log_asked: bool = False  # for `latest_moment`, also if the store was too slow to tell it
     moment_survey: MomentSurvey | None = None  # of the moment that a restore asks for
+    samples: tuple[RevisionSample, ...] = ()  # since the newest backup; read only if a restore may be needed
+    follower: FollowerState | None = None  # the same
     fold_problem: str = ""  # why this machine has no room to fold that moment
     bootstrap: StartFindings | None = None  # of the servers of K3s and RKE2; examined only for a restore
 
@@ -89,6 +93,16 @@ class ClusterState:
     @property
     def has_quorum(self) -> bool:
         return bool(self.reads)
+
+    @property
+    def is_write_stop_seen(self) -> bool:
+        """Whether too many members are seen without a leader, or with a closed port on a node that answers."""
+        stopped = [
+            name
+            for name, etcd in self.etcd.items()
+            if (not etcd.leader if isinstance(etcd, EtcdStatus) else etcd.is_refused and name in self.reachable)
+        ]
+        return self.voters - len(stopped) < self.quorum
 
     @property
     def now(self) -> float:

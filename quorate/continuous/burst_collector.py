@@ -11,9 +11,9 @@ from datetime import datetime
 
 from quorate.continuous.bursts import Burst, BurstAction, BurstPlace
 from quorate.continuous.changes import Change, Transaction
-from quorate.continuous.heartbeats import is_heartbeat_key
 from quorate.continuous.object_keys import ObjectKey, decode_key, parse_object_key
 from quorate.continuous.versions import ContentTracker, VersionAction, list_last_managers
+from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.own_keys import OWN_PREFIX, UNDO_KEY
 from quorate.kubernetes.kinds import KubeObject, get_labels
 from quorate.kubernetes.storage_names import RESOURCE_NAMES

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
-from quorate.continuous.heartbeats import is_heartbeat_key
+from quorate.etcd.heartbeats import is_heartbeat_key
 
 
 # Nothing changes a Change or a Transaction. They are not frozen, because a fold builds millions of them, and a

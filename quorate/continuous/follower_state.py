@@ -20,6 +20,7 @@ class ChainEnd:
     reason: str  # a sentence for people
     found_at: float
     closed_at: float = 0.0  # when the next chain had its full backup; 0 while it has none
+    complete_at: float = 0.0  # as in the follower's state, if the cluster still has the history of this chain
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +54,12 @@ class FollowerState:
     def compute_behind_s(self, now: float) -> float | None:
         """Return how many seconds of writes a restore from the log could lose now; None if that is unknown."""
         return max(0.0, now - self.complete_at) if self.complete_at and self.has_backup else None
+
+    def find_recovery_point(self, now: float) -> float:
+        """Return the time up to which the log can be restored, or 0. While a gap is open, that is its beginning."""
+        if self.compute_behind_s(now) is not None:
+            return self.complete_at
+        return self.gaps[-1].complete_at if self.gaps and not self.gaps[-1].closed_at else 0.0
 
     def has_revision(self, revision: int, known_at: float) -> bool:
         """Tell whether the writes up to a revision, which the cluster had at `known_at`, are stored or spooled."""

@@ -48,6 +48,10 @@ class MomentFinder:
         if choice.revision:
             return self._choose_revision(choice.revision, ranges)
         if not ranges:
+            if choice.is_default and (backup := find_newest_backup(self.backups, self.lineage)):
+                return replace(
+                    build_backup_moment(backup), notes=(f"This is a backup, because {self._explain_empty_log()}.",)
+                )
             raise self._explain_empty_log()
         return self._choose_latest(ranges) if choice.is_latest else self._choose_time(choice.time, ranges)
 

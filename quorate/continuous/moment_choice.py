@@ -15,6 +15,7 @@ class MomentChoice:
 
     time: float = 0.0  # in seconds since 1970; the moment is the last revision that was surely written by then
     revision: int = 0
+    is_default: bool = False  # no source was named: a backup will do, and a cluster with a quorum is refused
 
     @property
     def is_latest(self) -> bool:

@@ -9,10 +9,10 @@ from quorate.backup.catalogue import Manifest
 from quorate.continuous.burst_collector import BurstCollector
 from quorate.continuous.burst_text import describe_burst
 from quorate.continuous.changes import Change, KeyTotals, Moment, Transaction, has_only_heartbeats
-from quorate.continuous.heartbeats import is_heartbeat_key
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.object_keys import parse_object_key
+from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.kubernetes.stored_objects import decode_stored_object
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.times import format_utc_time

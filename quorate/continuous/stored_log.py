@@ -24,6 +24,9 @@ class StoredLog:
         """Return how many seconds of writes a restore from the log could lose now; None if that is unknown."""
         return max(0.0, now - self.complete_at) if 0 < self.complete_at <= now + CLOCK_ERROR_S else None
 
+    def find_recovery_point(self, now: float) -> float:
+        return 0.0 if self.compute_behind_s(now) is None else self.complete_at
+
     def correct_report(self, follower: FollowerState) -> FollowerState:
         """Cut an earlier report of the follower back to the newest moment, if the store has lost segments.
 

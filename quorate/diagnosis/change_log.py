@@ -1,13 +1,15 @@
 """Findings about the change log of a cluster, and the loss of a restore that uses the log."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from quorate.advice import advise
+from quorate.backup.catalogue import Manifest
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.continuous.stored_log import StoredLog
 from quorate.diagnosis.finding import Finding
 from quorate.errors import NoAnswer
-from quorate.etcd.revision_clock import LossEstimate
+from quorate.etcd.data_loss import LossAccount, LossEstimate, account_loss
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.backup_policy import Continuous
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds, format_size
@@ -18,16 +20,18 @@ QUARANTINES_SHOWN = 3
 RESTORE_GAP_S = 600.0  # for a restore to end, and for the full backup after it
 
 
-def estimate_loss_with_log(
-    backup_loss: LossEstimate, log: FollowerState | StoredLog | None, now: float
+def estimate_least_loss(
+    backup: Manifest, samples: Collection[RevisionSample], log: FollowerState | StoredLog | None, now: float
 ) -> LossEstimate:
     """Estimate the loss of the best restore: that of the newest backup, or that of the newest moment.
 
     An old state is still true, because the store keeps what it had. The log has no lower bound: the revisions that
     it lacks may all be heartbeats.
     """
-    behind_s = log.compute_behind_s(now) if log else None
-    return backup_loss if behind_s is None or behind_s >= backup_loss.most_s else LossEstimate(0.0, behind_s)
+    account = account_loss(samples, backup.cluster_id, backup.revision, backup.created_at.timestamp(), now)
+    if log and (complete_at := log.find_recovery_point(now)) > account.began_after:
+        account = account.without_heartbeats().narrow(LossAccount(complete_at))
+    return account.estimate(now)
 
 
 def diagnose_change_log(policy: Continuous, follower: FollowerState, now: float) -> Iterator[Finding]:

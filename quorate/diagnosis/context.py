@@ -4,12 +4,13 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from quorate.advice import Advice
-from quorate.backup.catalogue import Manifest
+from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.outage_causes import OutageCause, find_outage_causes
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.lost_files import find_lost_file_causes
 from quorate.errors import NoAnswer, Unreachable
 from quorate.inventory.models import Cluster
+from quorate.node.client_firewall import CLIENT_TABLE
 from quorate.node.log_errors import find_exit_reason
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process, get_process
@@ -38,9 +39,9 @@ class DiagnosisContext:
 
         Without one, it is the newest under the cluster's name: a restore by hand changes the id and leaves no link.
         """
-        ids = self.seen.related()
-        manifests = [each for each in self.seen.counting if each.cluster_id in ids]
-        return max(manifests or self.seen.counting, key=lambda each: each.created_at, default=None)
+        return find_newest_backup(self.seen.counting, self.seen.related()) or find_newest_backup(
+            self.seen.counting, ()
+        )
 
     @property
     def is_newest_unlinked(self) -> bool:
@@ -71,6 +72,15 @@ class DiagnosisContext:
     def claim(self) -> str:
         """The operation that claims the nodes, or ""."""
         return next((node.holder for node in self.seen.reachable.values() if node.holder), "")
+
+    @property
+    def closed_members(self) -> tuple[str, ...]:
+        """The members whose etcd runs behind the firewall of an open restore."""
+        return tuple(
+            name
+            for name, node in sorted(self.seen.reachable.items())
+            if node.holder and CLIENT_TABLE in node.tables and self.unit(node).pid
+        )
 
     @property
     def causes(self) -> tuple[OutageCause, ...]:

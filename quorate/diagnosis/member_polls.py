@@ -12,7 +12,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.quorum import count_answering_voters
 from quorate.errors import NoAnswer
-from quorate.etcd.members import EtcdStatus
+from quorate.etcd.members import EtcdStatus, compute_quorum
 
 MemberStatuses = Mapping[str, EtcdStatus | NoAnswer]
 
@@ -40,6 +40,13 @@ def get_polled_quorum_state(seen: ClusterState, *, has_lasted: bool) -> str:
     if sum(isinstance(each, NoAnswer) and each.late for each in seen.etcd.values()) >= seen.quorum:
         return "unknown"  # they may serve on the other side of a partition
     return "lost" if voters and not votes and (has_lasted or len(voters) < seen.quorum) else "unknown"
+
+
+def is_quorum_surely_lost(statuses: MemberStatuses) -> bool:
+    """Tell whether the members that answer have no leader, and too few others can be running to elect one."""
+    answers = [each for each in statuses.values() if isinstance(each, EtcdStatus)]
+    unknown = sum(isinstance(each, NoAnswer) and not each.is_refused for each in statuses.values())
+    return bool(answers) and not any(each.leader for each in answers) and unknown < compute_quorum(len(statuses))
 
 
 def diagnose_polled_members(case: DiagnosisContext, state: str) -> Iterator[Finding]:

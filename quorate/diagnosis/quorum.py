@@ -26,7 +26,9 @@ def get_quorum_state(case: DiagnosisContext) -> str:
         return "impostor"
     if seen.has_quorum:
         return "holds" if len(seen.cluster_ids) <= 1 or find_majority_cluster_id(seen) else "unknown"
-    hidden = seen.hides_majority or unreadable_members.find_unreadable_members(case.settings, seen)
+    hidden = (
+        seen.hides_majority or case.closed_members or unreadable_members.find_unreadable_members(case.settings, seen)
+    )
     return "unknown" if hidden or late_answers.is_quorum_undecided(case.settings, seen) else "lost"
 
 
@@ -138,6 +140,10 @@ def diagnose_claimed(case: DiagnosisContext) -> Iterator[Finding]:
             f"it is left: quorate adopt {case.name}"
         )
         yield Finding("claimed", "WARN", message, evidence, advise("watch", case.claim))
+    if closed := case.closed_members:
+        message = f"{len(closed)} of {case.seen.voters} members run with the restored data, and serve no client yet"
+        evidence = f"the firewall of {case.claim} keeps clients away from {', '.join(closed)} until its step `admit`"
+        yield Finding("not-admitted", "FAIL", message, evidence, advise("watch", case.claim))
 
 
 def mark_claim_running(claimed: Finding, case: DiagnosisContext) -> Finding:
@@ -154,6 +160,7 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
     seen, undecided = case.seen, timeouts.is_state_undecided(case)
     if (
         seen.has_quorum
+        or case.closed_members
         or (undecided and not timeouts.is_majority_silent(case))
         or (len(find_corrupt_members(case)) == 1 and has_agreed_leader(case))
         or (case.frozen and find_thaw_problem(case))

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from quorate.advice import Advice, advise
+from quorate.backup.catalogue import LATEST
 from quorate.cluster.data_source import MemberHoldings, MemberSource, describe_member_losses, find_member_source
 from quorate.cluster.founders import describe_lone_loss, list_lone_founders, list_lone_servers
 from quorate.cluster.history import (
@@ -16,7 +17,7 @@ from quorate.cluster.history import (
     find_furthest_data,
     find_impostor_evidence,
 )
-from quorate.cluster.revision_loss import describe_lost_revisions
+from quorate.cluster.revision_loss import account_moment_loss, describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.cluster.unreadable_members import find_unreadable_members, is_member_hanging
 from quorate.continuous.log_records import get_chain_cluster_id
@@ -31,8 +32,8 @@ from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, of
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 from quorate.errors import BadInput, NoAnswer
 from quorate.restore.moments import MOMENT_OPTION, find_newer_moment
-from quorate.restore.outage import format_age_limit
 from quorate.runbooks.restore import describe_backup_losses
+from quorate.text.age import format_age_limit
 
 
 def build_option(option_id: str, what: str, loses: str, advice: Advice, member: str = "") -> RecoveryOption:
@@ -227,10 +228,10 @@ def offer_latest_moment(case: DiagnosisContext) -> RecoveryOption | None:
     is_other_history = case.newest.accepted or case.newest.cluster_id != get_chain_cluster_id(moment.chain)
     if is_other_history and moment.backup != case.newest.id and moment.not_after < case.newest.created_at.timestamp():
         return None  # the log ends before that backup, so its higher revision is one of an earlier history
-    age = format_age_limit(max(0.0, case.now.timestamp() - moment.not_before))
+    loss = account_moment_loss(case.seen, moment).estimate(case.now.timestamp())
     losses = (
-        f"every write after {describe_moment_in_utc(moment)}: at most {age} of writes",
-        describe_lost_revisions(case.seen, case.newest.cluster_id, moment.revision),
+        f"every write after {describe_moment_in_utc(moment)}: {loss.describe()}",
+        describe_lost_revisions(case.seen, get_chain_cluster_id(moment.chain), moment.revision),
     )
     what = f"restore the newest moment of the change log, revision {moment.revision}"
     advice = advise("restore", case.name, "--at", "latest")
@@ -365,7 +366,8 @@ def offer_backup_restore(case: DiagnosisContext) -> RecoveryOption | None:
     if newest.outcome != "verified":
         which = f"{which.replace('verified', 'usable')} ({newest.outcome})"
     what = f"restore {newest.id}, {which}, {age} old" + ", from another cluster id" * case.is_newest_unlinked
-    by_name = ("--snapshot", newest.id) if case.is_newest_unlinked else ()
+    name = newest.id if case.is_newest_unlinked else LATEST if case.settings.backup.restores_moment else ""
+    by_name = ("--snapshot", name) if name else ()
     return build_option(
         "backup",
         what,

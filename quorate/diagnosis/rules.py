@@ -234,7 +234,8 @@ def report_awaited_restore(case: DiagnosisContext) -> Finding:
     evidence = (
         f"`backup.restore_from` names {old}; no machine has etcd data, and {case.name} has no backup of its own"
     )
-    advice = advise("restore", case.name, "--snapshot", f"{old}/{LATEST}")
+    moment = ("--at", LATEST) if case.settings.backup.continuous else ()
+    advice = advise("restore", case.name, "--snapshot", f"{old}/{LATEST}", *moment)
     return Finding("not-restored", "FAIL", message, evidence, advice)
 
 

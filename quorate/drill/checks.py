@@ -71,7 +71,7 @@ def check_backup_failure(stage: str, said: str) -> Check:
 def describe_manual_restore(request: DrillRequest, mistake: Mistake) -> str:
     """Describe what a person has to do if the drill ended between the mistake and the restore."""
     override = ("--override-gate", "quorum-healthy", "--reason", request.operation)
-    restore = advise("restore", request.cluster, "--confirm", request.cluster, *override)
+    restore = advise("restore", request.cluster, "--snapshot", "latest", *override)
     return f"keys below {mistake.prefix} may be missing: {restore}"
 
 

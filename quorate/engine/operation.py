@@ -24,6 +24,7 @@ from quorate.engine.options import (
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.reversion import Reversion, RevertedItems
 from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects
+from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.machines import Authority
 from quorate.inventory.models import Cluster, Inventory
@@ -209,6 +210,7 @@ class AwaitedApproval:
     approvers: tuple[str, ...] = ()  # empty: anyone may approve
     signers: tuple[Signer, ...] = ()
     reason: str = ""  # why a gate is overridden, in the words of the person who asked for the operation
+    loss: str = ""  # of a restore, as its plan describes it
 
     @property
     def remaining_approvers(self) -> tuple[str, ...]:
@@ -281,6 +283,9 @@ class OperationResult:
     moment: Moment | None = None  # of the change log; `snapshot` is then the backup that it was folded from
     undeleted: UndeletedObjects | None = None  # only in `undelete`
     reverted: RevertedItems | None = None  # only in `revert`
+    loss: LossAccount | None = None  # of a restore; None if it is unknown
+    compared_revision: int = 0  # of the former data; `differences` lack later writes
+    objectives: tuple[float | None, float | None] | None = None  # RTO and RPO in seconds, as of the restore
 
 
 def find_resolution_refusal(resolution: HoldResolution, hold: Hold | None) -> str:

@@ -11,6 +11,7 @@ from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.undeletion import Untouched
+from quorate.etcd.data_loss import LossAccount
 
 
 class HoldChoice(StrEnum):
@@ -67,6 +68,23 @@ class Plan:
     added_members: tuple[str, ...] = ()  # members of the inventory that the snapshot does not know
     former_hosts: tuple[str, ...] = ()  # names and addresses of the snapshot's members that are none any more
     untouched: Untouched | None = None  # the objects that an undelete does not create
+    loss: LossAccount | None = None  # of a restore; `losses` describe it as of `surveyed_at`
+    surveyed_at: float = 0.0
+
+    def age_losses(self, now: float) -> "Plan":
+        """Return the plan as an approver has to read it later: a cluster that takes writes loses more by then."""
+        if self.loss is None or not self.surveyed_at:
+            return self
+        planned, present = (self.loss.estimate(each).describe() for each in (self.surveyed_at, now))
+        return replace(self, losses=tuple(each.replace(planned, present) for each in self.losses), surveyed_at=now)
+
+    def list_source_options(self) -> tuple[str, ...]:
+        """Return options that name the source of a restore, because `latest` may be another backup tomorrow."""
+        if source := self.chosen.source:
+            from_kept = ("--from-kept", source.operation) if source.operation else ()
+            return (*from_kept, "--from-member", source.member)
+        revision = ("--revision", str(self.chosen.snapshot.revision)) if self.chosen.moment else ()
+        return ("--snapshot", self.chosen.snapshot.id, *revision)
 
     def with_announcements(self, announcements: Iterable[Announcement]) -> "Plan":
         """Return the plan with these changes among its losses. The comparison at its end accepts them."""

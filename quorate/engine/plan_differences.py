@@ -62,10 +62,7 @@ def _format_value(value: Any) -> str:
 
 def find_void_reason(approved: Plan, current: Plan) -> str:
     """Return why an approval no longer holds, or "": the plan has changed, or a gate now refuses it."""
-    differences = compare_plans(approved.chosen, current.chosen)
     refusals = [f"gate {gate.id}: {gate.evidence}" for gate in current.refusals]
-    return (
-        f"the cluster has changed since the approval: {'; '.join((*differences, *refusals))}"
-        if differences or refusals
-        else ""
-    )
+    # A refused plan has defaults in place of what could not be seen, so its differences would be false.
+    reasons = refusals or compare_plans(approved.chosen, current.chosen)
+    return f"the cluster has changed since the approval: {'; '.join(reasons)}" if reasons else ""

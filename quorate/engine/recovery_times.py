@@ -72,7 +72,8 @@ class RecoveryTimes:
     def rto_s(self) -> float | None:
         """The time from the declaration until writes were accepted again, or reads if no write was tried."""
         return compute_elapsed_s(
-            self.declared, self.quorum if self.writes_accepted_at is None else self.writes_accepted_at
+            self.declared,
+            (self.readyz or self.quorum) if self.writes_accepted_at is None else self.writes_accepted_at,
         )
 
     def list_reached_times(self) -> tuple[tuple[str, float], ...]:

@@ -16,6 +16,7 @@ from quorate.inventory.fields import (
     Reference,
     ResourceName,
     StrictModel,
+    is_unset,
     list_repeated,
 )
 
@@ -187,6 +188,7 @@ class Backup(StrictModel):
     every: Period = 3600.0
     schedule: Annotated[Schedule | None, BeforeValidator(expand_switch, json_schema_input_type=ScheduleSwitch)] = None
     first_at_once: bool = Field(default=False, exclude_if=not_)  # older versions refuse a payload that has it
+    default_source: Literal["moment", "backup"] | None = Field(default=None, exclude_if=is_unset)  # of a restore
     restore_from: ResourceName | None = Field(default=None, exclude_if=not_)
     continuous: Annotated[
         Continuous | None, BeforeValidator(expand_switch, json_schema_input_type=ContinuousSwitch)
@@ -221,6 +223,11 @@ class Backup(StrictModel):
         if twice := list_repeated(self.stores):
             raise ValueError(f"a store is listed twice: {', '.join(twice)}")
         return self
+
+    @property
+    def restores_moment(self) -> bool:
+        """True if a restore without a source takes the newest moment."""
+        return self.default_source == "moment" and self.continuous is not None
 
     @property
     def stores(self) -> tuple[str, ...]:

@@ -10,8 +10,9 @@ from typing import Literal
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.errors import NoAnswer
+from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import EtcdStatus
-from quorate.etcd.revision_clock import LossEstimate, RevisionSample, estimate_loss
+from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.models import Cluster
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.runbooks import list_runbooks
@@ -327,11 +328,6 @@ def sample_snapshot(name: str, latest: Manifest) -> Iterator[MetricSample]:
     yield MetricSample("quorate_snapshot_duration_seconds", (name,), latest.duration_s)
     if "" in latest.keys:
         yield MetricSample("quorate_snapshot_keys", (name,), latest.keys[""])
-
-
-def estimate_snapshot_loss(latest: Manifest, ticks: Iterable[RevisionSample], now: float) -> LossEstimate:
-    """Estimate what a restore of this snapshot would lose now."""
-    return estimate_loss(ticks, latest.cluster_id, latest.revision, latest.created_at.timestamp(), now)
 
 
 def sample_loss(name: str, lost: LossEstimate) -> Iterator[MetricSample]:

@@ -171,6 +171,7 @@ def build_approval_notification(
     who = ", ".join(awaiting.remaining_approvers) or "any other person"
     why = f"{who} may approve it until {format_expiry(awaiting.until)}"
     why += f"; reason: {awaiting.reason}" if awaiting.reason else ""
+    why += f"; it loses {awaiting.loss}" if awaiting.loss else ""
     return Notification(
         f"{operation}/approval-{awaiting.digest[:12]}",
         began,

@@ -69,6 +69,7 @@ class ReportInput:
     before: tuple[ComparedOperation, ...] = ()
     carried: "tuple[ReportInput, ...]" = ()  # operations that a drill has run
     has_change_log: bool = False
+    has_present_objectives: bool = False  # the record has none, so they are those of today's inventory
 
     @property
     def kind(self) -> str:

@@ -58,7 +58,9 @@ def build_rto_figure(told: ReportInput, clock: RecoveryTimes) -> ObjectiveFigure
     met = achieved <= objective if achieved is not None and objective is not None else None
     if told.drill and not is_drill_proof(told.drill) and met is not False:
         return ObjectiveFigure("RTO", None, None, objective, None, NOT_COUNTED)
-    return ObjectiveFigure("RTO", achieved, achieved, objective, met, describe_rto(told, achieved))
+    return ObjectiveFigure(
+        "RTO", achieved, achieved, objective, met, describe_rto(told, clock, achieved) + describe_objective(told, met)
+    )
 
 
 def is_drill_proof(drill: DrillResult) -> bool:
@@ -69,7 +71,15 @@ def is_drill_proof(drill: DrillResult) -> bool:
     return drill.outcome in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}
 
 
-def describe_rto(told: ReportInput, achieved: float | None) -> str:
+def describe_objective(told: ReportInput, met: bool | None) -> str:  # noqa: FBT001 - the verdict of a figure
+    is_judged_today = met is not None and told.has_present_objectives and not told.drill
+    return "; the objective is that of today's inventory, because none is on record" if is_judged_today else ""
+
+
+def describe_rto(told: ReportInput, clock: RecoveryTimes, achieved: float | None) -> str:
+    if achieved is not None and clock.writes_accepted_at is None:
+        end = "the API server was ready" if clock.readyz else "etcd answered a read"
+        return f"from the declaration until {end}; no write was tried"
     if achieved is not None:
         return "from the declaration until etcd, and an API server if there is one, acknowledged the first write"
     if told.kind not in {"restore", "drill"}:
@@ -87,7 +97,7 @@ def build_rpo_figure(told: ReportInput) -> ObjectiveFigure:
     met = is_objective_met(lost, objective)
     if told.drill and not is_drill_proof(told.drill) and met is not False:
         return ObjectiveFigure("RPO", None, None, objective, None, NOT_COUNTED)
-    return ObjectiveFigure("RPO", lost.least_s, lost.most_s, objective, met, how)
+    return ObjectiveFigure("RPO", lost.least_s, lost.most_s, objective, met, how + describe_objective(told, met))
 
 
 def describe_drill_loss(lost: DataLoss) -> str:
@@ -109,7 +119,7 @@ def build_backup_gap_figure(told: ReportInput) -> ObjectiveFigure:
     most = round(told.ended - before.began, 3)
     met = None if objective is None else most <= objective
     how = "the highest possible loss before this backup counted: the time since the previous backup started"
-    return ObjectiveFigure(name, 0.0, most, objective, met, how)
+    return ObjectiveFigure(name, 0.0, most, objective, met, how + describe_objective(told, met))
 
 
 def is_objective_met(lost: DataLoss, objective: float | None) -> bool | None:

@@ -1,16 +1,17 @@
 """The measured outage of a restore, taken from the nodes' receipts instead of request times."""
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pydantic import TypeAdapter
 
 from quorate.converge import ActRun, Receipt
+from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
 from quorate.node.processes import API_SERVER_PROGRAM
 from quorate.node.supervised_processes import is_stop_command
-from quorate.text.age import format_age
 
 DIFFERENCES_ADAPTER: TypeAdapter[tuple[KeyDifference, ...]] = TypeAdapter(tuple[KeyDifference, ...])
 
@@ -29,6 +30,7 @@ class RestoreMeasurements:
     findings: tuple[str, ...] = ()
     differences: tuple[KeyDifference, ...] | None = None
     undiffered: str = ""
+    compared_revision: int = 0
 
 
 def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasurements:
@@ -59,6 +61,7 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
         ),
         differences=DIFFERENCES_ADAPTER.validate_json(differs["differs"]) if "differs" in differs else None,
         undiffered=listed.get("unlisted", "") or differs.get("unlisted", ""),
+        compared_revision=max(int(each.get("listed_at", 0)) for each in (listed, differs)),
     )
 
 
@@ -117,8 +120,11 @@ def compute_outage_s(since: float | None, until: str | None) -> float | None:
     return round(float(until) - since, 3) if since is not None and until else None
 
 
-def format_age_limit(seconds: float) -> str:
-    """Format an upper bound. It is rounded up, so that it stays true."""
-    unit_s = 1 if seconds < 600 else 60 if seconds < 86400 else 3600
-    limit_s = int(-(-seconds // unit_s) * unit_s)
-    return format_age(limit_s) + (f" {limit_s % 60} s" if limit_s > 60 and limit_s % 60 else "")
+def close_loss_account(planned: LossAccount | None, receipts: Mapping[str, Sequence[Receipt]]) -> LossAccount | None:
+    """Add to the plan's account what was written until etcd had stopped; None if an end of it is unknown."""
+    stopped_at = max((each.started + each.duration_s for each in receipts.get("fence", ())), default=0.0)
+    account = planned or LossAccount(0.0)
+    if measured := merge_facts(receipts.get("differ", ())).get("loss"):
+        account = account.narrow(LossAccount(**json.loads(measured)))
+    account = account.narrow(LossAccount(0.0, ended_before=stopped_at))
+    return account if account.began_after and account.ended_before else None

@@ -22,11 +22,11 @@ from quorate.backup.catalogue import (
 )
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import NodeTool
-from quorate.continuous.heartbeats import count_heartbeats
 from quorate.database.page_check import PageCheckResult
 from quorate.engine.approved_plan import Step
 from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
 from quorate.errors import NoAnswer
+from quorate.etcd.heartbeats import count_heartbeats
 from quorate.etcd.key_differences import LiveKeys
 from quorate.etcd.members import EtcdTarget, HashKV, ListedMember
 from quorate.node.flag_comparison import record_flags

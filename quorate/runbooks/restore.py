@@ -17,7 +17,12 @@ from quorate.cluster.data_source import (
 )
 from quorate.cluster.history import find_cluster_id
 from quorate.cluster.power import parse_power_claims
-from quorate.cluster.revision_loss import describe_lost_revisions
+from quorate.cluster.revision_loss import (
+    account_backup_loss,
+    account_moment_loss,
+    account_source_loss,
+    describe_lost_revisions,
+)
 from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
@@ -28,6 +33,7 @@ from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
 from quorate.errors import BadInput, NoAnswer, Unreachable
+from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.members import compute_revision_bump
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -61,7 +67,6 @@ from quorate.restore.kept_data import choose_kept_data, describe_kept_data_losse
 from quorate.restore.leaving_members import LEAVE_GATE
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.restore.node_plans import build_node_plan, list_url_ports
-from quorate.restore.outage import format_age_limit
 from quorate.restore.untried_distributions import UNTRIED_GATE
 
 GIB = 2**30
@@ -282,6 +287,8 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
             *list_agent_followups(seen.bootstrap),
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
+        loss=account_restore_loss(aim.origin, aim.seen),
+        surveyed_at=seen.asked_at,
         incident=request.incident,
         reason=request.reason,
     )
@@ -485,6 +492,18 @@ def build_member_snapshot_ref(request: OperationRequest[RestoreOptions], holding
     )
 
 
+def account_restore_loss(origin: RestoreOrigin, seen: ClusterState) -> LossAccount:
+    """Account for the source of a plan. Of a member's data only the end is known before it is taken."""
+    if not isinstance(origin, Manifest):
+        return LossAccount(0.0, ended_before=account_source_loss(seen, origin.cluster_id, 0, 0.0).ended_before)
+    survey = seen.moment_survey
+    return (
+        account_moment_loss(seen, survey.moment)
+        if survey and survey.moment.chain
+        else account_backup_loss(seen, origin)
+    )
+
+
 def describe_losses(origin: RestoreOrigin, source: MemberSource | None, seen: ClusterState) -> tuple[str, ...]:
     if source and source.operation:
         return tuple(describe_kept_data_losses(source, seen))
@@ -595,12 +614,10 @@ def build_snapshot_ref(manifest: Manifest, identities: tuple[str, ...]) -> Snaps
 def describe_backup_losses(
     manifest: Manifest, seen: ClusterState, now: float = 0.0, *, point: str = ""
 ) -> tuple[str, ...]:
-    """Describe what the restore takes back. etcd records no times, so the interval is an upper bound.
-
-    The interval ends at `now`, or else at the time of the survey. `point` names a moment that is restored.
-    """
-    now = now or seen.now
-    until = f": at most {format_age_limit(now - manifest.created_at.timestamp())} of writes" if now else ""
+    """Describe what the restore takes back, as of `now` or of the survey. `point` names a moment that is restored."""
+    now = now or seen.asked_at or seen.now
+    account = account_restore_loss(manifest, seen) if point else account_backup_loss(seen, manifest)
+    until = f": {account.estimate(now).describe()}" if now else ""
     if until and seen.has_quorum:
         until += " so far"
     point = point or f"{manifest.created_at:%Y-%m-%d %H:%M:%S}Z (revision {manifest.revision})"

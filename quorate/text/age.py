@@ -10,3 +10,10 @@ def format_age(seconds: float) -> str:
     if days:
         return f"{days} d {hours} h"
     return f"{hours} h {minutes % 60} min" if hours else f"{minutes} min"
+
+
+def format_age_limit(seconds: float) -> str:
+    """Format an upper bound. It is rounded up, so that it stays true."""
+    unit_s = 1 if seconds < 600 else 60 if seconds < 86400 else 3600
+    limit_s = int(-(-seconds // unit_s) * unit_s)
+    return format_age(limit_s) + (f" {limit_s % 60} s" if limit_s > 60 and limit_s % 60 else "")

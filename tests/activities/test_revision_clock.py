@@ -13,16 +13,15 @@ from hypothesis import strategies as st
 from activities.adapters.sqlite_revision_clock import SqliteRevisionSamples
 from activities.cluster.survey import ClusterSurveyor
 from quorate.errors import Failed
+from quorate.etcd.data_loss import LossAccount, LossEstimate, account_loss, choose_stop_time, select_deciding_samples
 from quorate.etcd.revision_clock import (
     DENSE_SPAN_S,
     FORGET_AFTER_S,
+    NO_QUORUM,
     SAMPLE_EVERY_S,
     SPARSE_EVERY_S,
-    LossEstimate,
     RevisionSample,
     build_revision_samples,
-    estimate_loss,
-    select_deciding_samples,
     select_expired_samples,
 )
 from tests.fakes.etcd import CLUSTER, member_status
@@ -36,6 +35,10 @@ DAY = 86400.0
 
 def tick(heard: float, revision: int, cluster_id: str = "c1", *, led: bool = True) -> RevisionSample:
     return RevisionSample(heard - 1, heard, cluster_id, revision, led)
+
+
+def estimate_loss(samples, cluster_id, revision, since, now):
+    return account_loss(samples, cluster_id, revision, since, now).estimate(now)
 
 
 class TestTicks:
@@ -57,7 +60,7 @@ class TestTicks:
 class TestLoss:
     def test_loss_estimate_is_bounded_by_samples_around_first_lost_write(self) -> None:
         known = [tick(10, 5), tick(20, 5), tick(30, 6), tick(40, 8), tick(100, 9)]
-        assert estimate_loss(known, "c1", 5, since=0.0, now=101.0) == LossEstimate(100 - 30, 101 - 19)
+        assert estimate_loss(known, "c1", 5, since=0.0, now=101.0) == LossEstimate(39 - 30, 101 - 19)
 
     def test_loss_estimate_starts_at_zero_without_later_writes(self) -> None:
         assert estimate_loss([tick(10, 5), tick(100, 5)], "c1", 5, since=0.0, now=103.0) == LossEstimate(
@@ -72,8 +75,21 @@ class TestLoss:
         assert estimate_loss(known, "c1", 5, since=0.0, now=60.0) == LossEstimate(0.0, 60 - 9)
 
     def test_loss_estimate_does_not_count_downtime_as_certain_loss(self) -> None:
-        known = [tick(10, 5), tick(20, 6), tick(30, 7)]
-        assert estimate_loss(known, "c1", 5, since=0.0, now=1000.0) == LossEstimate(10.0, 991.0)
+        known = [tick(10, 5), tick(20, 6), tick(30, 7), tick(40, 8), tick(900, 8, led=False)]
+        assert estimate_loss(known, "c1", 5, since=0.0, now=1000.0) == LossEstimate(9.0, 991.0)
+
+    def test_loss_does_not_grow_while_no_quorum_is_seen(self):
+        known = [tick(10, 5), tick(20, 6), RevisionSample(24, 500, NO_QUORUM, 0)]
+        assert estimate_loss(known, "c1", 5, 0, 505).most_s == 24 - 9
+        assert estimate_loss(known, "c1", 5, 0, 600).most_s == 600 - 9, "nobody has looked since"
+        assert estimate_loss([*known, tick(504, 6)], "c1", 5, 0, 505).most_s == 505 - 9
+
+    def test_follower_dates_a_lost_quorum_unless_it_was_cut_off_long_before(self):
+        assert [choose_stop_time(since, 1000) for since in (992, 700, 0)] == [992, 1000, 1000]
+
+    def test_writes_after_the_planned_end_reopen_the_account(self):
+        account = LossAccount(10, 11, 19, 20).narrow(LossAccount(0, ended_after=50))
+        assert account.narrow(LossAccount(0, ended_before=52)).estimate(999) == LossEstimate(39, 42)
 
     def test_loss_estimate_ignores_samples_of_other_cluster_id(self) -> None:
         assert estimate_loss([tick(10, 10**9, "c2")], "c1", 5, since=5.0, now=20.0) == LossEstimate(0.0, 15.0)
@@ -94,15 +110,17 @@ class TestLoss:
         found = estimate_loss(known, "c1", revision, since=0.0, now=now)
         truth = now - lost[0] if lost else 0.0
         assert found.least_s <= truth <= found.most_s
-        assert not lost or found.most_s - found.least_s <= 3 * every + 2
+        assert not lost or found.least_s <= lost[-1] - lost[0]
+        assert not lost or found.most_s - found.least_s <= 4 * every + 2
 
 
 @given(st.lists(st.builds(tick, st.integers(1, 99), st.integers(3, 7), led=st.booleans())))
-def test_three_samples_tell_the_same_loss_as_all(ticks: list[RevisionSample]) -> None:
+def test_few_samples_tell_the_same_loss_as_all(ticks: list[RevisionSample]) -> None:
     cluster_id, kept = tick(0, 0).cluster_id, set()
+    ticks = sorted({each.heard: each for each in ticks}.values(), key=lambda each: each.heard)
     for each in ticks:
         kept = select_deciding_samples({*kept, each}, cluster_id, 5)
-    assert len(kept) <= 3
+    assert len(kept) <= 5
     assert estimate_loss(kept, cluster_id, 5, 0, 100) == estimate_loss(ticks, cluster_id, 5, 0, 100)
 
 

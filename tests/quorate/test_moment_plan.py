@@ -20,7 +20,7 @@ from tests.support.cluster_states import QUORUM_LOST
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN
-from worker.service.plans import choose_next_command, list_source_options
+from worker.service.plans import choose_next_command
 from worker.service.requests import approve_shown_plan
 
 REQUEST = restore_request(Path("/srv"))
@@ -106,7 +106,7 @@ def test_approved_request_and_printed_command_name_the_revision_that_was_shown()
     plan = plan_moment(survey_log(LOG, 42))
     options = approve_shown_plan(replace(REQUEST, options=replace(REQUEST.options, moment=LATEST)), plan).options
     assert options == replace(REQUEST.options, snapshot=BACKUP.id, moment=MomentChoice(revision=42))
-    assert list_source_options(plan) == ("--snapshot", BACKUP.id, "--revision", "42")
+    assert plan.list_source_options() == ("--snapshot", BACKUP.id, "--revision", "42")
 
 
 def test_bump_passes_the_newest_revision_of_the_log() -> None:

@@ -12,7 +12,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import AwaitedApproval, Hold, HoldChoice
-from quorate.etcd.revision_clock import LossEstimate
+from quorate.etcd.data_loss import LossEstimate
 from quorate.inventory.models import Cluster, Inventory
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.demo_cluster import inventory

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from quorate.backup.catalogue import BackupIndex
-from quorate.etcd.revision_clock import LossEstimate
+from quorate.etcd.data_loss import LossEstimate
 from tests.support.cluster_states import HEALTHY
 from tests.support.manifests import manifest
 from worker.daemon.fleet_watch import FleetWatch

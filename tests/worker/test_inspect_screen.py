@@ -8,12 +8,12 @@ import pytest
 
 from quorate.advice import advise
 from quorate.cluster.state import ClusterState
+from quorate.diagnosis.change_log import estimate_least_loss
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.errors import NoAnswer, NoDaemon, QuorateError, StillRunning, Unreachable
 from quorate.etcd.latencies import ClusterVitals, MemberLatencies
 from quorate.etcd.members import ListedMember
-from quorate.monitoring.metrics import estimate_snapshot_loss
 from quorate.node.certificates import Certificate
 from quorate.node.probe import NodeState, UnitState
 from quorate.text.quantities import format_short_duration
@@ -68,7 +68,7 @@ def looked(tmp_path: Path, what: ClusterState) -> ClusterHealth:
     members = tuple(template.model_copy(update={"name": name}) for name in what.etcd)
     case = DiagnosisContext("production-eu", cluster.model_copy(update={"members": members}), what, BACKUP_TIME)
     newest = case.newest
-    loss = estimate_snapshot_loss(newest, (), BACKUP_TIME.timestamp() + 60) if newest else None
+    loss = estimate_least_loss(newest, (), None, BACKUP_TIME.timestamp() + 60) if newest else None
     return ClusterHealth(case, collect_findings(case), loss, collect_advice(case))
 
 

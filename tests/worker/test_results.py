@@ -5,9 +5,9 @@ import pytest
 from quorate.engine.operation import OperationResult
 from quorate.engine.runbook import Outcome
 from quorate.etcd.key_differences import KINDS_MAX, KeyDifference, compare_keys, limit_differences
-from quorate.restore.outage import format_age_limit
 from quorate.runbooks.prove import ProveResult
 from quorate.runbooks.verify import VerifyResult
+from quorate.text.age import format_age_limit
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.results import format_differences, render_prove_result, render_store_result
 from worker.service.text.results import NO_DIFFERENCES

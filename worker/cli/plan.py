@@ -18,10 +18,12 @@ from worker.cli.common.operation_options import (
     ReplacedMemberArgument,
     SnapshotOption,
     WithoutOption,
+    is_source_named,
     select_replaced_member,
 )
 from worker.cli.common.options import ClusterName, OutputOption, StoreName
 from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.requester import Requester
 
@@ -71,14 +73,18 @@ def restore(
     from quorate.engine.options import RestoreOptions
     from worker.service.json.plans import RESTORE_FIELDS, plan_json
     from worker.service.operations import make_plan
-    from worker.service.plans import list_source_options, use_other_store
-    from worker.service.requests import build_request
+    from worker.service.plans import choose_source_options, use_other_store
+    from worker.service.requests import build_request, choose_default_moment
 
     cli = get_cli_context(ctx)
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
     with json_errors(cli, output, dict.fromkeys(RESTORE_FIELDS), after_refusal=advise("page", "restore")):
         wiring = cli.build_wiring()
-        moment = read_moment_choice(at, revision)
+        moment = (
+            read_moment_choice(at, revision)
+            if is_source_named(ctx)
+            else choose_default_moment(wiring.settings, cluster)
+        )
         options = RestoreOptions(
             snapshot, from_member, from_kept, tuple(powered_off or ()), tuple(without or ()), moment
         )
@@ -88,7 +94,8 @@ def restore(
         print_json(plan_json(plan, cli.format_advice))
     else:
         dropped = (*SOURCE_PARAMETERS, "dry_run", "output")
-        print_plan(cli, plan, cli.rebuild_command(*list_source_options(plan), verb="restore", without=dropped))
+        source = choose_source_options(plan, is_source_named=is_source_named(ctx))
+        print_plan(cli, plan, cli.rebuild_command(*source, verb="restore", without=dropped))
     return REFUSED_EXIT if plan.refusals else 0
 
 
@@ -134,4 +141,4 @@ def print_plan(cli: CliContext, plan: "Plan", real_command: "Advice") -> None:
 
     print_text(render_plan(plan, cli.style))
     next_command = choose_next_command(plan, cli.rebuild_command()) if plan.refusals else NextCommand(real_command)
-    print_text(f"\nnext: {next_command.format_line(cli.format_advice)}")
+    print_text(f"\n{format_next(next_command.format_line(cli.format_advice))}")

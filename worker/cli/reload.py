@@ -5,6 +5,7 @@ import typer
 from worker.cli.common.context import get_cli_context, json_errors
 from worker.cli.common.options import ActorOption, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 from worker.service.json.values import success_json
@@ -31,5 +32,5 @@ def reload(ctx: typer.Context, *, actor_option: ActorOption = "", output: Output
     else:
         print_text(render_reload(status))
         if status.needs_restart:
-            print_text(f"next: {cli.format_advice(RESTART_ADVICE)}")
+            print_text(format_next(cli.format_advice(RESTART_ADVICE)))
     return FINDINGS if status.problem else 0

@@ -2,6 +2,7 @@
 
 import typer
 
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import (
     FromKeptOption,
@@ -11,6 +12,7 @@ from worker.cli.common.operation_options import (
     SnapshotOption,
     WithoutOption,
     add_shared_options,
+    is_source_named,
 )
 from worker.cli.common.options import ClusterName, StoreName
 
@@ -39,9 +41,14 @@ def restore(
     """
     from quorate.engine.options import RestoreOptions
     from worker.cli.common.planned_command import run_planned_command
+    from worker.service.requests import choose_default_moment
 
     def read_options() -> RestoreOptions:
-        moment = read_moment_choice(at, revision)
+        settings = get_cli_context(ctx).settings
+        assert settings, "the inventory is read before the options"
+        moment = (
+            read_moment_choice(at, revision) if is_source_named(ctx) else choose_default_moment(settings, cluster)
+        )
         return RestoreOptions(
             snapshot, from_member, from_kept, tuple(powered_off or ()), tuple(without or ()), moment
         )

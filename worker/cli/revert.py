@@ -10,6 +10,7 @@ from worker.cli.common.moment_options import AtOption, RevisionOption, read_mome
 from worker.cli.common.operation_options import SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName, StoreName, check_one_scope
 from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 
 ObjectsArgument = Annotated[
@@ -79,7 +80,7 @@ def revert(
             if output is OutputForm.JSON:
                 print_json(fields | reversion_json(reversion) | {"outcome": "unchanged", "error": None})
             elif reversion.left_alone:
-                print_text(f"\nNothing can be reverted, so nothing was changed.\nnext: {REVERT_PAGE}")
+                print_text(f"\nNothing can be reverted, so nothing was changed.\n{format_next(str(REVERT_PAGE))}")
             else:
                 print_text("\nNothing differs from that version, so nothing was changed.")
             return FINDINGS if reversion.left_alone else 0

@@ -11,6 +11,7 @@ from worker.cli.common.operation_options import ConfirmOption
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, StoreName, WaitTimeoutOption
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.views.backups import render_prune_preview
+from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.backups import prune_preview_json
@@ -52,8 +53,8 @@ def prune(
             if output is OutputForm.JSON:
                 print_json(success_json(fields, findings=list(preview.findings)))
             elif preview.has_removals:
-                advice = cli.rebuild_command("--confirm", cluster, without=("confirm", "dry_run", "output"))
-                print_text(f"\nnext: {cli.format_advice(advice)}")
+                advice = cli.rebuild_command("--confirm", cluster, without=("dry_run", "output"))
+                print_text(f"\n{format_next(cli.format_advice(advice))}")
             return FINDINGS if preview.has_findings else 0
         follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
         result = follower.start_and_wait(wiring.settings, "prune", preview.request)

@@ -13,6 +13,7 @@ from worker.cli.common.follow import print_result
 from worker.cli.common.operation_options import OVERRIDE_PARAMETERS, SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName
 from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.views.terminal import format_next
 from worker.service.inputs import parse_duration_option
 from worker.service.json.values import success_json
 from worker.service.requester import check_confirmed_name
@@ -58,14 +59,14 @@ def tidy(
             print_text(render_kept_data(survey.rows))
             for name, reason in survey.unseen.items():
                 print_text(f"{name} could not be inspected: {reason}")
-        plan, removal = survey.plan, advise_real_command(cli, "--confirm", cluster, without=("confirm",))
+        plan, removal = survey.plan, advise_real_command(cli, "--confirm", cluster)
         if shared.dry_run and plan:
             return end_dry_run(cli, output, fields, plan_json(plan, cli.format_advice), advice=removal)
         if not shared.confirm or plan is None:
             if output is OutputForm.JSON:
                 print_json(success_json(fields))
             elif plan:
-                print_text(f"\nnext: {cli.format_advice(removal)}")
+                print_text(f"\n{format_next(cli.format_advice(removal))}")
             return 0
         has_daemon = asyncio.run(operations.has_free_daemon(settings, cluster))
         operations.check_daemon_runs(settings, has_daemon=has_daemon)

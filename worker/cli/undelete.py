@@ -14,6 +14,7 @@ from worker.cli.common.operation_options import SharedOptions, add_shared_option
 from worker.cli.common.options import ClusterName, StoreName, check_one_scope
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.common.sandbox_options import OnMemberOption
+from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 
 if TYPE_CHECKING:
@@ -165,5 +166,5 @@ def print_unchanged(cli: CliContext, output: OutputForm, fields: dict[str, Any],
     else:
         print_text("\nThere is nothing to create, so nothing was changed.")
         if result["lost"]:
-            print_text(f"next: {result['next']}")
+            print_text(format_next(result["next"]))
     return FINDINGS if result["lost"] else 0

@@ -9,7 +9,7 @@ from typing import Literal
 import jinja2
 from markupsafe import Markup
 
-from quorate.advice import advise
+from quorate.advice import advise, split_comment
 from quorate.report.html_markup import SafeMarkup
 from quorate.text.control_characters import show_invisible
 from quorate.text.quantities import format_seconds, format_size
@@ -88,6 +88,7 @@ def build_environment() -> jinja2.Environment:
         clock=format_page_time,
         duration=format_seconds,
         size=format_size,
+        split_comment=split_comment,
     )
     environment.globals.update(mark=render_state_mark, advise=advise)
     return environment

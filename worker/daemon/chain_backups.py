@@ -8,10 +8,10 @@ from temporalio.service import RPCError
 from activities.backup.preflight import find_running_operation, find_start_refusal
 from quorate.errors import Busy, Unreachable
 from quorate.runbooks.backup import BACKUP_WORKFLOW
+from quorate.schedule.due_runs import FOLLOWER_ACTOR
 from worker.runtime.operations_client import OperationsClient
 from worker.service.backups.requests import prepare_backup
 
-ACTOR = "follower"
 AT_ONCE = 2  # when many clusters begin a chain together
 
 
@@ -34,7 +34,7 @@ class ChainBackups:
                 holder = await find_running_operation(client, names.workflow(cluster, "op"))
                 if refusal := find_start_refusal(holder, None, beside_held=True):
                     raise Busy(refusal)
-                request = prepare_backup(self.operations.settings, cluster, ACTOR)
+                request = prepare_backup(self.operations.settings, cluster, FOLLOWER_ACTOR)
                 await self.operations.read_result(await self.operations.start_operation(BACKUP_WORKFLOW, request))
         except RPCError as error:
             raise Unreachable(f"the Temporal server does not answer: {error.message}") from error

@@ -12,14 +12,15 @@ from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.continuous.follower_state import FollowerState
-from quorate.diagnosis.change_log import estimate_loss_with_log, find_last_gap
+from quorate.diagnosis.change_log import estimate_least_loss, find_last_gap
+from quorate.diagnosis.member_polls import is_quorum_surely_lost
 from quorate.errors import Failed, NoAnswer, QuorateError, Unreachable
+from quorate.etcd.data_loss import LossEstimate, choose_stop_time, find_stop_time, select_deciding_samples
 from quorate.etcd.members import EtcdStatus
-from quorate.etcd.revision_clock import LossEstimate, RevisionSample, build_revision_samples, select_deciding_samples
+from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample, build_revision_samples
 from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import (
     MetricSample,
-    estimate_snapshot_loss,
     sample_backup_keys,
     sample_catalogue,
     sample_change_log,
@@ -216,6 +217,11 @@ class ClusterMonitor:
         self.board.publish(f"members of {self.name}", sample_members(self.name, statuses))
         answers = (each for each in statuses.values() if isinstance(each, EtcdStatus))
         ticks = build_revision_samples(answers, asked_at, heard_at)
+        if is_quorum_surely_lost(statuses):
+            noticed_at = choose_stop_time(self.follower.unserved_since if self.follower else 0.0, heard_at)
+            ticks += (
+                RevisionSample(find_stop_time(self.deciding_ticks, heard_at) or noticed_at, heard_at, NO_QUORUM, 0),
+            )
         self.unsaved_ticks.extend([(self.name, tick) for tick in ticks])
         with self.clock_lock:
             self.last_tick = max(ticks, key=lambda tick: tick.revision, default=self.last_tick)
@@ -232,7 +238,7 @@ class ClusterMonitor:
         if backup := self.measured_backup:
             ticks = self.deciding_ticks | {tick for tick in new_ticks if tick.heard >= backup.created_at.timestamp()}
             self.deciding_ticks = select_deciding_samples(ticks, backup.cluster_id, backup.revision)
-            loss = estimate_loss_with_log(estimate_snapshot_loss(backup, self.deciding_ticks, now), follower, now)
+            loss = estimate_least_loss(backup, self.deciding_ticks, follower, now)
             samples += sample_loss(self.name, loss)
         self.board.publish(f"clock of {self.name}", samples)
         return loss

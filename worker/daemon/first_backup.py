@@ -19,8 +19,7 @@ from quorate.backup.cluster_listing import list_cluster_objects
 from quorate.engine.runbook import get_lock
 from quorate.errors import QuorateError, Unreachable
 from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
-from quorate.schedule.due_runs import FAILED_OUTCOME, SKIPPED_OUTCOME
-from worker.daemon.chain_backups import ACTOR as FOLLOWER_ACTOR
+from quorate.schedule.due_runs import FAILED_OUTCOME, FOLLOWER_ACTOR, SKIPPED_OUTCOME
 from worker.daemon.pacing import is_large_fleet, stretch_interval
 from worker.runtime.concurrent_queries import AT_ONCE
 from worker.runtime.first_backup_status import NOT_STARTED, RUNNING, FirstBackup, write_first_backups

@@ -25,8 +25,8 @@ from quorate.diagnosis.refused_advice import adapt_to_distribution
 from quorate.diagnosis.rules import FIRST_FINDINGS, diagnose_alarms, diagnose_backups, diagnose_restore_proofs
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import NoAnswer
+from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import EtcdStatus
-from quorate.etcd.revision_clock import LossEstimate
 from quorate.inventory.models import Cluster
 from quorate.node.probe import NodeState
 from quorate.runbooks.prove import get_last_proof_time

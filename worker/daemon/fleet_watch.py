@@ -13,7 +13,7 @@ from quorate.diagnosis.member_polls import MemberStatuses, fingerprint_members
 from quorate.drill.coverage import DrillCoverage
 from quorate.engine.runbook import Lock, get_lock
 from quorate.errors import Failed, QuorateError
-from quorate.etcd.revision_clock import LossEstimate
+from quorate.etcd.data_loss import LossEstimate
 from quorate.monitoring.obstacles import BackupObstacle
 from worker.daemon.fleet_observations import (
     AgeLimits,

@@ -96,7 +96,7 @@ def list_step_activities(wiring: Wiring) -> Activities:
             services, wiring.hosts, SnapshotActivities(services, wiring.signing_key, wiring.uploads)
         ),
         MomentActivities(services),
-        KeyListActivities(services),
+        KeyListActivities(services, wiring.revision_samples.since),
         ControlPlaneActivities(services, apis),
         CorrectionActivities(services, apis),
         # A restore onto new machines.

@@ -30,7 +30,7 @@ from activities.engine.audited import AuditedHosts, AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.step_tracker import track_nothing
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
-from activities.engine.unsent_objects import StoreWithUnsent, list_keys_to_send, open_unsent_objects, send_object
+from activities.engine.unsent_objects import StoreWithUnsent, get_unsent_directory, list_keys_to_send, send_object
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.signers import TrustedSigners
@@ -47,6 +47,7 @@ from worker.inventory_file import Settings
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.runtime.own_outcome import seal_outcome
+from worker.state.follower_states import read_follower_states
 from worker.state.left_out_records import LeftOutRecords
 from worker.state.passed_drills import list_drilled_clusters
 from worker.state.removed_members import RemovedMemberNotes
@@ -119,12 +120,12 @@ class ConfiguredStores:
 
     def at(self, settings: StoreSettings) -> ObjectStore:
         return StoreWithUnsent(
-            self._open_store(settings), open_unsent_objects(self.state, settings), self.defers_writes
+            self._open_store(settings), DirectoryStore(get_unsent_directory(self.state, settings)), self.defers_writes
         )
 
     def send_unsent(self, settings: StoreSettings) -> int:
         """Send the objects that wait for a store, and return their number."""
-        unsent = open_unsent_objects(self.state, settings)
+        unsent = DirectoryStore(get_unsent_directory(self.state, settings))
         keys = list_keys_to_send(unsent)
         for key in keys:
             send_object(unsent, self._open_store(settings), key)
@@ -305,6 +306,8 @@ class Wiring:
             is_logged_in=self.hosts.is_logged_in,
             report_progress=self.report_progress,
             read_own_key=self.read_own_key,
+            read_samples=self.revision_samples.since,
+            read_follower=lambda name: read_follower_states(self.settings.state).get(name),
             read_removed=self.removed_members.read,
             plan_other_cluster=self._plan_site_restore,
             fold_directory=self.fold_directory,

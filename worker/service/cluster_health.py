@@ -12,7 +12,11 @@ from quorate.cluster.state import ClusterState
 from quorate.continuous.follower_state import STALE_S, FollowerState
 from quorate.continuous.stored_log import StoredLog
 from quorate.diagnosis.certificate_expiry import find_first_expiry
-from quorate.diagnosis.change_log import diagnose_change_log, diagnose_quarantines, estimate_loss_with_log
+from quorate.diagnosis.change_log import (
+    diagnose_change_log,
+    diagnose_quarantines,
+    estimate_least_loss,
+)
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.membership import select_members
@@ -22,10 +26,9 @@ from quorate.diagnosis.rules import collect_advice, collect_findings, report_awa
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
 from quorate.errors import Failed, NoAnswer
+from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.readiness import SETTLED_S
-from quorate.etcd.revision_clock import LossEstimate
 from quorate.inventory.models import Cluster
-from quorate.monitoring.metrics import estimate_snapshot_loss
 from quorate.node.probe import NodeState
 from worker.runtime.open_regressions import find_regression_findings
 from worker.runtime.wiring import Wiring
@@ -333,4 +336,4 @@ def estimate_current_loss(
     except Failed:
         ticks = ()
     now = context.now.timestamp()
-    return estimate_loss_with_log(estimate_snapshot_loss(newest, ticks, now), log, now)
+    return estimate_least_loss(newest, ticks, log, now)

@@ -9,7 +9,7 @@ from datetime import datetime
 
 from quorate.diagnosis.finding import Finding
 from quorate.drill.coverage import DrillCoverage
-from quorate.etcd.revision_clock import LossEstimate
+from quorate.etcd.data_loss import LossEstimate
 from quorate.text.quantities import format_seconds
 
 UNKNOWN = "unknown"

@@ -122,8 +122,8 @@ def build_operation_detail(
     else:
         return None
     plan = plan or (read_plan(record) if record else None)
-    if plan and status and status.awaiting and plan.chosen.digest() != status.awaiting.digest:
-        plan = None
+    if plan and status and status.awaiting:
+        plan = plan.age_losses(time.time()) if plan.chosen.digest() == status.awaiting.digest else None
     return OperationDetail(
         operation=operation,
         cluster=cluster,

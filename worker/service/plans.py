@@ -128,13 +128,12 @@ def use_other_store(plan: Plan, store: str) -> Plan:
     return replace(plan, ways=tuple(map(add_store, plan.ways))) if store else plan
 
 
-def list_source_options(plan: Plan) -> tuple[str, ...]:
-    """Return options that name the chosen source of a restore, because `latest` may be another backup tomorrow."""
-    if source := plan.chosen.source:
-        from_kept = ("--from-kept", source.operation) if source.operation else ()
-        return (*from_kept, "--from-member", source.member)
-    revision = ("--revision", str(plan.chosen.snapshot.revision)) if plan.chosen.moment else ()
-    return ("--snapshot", plan.chosen.snapshot.id, *revision)
+def choose_source_options(plan: Plan, *, is_source_named: bool) -> tuple[str, ...]:
+    """Name the source for the command after a plan: the one that a person has chosen, or else the least loss."""
+    best = next((way for way in plan.ways if way.id in {"from-member", MOMENT_OPTION, "backup"}), None)
+    if is_source_named or best is None or best.id in {"backup", MOMENT_OPTION if plan.chosen.moment else ""}:
+        return plan.list_source_options()
+    return ("--from-member", best.member) if best.member else ("--at", "latest")
 
 
 def list_step_hosts(plan: Plan, key: str) -> list[str]:

@@ -9,7 +9,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.engine.plan import Plan
 from quorate.errors import NotApproved, QuorateError
-from quorate.etcd.revision_clock import estimate_loss
+from quorate.etcd.data_loss import LossAccount, account_loss
 from quorate.report.audit_acts import parse_timestamp
 from quorate.report.document import ComparedOperation
 from quorate.report.input import ReportInput, SnapshotProvenance, get_operation_noun
@@ -24,6 +24,7 @@ from worker.state.record_names import list_record_names
 
 # Only the audit trail of a restore is read for one row: it shows the first write.
 KINDS_WITH_LOSS = ("restore",)
+LOSS_CAPTION = "from the first lost write until the cluster stopped taking writes"
 
 
 def collect_report_input(wiring: Wiring, record: OperationRecord, peers: Collection[str] = ()) -> ReportInput:
@@ -34,6 +35,8 @@ def collect_report_input(wiring: Wiring, record: OperationRecord, peers: Collect
     plan, cluster = read_plan(record), get_record_cluster(record)
     settings = wiring.settings.inventory.clusters.get(cluster)
     objectives = settings.objectives if settings else None
+    recorded = (record.outcome or {}).get("objectives")
+    rto_s, rpo_s = recorded or ((objectives.rto, objectives.rpo) if objectives else (None, None))
     finding_policy = settings.findings if settings else None
     loss, method = estimate_losses(wiring, record, plan, cluster)
     return ReportInput(
@@ -44,8 +47,9 @@ def collect_report_input(wiring: Wiring, record: OperationRecord, peers: Collect
         plan=plan,
         where=record.location,
         environment=settings.environment if settings else "",
-        rto_s=objectives.rto if objectives else None,
-        rpo_s=objectives.rpo if objectives else None,
+        rto_s=rto_s,
+        rpo_s=rpo_s,
+        has_present_objectives=not recorded,
         owner=finding_policy.owner if finding_policy else "",
         close_within_s=finding_policy.within if finding_policy else None,
         provenance=find_provenance(wiring, record, plan, cluster),
@@ -124,7 +128,7 @@ def check_manifest_signature(wiring: Wiring, cluster: str, manifest: Manifest) -
 
 
 def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, cluster: str) -> tuple[DataLoss, str]:
-    """Estimate the loss with the revision clock, at the time of the request."""
+    """Return the loss of an operation, and how it was measured."""
     if record.operation.rpartition("-")[0] != "restore":
         return (
             DataLoss(),
@@ -132,30 +136,34 @@ def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, 
         )
     if plan is None or (record.outcome or {}).get("outcome") != "restored":
         return DataLoss(), "no data was restored, so no writes were lost"
+    if recorded := (record.outcome or {}).get("loss"):
+        loss = LossAccount(**recorded).estimate(0.0)
+        return DataLoss(loss.least_s, loss.most_s), LOSS_CAPTION
     if plan.chosen.source:
         return DataLoss(), "unknown: a member's own data was restored, and the data of the others is unknown"
     return estimate_restore_loss(wiring, record, plan, cluster)
 
 
 def estimate_restore_loss(wiring: Wiring, record: OperationRecord, plan: Plan, cluster: str) -> tuple[DataLoss, str]:
-    """Estimate what the restore of a backup, or of a moment of the change log, has lost."""
-    snapshot, requested_at = plan.snapshot, parse_start_time(record.operation)
+    """Estimate the loss with the revision clock, if the outcome has no account of it."""
+    fence = ReportInput(record.operation, cluster, record.outcome or {}, {}).steps_between("fence")
+    snapshot, stopped_at = plan.snapshot, fence[1] if fence else parse_start_time(record.operation)
     revision, snapshot_at = snapshot.revision, parse_timestamp(snapshot.created_at)
     if moment := (record.outcome or {}).get("moment"):  # no lost write is older than the last restored one
         revision, snapshot_at = moment["revision"], max(moment["not_before"], snapshot_at or 0.0)
     if snapshot_at is None:
         return DataLoss(), "unknown: the plan has no start time of the snapshot"
     try:
-        ticks = [tick for tick in wiring.revision_samples.since(cluster, snapshot_at) if tick.heard <= requested_at]
+        ticks = [tick for tick in wiring.revision_samples.since(cluster, snapshot_at) if tick.heard <= stopped_at]
     except QuorateError as error:
         return DataLoss(), f"unknown: {error}"
-    loss = estimate_loss(ticks, snapshot.cluster_id, revision, snapshot_at, requested_at)
+    loss = account_loss(ticks, snapshot.cluster_id, revision, snapshot_at, stopped_at).estimate(stopped_at)
     count = sum(tick.cluster_id == snapshot.cluster_id for tick in ticks)
     measurements = f"{count} measurement{'s' if count > 1 else ''} of the revision clock"
     method = measurements if count else "no measurement of the revision clock since then"
     if moment:  # the later revisions may all be heartbeats, so there is no lower bound
         return DataLoss(0.0, round(loss.most_s, 3)), f"the writes after revision {revision}: {method}"
-    return DataLoss(round(loss.least_s, 3), round(loss.most_s, 3)), f"the time span of the lost writes: {method}"
+    return DataLoss(round(loss.least_s, 3), round(loss.most_s, 3)), f"{LOSS_CAPTION}: {method}"
 
 
 def list_earlier_rows(

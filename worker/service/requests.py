@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from quorate.advice import advise
 from quorate.backup.catalogue import LATEST
 from quorate.backup.request import build_backup_request
+from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.finding import Remedy
 from quorate.engine.operation import AdoptedOperation, OperationRequest, build_operation_request
 from quorate.engine.options import (
@@ -216,3 +217,8 @@ def parse_authority(cert: str, key: str) -> Authority | None:
         raise BadInput(
             "--authority-cert and --authority-key are references: file:/absolute/path or env:NAME"
         ) from error
+
+
+def choose_default_moment(settings: Settings, cluster: str) -> MomentChoice | None:
+    """Return the moment of a restore that names no source; None if that takes the newest backup."""
+    return MomentChoice(is_default=True) if settings.get_cluster(cluster).backup.restores_moment else None

@@ -44,7 +44,7 @@ def advise_after_failure(result: "OperationResult") -> Advice:
     if result.outcome == "held":
         page = advise("page", f"steps/{get_operation_kind(result.operation)}")
         return advise("audit show", result.operation, comment="the commands that ran; then by hand", then=page)
-    if result.error and result.error.kind == NotApproved.kind and cluster:
+    if result.error and result.error.kind == NotApproved.kind and cluster and is_restore(result.operation):
         return advise("plan restore", cluster)
     return advise("inspect", cluster) if "/" in result.snapshot else advise("status")
 

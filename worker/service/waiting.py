@@ -2,11 +2,12 @@
 
 import asyncio
 import json
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from quorate.errors import Held, StillRunning
+from quorate.errors import Busy, Held, StillRunning
 from worker.service.changed_members import complete_member_change
 from worker.service.open_operation import advise_hold_choices, advise_while_unapproved
 from worker.service.server_query import ignore, open_operations
@@ -32,9 +33,35 @@ class Waiting:
 async def run_operation(settings: "Settings", kind: str, request: Any, waiting: Waiting) -> "RunbookResult":
     """Start an operation, and wait for its result. Busy if another operation holds the cluster."""
     async with open_operations(settings, waiting.warn) as client:
-        run = await client.start_operation(kind, request)
+        run = await start_after_own_backup(client, kind, request, waiting)
         waiting.on_start(run)
         return await wait_for_result(client, run, waiting)
+
+
+async def start_after_own_backup(
+    client: "OperationsClient", kind: str, request: Any, waiting: Waiting
+) -> "OperationRun":
+    """Start an operation. A backup first waits for one that the daemon has begun by itself."""
+    deadline, awaited = time.monotonic() + waiting.timeout_s, ""
+    while True:
+        try:
+            return await client.start_operation(kind, request)
+        except Busy:
+            from quorate.engine.runbook import get_lock  # these would delay every start
+            from quorate.schedule.due_runs import FOLLOWER_ACTOR, SCHEDULE_ACTOR
+
+            holder = await client.read_latest_run(client.names.workflow(request.cluster, get_lock(kind)))
+            if (
+                not holder
+                or holder.actor not in {FOLLOWER_ACTOR, SCHEDULE_ACTOR}
+                or {kind, holder.kind} != {"backup"}
+                or time.monotonic() > deadline
+            ):
+                raise
+            if holder.operation != awaited:
+                awaited = holder.operation
+                waiting.warn(f"waiting for {awaited}, which the daemon has begun by itself")
+        await asyncio.sleep(waiting.poll_s)
 
 
 async def follow_operation(settings: "Settings", operation: str, waiting: Waiting) -> "RunbookResult":

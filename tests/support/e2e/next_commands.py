@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.fast_command import QUORATE
 
-NEXT_LINE = re.compile(r"^\s*next: (.+)$", re.MULTILINE)
+NEXT_LINE = re.compile(r"^\s*(?:next|your decision): (.+)$(?:\n +# (?!--)(.+))?", re.MULTILINE)
 OVERRIDE_WORDS = re.compile(r"--(override-gate|reason|break-glass|incident|accept|as)\b|\bapprove\b")
 MAX_STEPS = 6
 TIMEOUT_S = 600.0
@@ -25,9 +25,9 @@ class TypedCommand:
 
     @property
     def next(self) -> str:
-        """The last that it advises; nothing where it advises nothing."""
+        """The last command that it advises, with its comment; "" if it advises nothing."""
         found = NEXT_LINE.findall(self.said)
-        return found[-1].strip() if found else ""
+        return "  # ".join(filter(None, found[-1])).strip() if found else ""
 
     def __str__(self) -> str:
         return f"$ {self.command}\n{self.said.strip()}\n[exit {self.exit_code}]"

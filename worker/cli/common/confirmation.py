@@ -15,7 +15,7 @@ def check_confirmation(cli: CliContext, verb: str, cluster: str, confirm: str) -
     if not confirm and not sys.stdin.isatty():
         raise BadInput(
             f"`quorate {verb}` has to be confirmed, but there is no terminal to ask on: add --confirm {cluster}",
-            next=cli.rebuild_command("--confirm", cluster, without=("confirm",)),
+            next=cli.rebuild_command("--confirm", cluster),
         )
 
 

@@ -63,7 +63,7 @@ class CliContext:
         becomes the typed command with that revision.
         """
         if (revision := find_offered_revision(advice)) and self.context and "at" in self.context.params:
-            typed = self.rebuild_command("--revision", revision, without=(*MOMENT_PARAMETERS, "confirm"))
+            typed = self.rebuild_command("--revision", revision, without=MOMENT_PARAMETERS)
             advice = typed.with_comment(advice.comment)
         if (self.settings or self.is_inventory_valid) and self.context:
             advice = complete_advice(
@@ -81,9 +81,9 @@ class CliContext:
         return ViewStyle(self.format_advice, get_colours(), get_columns(), self.console_url)
 
     def rebuild_command(self, *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
-        """Return the typed command followed by `add`. Options that a person has to decide on are never added."""
+        """Return the typed command followed by `add`. A confirmation holds only for the typed one."""
         assert self.context is not None, "the root command sets it"
-        return rebuild_command_line(self.context, *add, verb=verb, without=without)
+        return rebuild_command_line(self.context, *add, verb=verb, without=("confirm", *without))
 
 
 def get_cli_context(ctx: typer.Context) -> CliContext:

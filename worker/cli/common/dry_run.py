@@ -8,6 +8,7 @@ import typer
 from quorate.advice import NO_ADVICE, Advice
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.views.terminal import format_next
 from worker.service.json.values import dry_run_json
 
 DryRunOption = Annotated[
@@ -28,5 +29,5 @@ def end_dry_run(
     if output is OutputForm.JSON:
         print_json(dry_run_json(fields, plan, next_line))
     else:
-        print_text(f"\nThis was a dry run: nothing was changed.\nnext: {next_line}")
+        print_text(f"\nThis was a dry run: nothing was changed.\n{format_next(next_line)}")
     return 0

@@ -14,7 +14,7 @@ from worker.cli.views.format import ViewStyle
 from worker.cli.views.open_operation import format_notes, format_progress_lines
 from worker.cli.views.results import render_result
 from worker.cli.views.step_tree import OperationView, render_step_tree
-from worker.cli.views.terminal import format_error_lines, prepare_for_terminal
+from worker.cli.views.terminal import format_error_lines, format_next, prepare_for_terminal
 from worker.service.json.open_operation import held_json, steps_json
 from worker.service.json.results import result_json
 from worker.service.results import get_result_exit_code
@@ -171,5 +171,5 @@ def print_result(result: "RunbookResult", cli: CliContext, output: OutputForm) -
         if data.get("error"):
             print_warning(format_error_lines(data["error"]["message"], data["error"]["next"]))
         elif data.get("next"):
-            print_text(f"next: {data['next']}")
+            print_text(format_next(data["next"]))
     return get_result_exit_code(result)

@@ -10,6 +10,7 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli.common import completion
+from worker.cli.common.command_line import is_given
 from worker.cli.common.dry_run import DryRunOption
 from worker.cli.common.follow import HOUR
 from worker.cli.common.options import ActorOption, OutputOption, WaitTimeoutOption
@@ -196,3 +197,7 @@ def add_shared_options(
         return run_command
 
     return decorate
+
+
+def is_source_named(ctx: typer.Context) -> bool:
+    return any(is_given(ctx, name) for name in SOURCE_PARAMETERS)

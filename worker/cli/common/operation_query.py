@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from worker.cli.common.context import CliContext, json_errors
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.views.terminal import format_next
 from worker.service.json.steering import steering_json
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ def run_steering_command(
     if output is OutputForm.JSON:
         print_json(data)
     else:
-        print_text(f"{operation}: {effect}\nnext: {data['next']}")
+        print_text(f"{operation}: {effect}\n{format_next(data['next'])}")
     return 0
 
 

@@ -18,15 +18,16 @@ from worker.cli.common.confirmation import ask_for_name, check_confirmation
 from worker.cli.common.context import CliContext, get_cli_context, json_errors
 from worker.cli.common.dry_run import advise_real_command, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
-from worker.cli.common.operation_options import SOURCE_PARAMETERS, SharedOptions
+from worker.cli.common.operation_options import SOURCE_PARAMETERS, SharedOptions, is_source_named
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.cli.views.plan import render_plan
+from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.inputs import parse_duration_option
 from worker.service.json.plans import dry_run_plan_json, planned_result_json, refusal_json
 from worker.service.operations import PlannedRequest, check_daemon_runs, plan_operation, run_planned_operation
-from worker.service.plans import choose_next_command, list_source_options, use_other_store
+from worker.service.plans import choose_next_command, choose_source_options, use_other_store
 from worker.service.requests import build_request
 
 
@@ -76,10 +77,12 @@ def follow_planned_operation(
 
 
 def end_planned_dry_run(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
-    """End a dry run. The next command of a restore names the source that was shown, as `plan restore` does."""
+    """End a dry run. The next command of a restore names its source, as `plan restore` does."""
     advice = advise_real_command(cli)
     if plan.chosen.runbook == "restore":
-        advice = advise_real_command(cli, *list_source_options(plan), without=SOURCE_PARAMETERS)
+        assert cli.context
+        source = choose_source_options(plan, is_source_named=is_source_named(cli.context))
+        advice = advise_real_command(cli, *source, without=SOURCE_PARAMETERS)
     return end_dry_run(cli, output, fields, dry_run_plan_json(plan, cli.format_advice), advice=advice)
 
 
@@ -91,5 +94,5 @@ def print_refusal(cli: CliContext, output: OutputForm, fields: dict[str, Any], p
     else:
         print_text(render_plan(plan, cli.style))
         print_warning(f"error: refused, nothing was changed: {', '.join(gate.id for gate in plan.refusals)}")
-        print_warning(f"next: {next_command.format_line(cli.format_advice)}")
+        print_warning(format_next(next_command.format_line(cli.format_advice)))
     return REFUSED_EXIT

@@ -62,7 +62,7 @@ def render_burst(burst: Burst, changes: ChangeList, style: ViewStyle) -> str:
     title = show_on_one_line(describe_burst(burst))
     lines = [style.paint(title, "bold") if advice else title]
     lines += [wrap_text(f"  {show_on_one_line(each)}", style.columns, "    ") for each in details]
-    return "\n".join([*lines, f"  next: {style.emphasize_advice(advice)}"] if advice else lines)
+    return "\n".join([*lines, style.format_next(advice, 2)] if advice else lines)
 
 
 def render_gap(gap: Gap, style: ViewStyle) -> str:

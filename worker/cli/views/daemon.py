@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from quorate.advice import Advice, AdviceFormat, advise
 from quorate.text.control_characters import show_on_one_line
+from worker.cli.views.terminal import format_next
 from worker.runtime.daemon_status import DaemonState
 from worker.runtime.first_backup_status import CHECKING, NOT_STARTED, RUNNING, FirstBackup
 
@@ -26,10 +27,10 @@ def render_next_steps(
 ) -> str:
     """Show each first backup and each awaited restore with its next command, or else how to take a backup."""
     if results := [*map(describe_first_backup, first_backups), *((each.message, each.advice) for each in restores)]:
-        return "\n".join(f"{sentence}\nnext: {format_advice(advice)}" for sentence, advice in results)
+        return "\n".join(f"{sentence}\n{format_next(format_advice(advice))}" for sentence, advice in results)
     # Formatted here, because `Advice.then` would not repeat `--timeout`.
     backup = format_advice(advise("backup", clusters[0] if len(clusters) == 1 else "CLUSTER"))
-    return f"next: {format_advice(advise('status', comment=f'or, to take a backup now: {backup}'))}"
+    return format_next(format_advice(advise("status", comment=f"or, to take a backup now: {backup}")))
 
 
 def describe_first_backup(backup: FirstBackup) -> tuple[str, Advice]:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from worker.cli.views.findings import format_page_hint
 from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
 from worker.service.doctor.check import DoctorCheck, InventoryLine
 
@@ -22,7 +23,7 @@ def render_doctor_checks(checks: Sequence[DoctorCheck], settings: Settings, styl
     additions = format_additions((line for each in checks for line in each.additions), settings)
     # The remedies for failures come last, where the reader looks first.
     remedies = dict.fromkeys(
-        f"next: {style.format_advice(each.advice)}" for each in (*warnings, *failed) if each.advice
+        format_next(style.format_advice(each.advice)) for each in (*warnings, *failed) if each.advice
     )
     hints = [format_page_hint("check", each.id) for each in (*failed, *warnings)[:1]]
     return "\n".join([lines, "", summary, *hints, *additions, *remedies]).rstrip()

@@ -6,6 +6,7 @@ from xml.etree import ElementTree as ET
 
 from quorate.advice import AdviceFormat
 from worker.cli.views.doctor import format_inventory_lines
+from worker.cli.views.terminal import format_next
 from worker.service.doctor.check import DoctorCheck
 
 # Characters that XML 1.0 forbids, even escaped.
@@ -27,7 +28,7 @@ def render_junit(checks: Sequence[DoctorCheck], format_advice: AdviceFormat) -> 
             continue
         kind = "unreachable" if check.is_unreachable else check.id
         failure = ET.SubElement(case, "failure", {"type": kind, "message": replace_forbidden(check.evidence)})
-        failure.text = replace_forbidden(f"next: {format_advice(check.advice)}") if check.advice else ""
+        failure.text = replace_forbidden(format_next(format_advice(check.advice))) if check.advice else ""
     ET.indent(root)
     return '<?xml version="1.0" encoding="utf-8"?>\n' + ET.tostring(root, encoding="unicode")
 
@@ -36,7 +37,7 @@ def describe_passed_check(check: DoctorCheck, format_advice: AdviceFormat) -> st
     """Return the evidence. A warning passes too, and has its remedy."""
     if not check.is_warning:
         return check.evidence
-    next_lines = [f"next: {format_advice(check.advice)}"] if check.advice else []
+    next_lines = [format_next(format_advice(check.advice))] if check.advice else []
     return "\n".join([f"WARN: {check.evidence}", *format_inventory_lines(check.additions), *next_lines])
 
 

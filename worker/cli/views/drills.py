@@ -7,6 +7,7 @@ from quorate.advice import advise
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_seconds
 from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.cli.views.terminal import format_next
 
 if TYPE_CHECKING:
     from quorate.drill.coverage import DrillCoverage
@@ -69,7 +70,7 @@ def render_last_drills(drills: "Sequence[DrillCoverage]", paint: TextColours) ->
 def render_due_drills(drills: "Sequence[DrillCoverage]", style: ViewStyle) -> str:
     entries = (
         f"{style.paint.colour_state('WARN')} {each.cluster}: the drill {each.scenario} is due: {each.why_due}\n"
-        f"   next: {style.format_advice(advise('drill start', each.scenario, each.cluster))}"
+        + format_next(style.format_advice(advise("drill start", each.scenario, each.cluster)), 3)
         for each in drills
     )
     return "\n".join(entries) or "nothing is due"

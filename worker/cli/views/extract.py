@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from quorate.continuous.moment_text import describe_moment
 from quorate.kubernetes.namespace_contents import ObjectRemark
 from quorate.runbooks.extract import SECRETS_FILE, VOLUMES_FOLDER
+from worker.cli.views.terminal import format_next
 from worker.service.backups.extract import Extraction, ExtractResult, format_remarks
 
 NAMED_FINISHED_MAX = 10
@@ -42,7 +43,7 @@ def render_extract_result(result: ExtractResult) -> str:
     commands = result.commands
     lines += [f"first: {each}" for each in commands.first]
     if commands.apply:
-        lines.append(f"next: {commands.apply} && {commands.then}")
+        lines.append(format_next(f"{commands.apply} && {commands.then}"))
     return "\n".join(lines)
 
 

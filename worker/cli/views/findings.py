@@ -28,7 +28,7 @@ def render_finding(number: int, finding: Finding, style: ViewStyle, place: str =
         lines.append("   ways to recover, the least loss first:")
         lines.append(render_recovery_options(finding.ways, style.format_advice, "     ", style.columns))
     lines += render_remedy(finding, style)
-    return "\n".join([*lines, f"   next: {style.emphasize_advice(finding.advice)}"])
+    return "\n".join([*lines, style.format_next(finding.advice, 3)])
 
 
 def render_remedy(finding: Finding, style: ViewStyle) -> list[str]:

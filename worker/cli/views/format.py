@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from quorate.advice import Advice, AdviceFormat
 from worker.cli.views.tables import format_terminal_table
-from worker.cli.views.terminal import OWN_ESCAPE, measure_text
+from worker.cli.views.terminal import OWN_ESCAPE, format_next, measure_text
 
 COLOURS = {"red": 31, "green": 32, "yellow": 33, "cyan": 36, "bold": 1, "dim": 2}
 
@@ -37,6 +37,9 @@ class ViewStyle:
     paint: TextColours = field(default_factory=TextColours)
     columns: int = 0
     console_url: str = ""
+
+    def format_next(self, advice: Advice, indent: int) -> str:
+        return format_next(self.format_advice(advice), indent, lambda command: self.paint(command, "bold"))
 
     def emphasize_advice(self, advice: Advice) -> str:
         return self.paint(self.format_advice(advice), "bold")

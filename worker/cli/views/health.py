@@ -15,4 +15,4 @@ def render_first_command(findings: Sequence[Finding], style: ViewStyle) -> str:
     urgent = choose_urgent_finding(findings)
     if urgent is None or str(urgent.advice) == str(findings[-1].advice):
         return ""
-    return f"\n\nstart with {urgent.id}:\n  next: {style.emphasize_advice(urgent.advice)}"
+    return f"\n\nstart with {urgent.id}:\n{style.format_next(urgent.advice, 2)}"

@@ -181,7 +181,7 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
         ("Restore the newest write that continuous backup has stored.", "quorate restore prod --at latest"),
         (
             "Restore a lost cluster onto the blank machines of prod-2.",
-            "quorate restore prod-2 --snapshot prod/latest",
+            "quorate restore prod-2 --snapshot prod/latest --at latest",
         ),
         (
             "Restore the data of a surviving member while one node is switched off.",

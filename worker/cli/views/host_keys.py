@@ -3,6 +3,7 @@
 from activities.cluster.host_key_trust import HostKeyComparison
 from quorate.advice import AdviceFormat, advise
 from worker.cli.views.format import ViewStyle, format_table
+from worker.cli.views.terminal import format_next
 from worker.service.host_keys import TrustResult, advise_trust
 from worker.service.json.host_keys import format_node_name
 
@@ -22,7 +23,7 @@ def render_host_keys(comparisons: list[HostKeyComparison], style: ViewStyle) -> 
         for row in each.rows:
             rows.append([*machine, row.type, " ".join(row.pinned) or "-", row.shown or "-", error or row.standing])
             machine = [""] * len(machine)
-    next_lines = [f"next: {style.format_advice(advice)}" for advice in advise_trust(comparisons)]
+    next_lines = [format_next(style.format_advice(advice)) for advice in advise_trust(comparisons)]
     return "\n".join([format_table(rows), *(["", *next_lines] if next_lines else [])])
 
 

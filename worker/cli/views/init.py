@@ -6,7 +6,7 @@ from pathlib import Path
 from quorate.discovery.backup_settings import RETENTION_TEXT, Protection
 from quorate.ssh_signatures import format_fingerprint
 from worker.cli.views.format import format_table
-from worker.cli.views.terminal import join_lines
+from worker.cli.views.terminal import format_next, join_lines
 from worker.service.setup.ca_keys import describe_ca_keys
 from worker.service.setup.discovery import InitOptions, InitResult
 from worker.service.setup.findings import advise_after_init, list_findings, list_notes
@@ -45,7 +45,7 @@ def render_init_result(options: InitOptions, result: InitResult, operation: str)
         parts.append(f"Decide the lines that are marked DECIDE:\n{format_table(table, '  ')}")
     if plan:
         parts.append(join_lines(filter(None, (*describe_age_key(plan), result.key_advice))))
-    return "\n\n".join([*parts, f"next: {advise_after_init(options, result)}"])
+    return "\n\n".join([*parts, format_next(str(advise_after_init(options, result)))])
 
 
 def describe_protection(plan: ProtectionPlan, protection: Protection) -> Iterator[tuple[str, str]]:

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from quorate.advice import AdviceFormat
 from worker.cli.views.format import format_table
+from worker.cli.views.terminal import format_next
 
 if TYPE_CHECKING:
     from worker.service.keys import KeyList, NewKey
@@ -15,7 +16,7 @@ NOT_ENCRYPTED = (
 
 def render_key_list(keys: "KeyList", format_advice: AdviceFormat) -> str:
     text = render_recipients(keys) if keys.recipients else NOT_ENCRYPTED
-    return f"{text}\nnext: {format_advice(keys.advice)}" if keys.advice else text
+    return f"{text}\n{format_next(format_advice(keys.advice))}" if keys.advice else text
 
 
 def render_recipients(keys: "KeyList") -> str:

@@ -1,5 +1,6 @@
 """The record of an operation for people: its plan, its outcome and its audit trail."""
 
+import time
 from collections.abc import Iterator
 from textwrap import indent
 from typing import Any
@@ -25,7 +26,7 @@ def render_record(record: OperationRecord, style: ViewStyle, *, is_open: bool = 
     lines = [f"{style.paint(record.operation, 'bold')}  {record.location}"]
     plan, stored_plan, outcome = read_plan(record), record.plan or {}, record.outcome
     if plan and not outcome:  # a person who is asked for approval has to read all of it
-        lines.append(f"\n{render_plan(plan, style)}\n")
+        lines.append(f"\n{render_plan(plan.age_losses(time.time()), style)}\n")
     elif choices := stored_plan.get("chosen"):
         source = f" from {choices['snapshot']['id']}" if choices["snapshot"]["id"] else ""
         source += f" at revision {plan.snapshot.revision} of the change log" if plan and plan.chosen.moment else ""

@@ -64,7 +64,7 @@ def format_regressions(result: "OperationResult", style: ViewStyle) -> Iterator[
     """Yield what is worse than before. Lines that have the same command share it."""
     for advice, regressions in groupby(result.worse, key=lambda each: each.advice):
         yield from (f"  {style.paint('WORSE', 'red')}        {each.message}" for each in regressions)
-        yield f"               next: {style.paint(style.format_advice(advice), 'bold')}"
+        yield style.format_next(advice, 15)
 
 
 def format_facts(facts: Iterable[Fact], label_width: int = 8) -> list[str]:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from quorate.advice import AdviceFormat
 from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.format import TextColours, ViewStyle, format_table
+from worker.cli.views.terminal import format_next
 from worker.service.json.schedules import format_optional_time
 from worker.service.schedule_status import ScheduleRun
 from worker.service.schedules import ScheduleEntry, TriggeredRun
@@ -40,7 +41,10 @@ def format_schedule_notes(entry: ScheduleEntry, format_advice: AdviceFormat) -> 
     """Return the findings of a schedule with their next commands, or else why it has not run."""
     status = entry.status
     if entry.findings or status is None:
-        return [f"{each.message}: {each.evidence}\n  next: {format_advice(each.advice)}" for each in entry.findings]
+        return [
+            f"{each.message}: {each.evidence}\n{format_next(format_advice(each.advice), 2)}"
+            for each in entry.findings
+        ]
     if status.is_paused:
         return [show_on_one_line(f"{entry.cluster}: {status.note or 'paused'}")]
     if status.last_run and status.last_run.outcome == "skipped":
@@ -51,7 +55,7 @@ def format_schedule_notes(entry: ScheduleEntry, format_advice: AdviceFormat) -> 
 def render_triggered_run(trigger: TriggeredRun, format_advice: AdviceFormat) -> str:
     run = trigger.run
     state = f"{run.operation} has started" if run.operation else f"{run.outcome}: {run.reason or 'see below'}"
-    return f"{state}\nnext: {format_advice(trigger.advice)}"
+    return f"{state}\n{format_next(format_advice(trigger.advice))}"
 
 
 def render_schedule_runs(runs: Sequence[ScheduleRun], paint: TextColours) -> str:

@@ -10,6 +10,7 @@ from worker.cli.views.format import ViewStyle, wrap_text
 from worker.cli.views.health import render_first_command
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.tables import format_terminal_table
+from worker.cli.views.terminal import format_next
 from worker.service.cluster_summary import UNKNOWN, ClusterSummary, count_states, format_time_ago, sort_worst_first
 from worker.service.fleet import FEW_CLUSTERS
 from worker.service.open_operation import get_awaited_answer
@@ -103,18 +104,18 @@ def render_next_command(overview: Overview, style: ViewStyle, *, is_short: bool)
     """Render the command to run first. Where findings lack their evidence, it is the one that shows it."""
     error = overview.server.error
     if error and not isinstance(error, StillRunning):
-        return f"{error}: no backup and no restore can start\n  next: {style.format_advice(error.advice)}"
+        return f"{error}: no backup and no restore can start\n{format_next(style.format_advice(error.advice), 2)}"
     text = str(error or "")
     worst = next(iter(sort_worst_first(overview.clusters)), None)
     status = overview.server.statuses.get(worst.name) if worst and worst.state != "OK" else None
     if status and get_awaited_answer(status):  # it would refuse the command of a finding
-        watch = style.emphasize_advice(advise("watch", status.run.operation))
-        text += f"\n\nstart with the operation on {status.run.cluster} that waits for a person:\n  next: {watch}"
+        watch = style.format_next(advise("watch", status.run.operation), 2)
+        text += f"\n\nstart with the operation on {status.run.cluster} that waits for a person:\n{watch}"
     elif not is_short and overview.cluster_findings:
         text += render_first_command(overview.cluster_findings, style)
     elif worst and worst.state != "OK":
         advice = advise("status", "--name", worst.name) if worst.state == "WARN" else advise("inspect", worst.name)
-        text += f"\n\nstart with {worst.name}:\n  next: {style.emphasize_advice(advice)}"
+        text += f"\n\nstart with {worst.name}:\n{style.format_next(advice, 2)}"
     return text.lstrip("\n")
 
 
@@ -169,5 +170,5 @@ def render_degraded_backup(cluster: ClusterSummary, server: ServerState, style: 
     lines = [wrap_quoted_lines(line, style.columns) for line in lines]
     lines.append("  what that means: quorate page degraded")
     if server.can_back_up(cluster):
-        lines.append(f"  next: {style.emphasize_advice(advise('backup', cluster.name))}")
+        lines.append(style.format_next(advise("backup", cluster.name), 2))
     return "\n".join(lines)

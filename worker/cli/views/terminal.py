@@ -6,8 +6,9 @@ begin with `OWN_ESCAPE`, which others cannot know, and become real ones only aft
 
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
+from quorate.advice import explain_decisions, split_comment
 from quorate.text.control_characters import show_invisible, show_on_one_line
 
 OWN_ESCAPE = f"\ue000{os.urandom(8).hex()}"
@@ -30,10 +31,22 @@ def mark_further_lines(text: str) -> str:
     return text.rstrip("\n").replace("\n", "\n   | ")
 
 
+def format_next(line: str, indent: int = 0, paint: Callable[[str], str] = str) -> str:
+    """Format advice; no other place writes `next:`. A comment gets a line of its own, so that flags can be added.
+
+    A command that needs a person's decision is shown apart, with what it means.
+    """
+    command, comment = split_comment(show_on_one_line(line))
+    decisions = explain_decisions(command)
+    label = f"{' ' * indent}{'your decision' if decisions else 'next'}: "
+    remarks = (f"{' ' * (indent + len('next: '))}# {each}" for each in (comment, *decisions) if each)
+    return "\n".join((label + paint(command), *remarks))
+
+
 def format_error_lines(message: str, next_command: str) -> str:
     """Format an error and its next command. A quoted line is indented, so that it cannot pass for one of ours."""
     error = re.sub(r"\n(?=\S)", "\n  ", f"error: {message}")
-    return f"{error}\nnext: {show_on_one_line(next_command)}" if next_command else error
+    return f"{error}\n{format_next(next_command)}" if next_command else error
 
 
 def measure_text(text: str) -> int:

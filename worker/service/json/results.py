@@ -23,6 +23,8 @@ DATA_FIELDS = (
     "previous_id_from_snapshot",
     "differences",
     "undiffered",
+    "compared_revision",
+    "loss",
 )
 
 
@@ -37,6 +39,9 @@ def result_json(result: "RunbookResult", format_advice: AdviceFormat) -> dict[st
     data |= data.pop("undeleted") or {}
     data |= data.pop("reverted") or {}
     format_mending_commands(data.get("lost", ()), format_advice)
+    del data["objectives"]
+    if loss := result.loss:
+        data["loss"] = to_json_value(loss.estimate(loss.ended_before)) | {"revisions": loss.revisions}
     if result.moment:
         data["moment"] = moment_json(result.moment)
     else:

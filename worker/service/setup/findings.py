@@ -81,7 +81,8 @@ def advise_after_init(options: InitOptions, result: InitResult) -> Advice:
     is_running = is_daemon_running(Settings(path, result.content.inventory))
     start = advise_on_inventory("reload") if is_running else advise_on_inventory("up", "--detach")
     if plan.newest and (result.protection.why_unscheduled or options.is_lost_site):
-        restore = advise_on_inventory("restore", name, "--snapshot", plan.newest.id)
+        moment = ("--at", "latest") if plan.store.has_change_log(plan.newest) else ()
+        restore = advise_on_inventory("restore", name, "--snapshot", plan.newest.id, *moment)
         return start.with_comment("then, to bring the data back", restore)
     if plan.newest and not has_leader(result.nodes):
         return start.with_comment("then, to bring the data back", advise_on_inventory("restore", name))

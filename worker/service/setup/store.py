@@ -10,8 +10,8 @@ from tempfile import TemporaryDirectory
 from activities.adapters.directory_store import DirectoryStore, map_disk_errors
 from activities.adapters.local_secrets import LocalSecrets
 from activities.cluster.cached_backup_index import read_manifests
-from quorate.backup.catalogue import BackupIndex, build_backup_index, select_manifests
-from quorate.continuous.segment import LOG_FOLDER
+from quorate.backup.catalogue import BackupIndex, Manifest, build_backup_index, select_manifests
+from quorate.continuous.segment import LOG_FOLDER, format_log_prefix, parse_segment_key
 from quorate.discovery.earlier_backups import list_cluster_names
 from quorate.discovery.store_address import (
     ADDRESS_FORMS,
@@ -99,6 +99,18 @@ class ChosenStore:
         listing = [each for each in self.listing if each.key.startswith(f"{cluster}/")]
         entries = read_manifests(self.objects, select_manifests(listing))
         return build_backup_index(listing, {each.stored.key: each.manifest for each in entries if each.manifest})
+
+    def has_change_log(self, backup: Manifest) -> bool:
+        """Tell whether a segment continues the backup. Only names are read."""
+        try:
+            listing = self.objects.ls(format_log_prefix(backup.cluster))
+        except QuorateError:
+            return False
+        names = filter(None, (parse_segment_key(each.key) for each in listing))
+        return any(
+            each.chain.endswith(backup.cluster_id) and each.first <= backup.revision + 1 <= each.last
+            for each in names
+        )
 
     def list_restored_ids(self, cluster: str) -> frozenset[str]:
         """List the cluster ids that restores have made."""

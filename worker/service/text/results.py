@@ -54,6 +54,9 @@ def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
         yield "moment", describe_moment(result.moment)
     if result.served_revision is not None:
         yield "revision", f"{result.revision} restored; the cluster continues from {result.served_revision}"
+    if loss := result.loss:
+        revisions = f"; revisions: at least {loss.revisions}" if loss.revisions else ""
+        yield "lost", loss.estimate(loss.ended_before).describe() + revisions
     times = {"etcd outage": result.outage_s, "API outage": result.api_outage_s, "took": result.duration_s}
     yield from ((label, format_seconds(value)) for label, value in times.items() if value is not None)
     if result.cluster_id:
@@ -71,7 +74,8 @@ def list_differences(result: "OperationResult", subject_width: int = 0) -> Itera
         yield "differences", f"unknown: {result.undiffered}"
     elif result.differences is not None:
         kinds = describe_changed_kinds(result.differences)
-        yield "differences", "compared with just before the restore:" if result.differences else NO_DIFFERENCES
+        former = f"revision {result.compared_revision}, before" if result.compared_revision else "just before"
+        yield "differences", f"compared with {former} the restore:" if result.differences else NO_DIFFERENCES
         width = min(subject_width, max((len(each.subject) for each in kinds), default=0))
         yield from (("", f"{each.subject:<{width}}  {change}") for each in kinds for change in each.changes)
         if routine := summarize_routine_changes(result.differences):
