@@ -14,7 +14,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.errors import NotApproved
     from quorate.restore.data_locations import describe_data_locations
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
-    from quorate.restore.outage import close_loss_account
+    from quorate.restore.outage import close_loss_account, measure_client_outage
     from quorate.runbooks.restore import RUNBOOK
     from quorate.runbooks.restore_from_member import decode_snapshot_ref
     from workflows.planned_operation import PlannedOperation
@@ -64,8 +64,14 @@ class Restore(PlannedOperation):
         advice = str(advise("backup", plan.chosen.cluster)) if plan.taken and plan.chosen.source else ""
         if site := plan.chosen.shares[0].site:
             advice = str(advise("thaw" if site.stopped_controllers else "backup", plan.chosen.cluster))
-        loss = close_loss_account(plan.loss, {key: self.list_receipts(key) for key in self.answers})
-        return replace(result, findings=(*result.findings, *plan.afterwards), next=advice, loss=loss)
+        by_step = {key: self.list_receipts(key) for key in self.answers}
+        return replace(
+            result,
+            findings=(*result.findings, *plan.afterwards),
+            next=advice,
+            loss=close_loss_account(plan.loss, by_step),
+            client_outage_s=measure_client_outage(by_step) if plan.had_quorum else None,
+        )
 
     def build_refusal(self, error: OperationError) -> OperationResult:
         if self.plan and error.kind == NotApproved.kind:

@@ -18,6 +18,7 @@ from docker.errors import DockerException
 
 from deploy.bench import (
     catalogue,
+    change_log,
     extract,
     fleet,
     follower,
@@ -107,6 +108,11 @@ def separate_measurements(asked: argparse.Namespace) -> dict[str, tuple[str, Mea
         "on-member": (f"a proof on a member, {mib} MiB", partial(member_sandbox.measure_member_sandbox, sizes=sizes)),
         "extract": (f"one namespace, {mib} MiB", partial(extract.measure_extract, mib=mib)),
         "follower": ("the follower of a busy cluster", partial(follower.measure_follower, sizes=sizes)),
+        "catch-up": ("a follower that is far behind", partial(change_log.measure_catching_up, sizes=sizes)),
+        "unprotected": (
+            "a silent member, and a restore",
+            partial(change_log.measure_unprotected_writes, sizes=sizes),
+        ),
         "heartbeats": ("the followers of idle clusters", partial(heartbeats.measure_heartbeats, sizes=sizes)),
         "moment": (f"a moment, {mib} MiB", partial(moment.measure_moment, sizes=sizes)),
         "undelete": (f"a deleted namespace, {small.mib} MiB", partial(undelete.measure_undelete, sizes=small)),

@@ -106,7 +106,7 @@ def restore_cluster(teller: Teller, workstation: Workstation) -> None:
         "The restore",
         "The surviving member would lose less. The demo restores the backup instead, to show that it works.",
     )
-    workstation.show_command(f"quorate restore {NAME} --confirm {NAME}")
+    workstation.show_command(f"quorate restore {NAME} --snapshot latest --confirm {NAME}")
 
 
 def check_cluster(teller: Teller, lab: Lab, backed_up: Contents, last_revision: int) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from deploy.lab.printed_figures import judge_loss
 from deploy.robustness.acknowledged import gone_clusters, lost_and_found, went_back
 from deploy.robustness.cluster_checks import list_flaws
 from deploy.robustness.hold_checks import list_false_statements, list_misplaced_data
@@ -40,7 +41,17 @@ def judge_ending(seen: Evidence) -> Verdict:
     end, wrong = (NEW, new) if len(new) < len(before) else (BEFORE, before)
     if not (always or wrong) and seen.told.outcome not in SAYS[end]:
         return Verdict(FAILED, (f"the cluster is {end}, but the operation says {seen.told.outcome or 'nothing'}",))
-    return failed_or(end, (*always, *wrong))
+    return failed_or(end, (*always, *wrong, *list_false_figures(seen)))
+
+
+def list_false_figures(seen: Evidence) -> Iterator[str]:
+    """Judge the loss that the operation names. One that was adopted after its stop of etcd may know none."""
+    if seen.told.loss:
+        ids = {member.cluster_id for member in seen.before.members.values()}
+        former = [each for each in seen.writes if each.cluster_id in ids]
+        kept = [each.ended for each in former if each.revision <= seen.snapshot_revision]
+        lost = [each.ended for each in former if each.revision > seen.snapshot_revision]
+        yield from judge_loss({"loss": seen.told.loss}, kept=kept, lost=lost)
 
 
 def said_twice(seen: Evidence) -> Iterator[str]:

@@ -131,6 +131,7 @@ def parse_result(said: dict[str, Any]) -> Told:
         offered=tuple(VERB.findall(str(error.get("next", "")))),
         error=str(error.get("message", "")),
         findings=tuple(said.get("findings") or ()),
+        loss=said.get("loss"),
     )
 
 

@@ -109,6 +109,7 @@ class Told:
     error: str = ""
     findings: tuple[str, ...] = ()
     recorded: str = ""  # the outcome that `operations show` has, none while it is open
+    loss: Mapping[str, float] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -111,7 +111,7 @@ def record_hold(workstation: Workstation) -> dict[str, str]:
         override = f"printf '[Service]\\nExecStartPre=/bin/false\\n' >{ETCD_UNIT_OVERRIDE}"
         run_checked(lab, node, "sh", "-c", f"mkdir -p $(dirname {ETCD_UNIT_OVERRIDE}) && {override}")
         run_checked(lab, node, "systemctl", "daemon-reload")
-        hold = workstation.capture_screen("quorate restore prod --confirm prod", HELD)
+        hold = workstation.capture_screen("quorate restore prod --snapshot latest --confirm prod", HELD)
         poll_until(lambda: any(body["outcome"] == "held" for body in bodies), 90)
     (notice,) = [body for body in bodies if body["outcome"] == "held"]
     return {"hold": hold, "webhook": json.dumps(notice, indent=2)}

@@ -55,6 +55,7 @@ class Site:
     identities: list[Path] = field(default_factory=list)  # keys that were added, and have to open new backups
     flaws: list[str] = field(default_factory=list)  # of the present step
     wiped: bool = False  # the present step has wiped members, so not everything can be compared with before
+    last_result: dict[str, Any] = field(default_factory=dict)  # of the last operation that changed nodes
 
     @property
     def lab(self) -> Lab:
@@ -89,7 +90,9 @@ class Site:
         overrides = [word for gate in gates for word in ("--override-gate", gate)]
         reason = ("--reason", REASON) if gates else ()
         approval = ("--confirm", self.cluster)
-        answer = self.require(runbook, self.cluster, *words, *overrides, *reason, *approval, outcome=outcome)
+        answer = self.last_result = self.require(
+            runbook, self.cluster, *words, *overrides, *reason, *approval, outcome=outcome
+        )
         self.flaws += [f"`quorate {runbook}` says that it did harm: {each['message']}" for each in answer["worse"]]
         if not self.wiped:
             self.flaws += [f"`quorate {runbook}` has not compared: {each}" for each in answer["not_compared"]]

@@ -5,7 +5,9 @@ A gate is overridden only where the runbook says that it refuses in this situati
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from dataclasses import replace
+from itertools import count
 from typing import TYPE_CHECKING
 
 from pyrage import x25519
@@ -18,7 +20,9 @@ from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import edit_cluster
 from deploy.lab.ready import api_identity
 from deploy.lab.wreck import wipe_data
+from deploy.lab.write_journal import WriteJournal
 from deploy.year import administrator
+from deploy.year.advice import follow_advice
 from deploy.year.checker import compare_values
 from deploy.year.client_data import NAMESPACES, mark_revision, read_secrets, write_changes, write_secrets
 from deploy.year.inventory import add_members, format_distant_cron
@@ -26,7 +30,7 @@ from deploy.year.labs import NEXT_ETCD, count_fixed_members
 from deploy.year.site import POLL_S, Backup, poll_flaws
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from deploy.lab.spec import Node
     from deploy.year.site import Site
@@ -34,6 +38,8 @@ if TYPE_CHECKING:
 SHARED_MACHINE = ("disk-slow", "far")  # all nodes of a lab share one disk and the processors
 RELOAD_S = 30
 DELETION_S = 180
+LEAST_LOSS_S = 2.0
+KEYS_OF_A_STEP = 10**6
 
 
 def take_backup(site: Site, _: str) -> None:
@@ -107,7 +113,7 @@ def change_members(
 def lose_member(site: Site, position: str) -> None:
     node = get_member(site, position)
     wipe_members(site, [node])
-    site.run_operation("replace-member", node.name, outcome="replaced")
+    site.run_operation("replace-member", *follow_advice(site, "replace-member"), outcome="replaced")
 
 
 def wipe_members(site: Site, nodes: Sequence[Node]) -> None:
@@ -118,32 +124,44 @@ def wipe_members(site: Site, nodes: Sequence[Node]) -> None:
 
 
 def lose_quorum(site: Site, source: str) -> None:
-    """Wipe a majority. Restore the newest backup, or the data of the last member, which has every write."""
+    """Wipe a majority. Restore the newest backup, or follow the advice, which has to keep every write."""
     members = site.expected.members
-    wipe_members(site, members[: len(members) // 2 + 1])
-    if source == "member":
-        if site.lab.spec.shape == "k3s":  # its last server may end at any time, and then never answers again
-            site.require("freeze", site.cluster, "--confirm", site.cluster, outcome="frozen")
-        run_restore(site, "--from-member", members[-1].name)
-    else:
-        run_restore(site)
+    with judge_restore(site, is_advised=source == "member"):
+        wipe_members(site, members[: len(members) // 2 + 1])
+        run_restore(site, *(follow_advice(site, "restore") if source == "member" else ()))
+    if source == "backup":
         site.expected = replace(site.expected, data=site.backups[max(site.backups)].data)
 
 
 def restore_backup(site: Site, number: str) -> None:
     """Restore the backup of that step. If the step has failed to take one, take the one before it."""
     backup = site.backups[max(each for each in site.backups if each <= int(number))]
-    run_restore(site, "--snapshot", backup.snapshot, gates=("quorum-healthy",))
+    with judge_restore(site):
+        run_restore(site, "--snapshot", backup.snapshot, gates=("quorum-healthy",))
     site.expected = replace(site.expected, data=backup.data)
 
 
 def restore_moment(site: Site, _: str) -> None:
     """Restore the revision after this step's writes, which no backup has. The writes after it have to go."""
-    site.wait_for_log()  # after a restore, moments begin with the first backup of the new chain
-    revision = mark_revision(site.lab)
-    write_changes(site.lab, site.expected.data, site.number + 2)  # it deletes what this step has added
-    site.wait_for_log()
-    run_restore(site, "--revision", str(revision), gates=("quorum-healthy",))
+    with judge_restore(site, has_log=True):
+        revision = mark_revision(site.lab)
+        write_changes(site.lab, site.expected.data, site.number + 2)  # it deletes what this step has added
+        site.wait_for_log()
+        run_restore(site, "--revision", str(revision), gates=("quorum-healthy",))
+
+
+@contextmanager
+def judge_restore(site: Site, *, has_log: bool = False, is_advised: bool = False) -> Iterator[None]:
+    """Write during the block, and compare the figures of its restore with the writes that are gone."""
+    journal = WriteJournal(site.lab, numbers=count(site.number * KEYS_OF_A_STEP))
+    with journal.keep_writing():
+        journal.wait_for_writes()
+        yield
+        journal.wait_for_writes()
+    lost = journal.take_lost_writes()
+    site.flaws += journal.judge_figures(site.last_result, lost, has_log=has_log or (is_advised and site.continuous))
+    if is_advised and lost and lost[-1].acknowledged_at - lost[0].acknowledged_at > LEAST_LOSS_S:
+        site.flaws.append(f"the advice has lost {len(lost)} writes that a member still had")
 
 
 def undo_deletion(site: Site, _: str) -> None:

@@ -284,6 +284,7 @@ class OperationResult:
     undeleted: UndeletedObjects | None = None  # only in `undelete`
     reverted: RevertedItems | None = None  # only in `revert`
     loss: LossAccount | None = None  # of a restore; None if it is unknown
+    client_outage_s: float | None = None  # at most: from the first stop until all members admit clients
     compared_revision: int = 0  # of the former data; `differences` lack later writes
     objectives: tuple[float | None, float | None] | None = None  # RTO and RPO in seconds, as of the restore
 

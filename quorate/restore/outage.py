@@ -120,6 +120,13 @@ def compute_outage_s(since: float | None, until: str | None) -> float | None:
     return round(float(until) - since, 3) if since is not None and until else None
 
 
+def measure_client_outage(receipts: Mapping[str, Sequence[Receipt]]) -> float | None:
+    """Bound the time in which etcd's clients could not write. They are admitted later than Quorate's own write."""
+    stopped_at = find_first_stop_time(receipts.get("fence", ()))
+    admitted_at = max((each.started + each.duration_s for each in receipts.get("admit", ())), default=None)
+    return round(admitted_at - stopped_at, 3) if stopped_at and admitted_at else None
+
+
 def close_loss_account(planned: LossAccount | None, receipts: Mapping[str, Sequence[Receipt]]) -> LossAccount | None:
     """Add to the plan's account what was written until etcd had stopped; None if an end of it is unknown."""
     stopped_at = max((each.started + each.duration_s for each in receipts.get("fence", ())), default=0.0)

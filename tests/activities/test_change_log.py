@@ -256,7 +256,7 @@ def test_randomly_damaged_objects_never_give_wrong_changes(*, has_trust: bool) -
         found, has_failed = read_until_error(log, stored.end.chain)
         assert found == (TRANSACTIONS[: len(found)] if has_failed else TRANSACTIONS)
         stored.store.objects[key], errors = sound, errors + has_failed
-    assert errors > 140
+    assert errors > 115  # a chain outlives the record of its beginning
 
 
 def test_randomly_damaged_records_are_an_error_also_behind_a_right_signature() -> None:

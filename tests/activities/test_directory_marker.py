@@ -10,7 +10,7 @@ import pytest
 
 from activities.adapters.directory_marker import MARKER_FILE
 from activities.adapters.directory_store import DirectoryStore
-from quorate.errors import Unreachable
+from quorate.errors import AlreadyThere, Unreachable
 
 USES: dict[str, Callable[[DirectoryStore], object]] = {
     "ls": lambda store: store.ls("prod/"),
@@ -95,3 +95,14 @@ def test_folder_that_cannot_be_listed_is_not_taken_for_empty(
         patch.setattr(os, "scandir", list_folder)
         with pytest.raises(Unreachable, match="Stale file handle"):
             store.ls("prod/")
+
+
+def test_share_without_hard_links_takes_objects_and_overwrites_none(store, monkeypatch):
+    def refuse_link(*_):
+        raise PermissionError(errno.EPERM, "Operation not permitted")
+
+    monkeypatch.setattr(os, "link", refuse_link)
+    assert store.put("prod/a", (b"first",), print).unchecked == ("create-only",)
+    with pytest.raises(AlreadyThere):
+        store.put("prod/a", (b"second",), print)
+    assert b"".join(store.get("prod/a")) == b"first"

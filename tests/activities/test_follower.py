@@ -16,10 +16,10 @@ import pytest
 
 from activities.adapters.etcd_watch import LAST_EVENTS_S, GrpcWatchedMembers
 from activities.adapters.local_secrets import LocalSecrets
-from activities.continuous import backup_keeper, member_watch, outbox
+from activities.continuous import backup_keeper, follower, member_watch, outbox
 from activities.continuous.spool import Spool
 from quorate.continuous import continuation
-from quorate.continuous.backup_triggers import NO_BACKUP
+from quorate.continuous.backup_triggers import NEW_KEY, NO_BACKUP
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.ports import KeySigner
@@ -610,3 +610,40 @@ def test_segment_that_is_lost_from_the_spool_is_a_gap_that_a_backup_closes(
         followed.wait_for_backup(gaps=1)
     assert followed.state.gaps[0].cause == "lost-segment"
     assert followed.backup_reasons == [NO_BACKUP, NO_BACKUP]
+
+
+@pytest.mark.parametrize("minor", ["3.6", *(pytest.param(each, marks=long) for each in ("3.4", "3.5", "3.7"))])
+def test_long_backlog_comes_from_a_snapshot_and_no_watch_is_behind(followed, writer, monkeypatch):
+    monkeypatch.setattr(follower, "SHORT_BACKLOG", 5)
+    monkeypatch.setattr(follower, "LONG_BACKLOG", 10)
+    log_some_writes(followed, writer)
+    writer.grant_lease(7, 600)
+    writer.write({b"/key/0": None, b"/key/1": b"", b"/leased": b"x"}, lease=7)
+    head, watched_from = writer.write_keys(20, bytes(50_000)), []
+    followed.before_watch = watched_from.append
+    with followed.follow():
+        followed.wait_until_stored(head)
+        followed.wait_until_stored(writer.write_keys(1))
+    assert watched_from == [head + 1]
+    assert_log_is_whole(followed, writer)
+
+
+def test_only_a_new_encryption_key_starts_a_backup(followed, writer):
+    writer.write({b"/registry/secrets/a/a": b"k8s:enc:aescbc:v1:old:data"})
+    with followed.follow():
+        followed.wait_for_backup()
+        followed.wait_until_stored(writer.write({b"/registry/secrets/a/b": b"k8s:enc:aescbc:v1:old:data"}))
+        assert followed.backup_reasons == [NO_BACKUP]
+        writer.write({b"/registry/secrets/a/b": b"k8s:enc:aescbc:v1:new:data"})
+        wait_until(lambda: len(followed.state.secret_keys) == 2)
+    assert followed.backup_reasons == [NO_BACKUP, NEW_KEY]
+
+
+def test_lease_id_that_is_used_again_gets_its_new_time(followed, writer):
+    with followed.follow():
+        followed.wait_for_backup()
+        for granted_s in (500, 3600):
+            writer.grant_lease(888, granted_s)
+            followed.wait_until_stored(writer.write({b"/lock": b"held"}, lease=888))
+            followed.wait_until_stored(writer.call("Lease/LeaseRevoke", encode_field(1, 888)))
+    assert [lease for each in followed.read_transactions() for lease in each.leases][-1] == (888, 3600)

@@ -7,7 +7,9 @@ import pytest
 from activities.continuous.change_log import ChangeLog
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.log_moments import ResolvedMoment
+from quorate.continuous.log_retention import find_backups_for_moments, list_expired_segments
 from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import LogPosition
 from quorate.errors import BadInput, Corrupt
 from tests.fakes.store import MemoryStore
@@ -225,7 +227,7 @@ def test_changes_of_a_period_are_read_across_gaps_and_chains(history: History) -
 
 def test_latest_names_a_newer_chain_that_does_not_count(history: History) -> None:
     end = history.begin_again(prod_manifest(minutes=10, revision=5000), "etcd has compacted revisions")
-    history.store.objects[next(key for key in history.store.objects if f"{end.chain}/begin" in key)] = b"?"
+    history.store.objects.update({key: b"?" for key in history.store.objects if end.chain in key})
     found = history.resolve(LATEST)
     assert found.moment.revision == 5000
     assert any(f"{end.chain} does not count" in each for each in found.notes)
@@ -241,3 +243,49 @@ def test_revision_that_a_wiped_cluster_has_repeated_names_its_history(history: H
     history.begin_again(suspect, "it was wiped")
     found = history.resolve(MomentChoice(revision=170))
     assert (found.manifest, "had a revision 170 again" in "".join(found.notes)) == (SECOND, True)
+
+
+def test_chain_outlives_its_oldest_objects(history):
+    history.store.remove(next(key for key in history.store.objects if "/begin-" in key))
+    for first in range(101, 161, 10):
+        history.remove_segment(first)
+    found = history.resolve(LATEST)
+    assert (found.manifest, len(list(history.log.build_reader(found.moment, 160)()))) == (SECOND, 60)
+
+
+def test_latest_prefers_the_log_to_a_later_backup_of_a_member_that_was_cut_off(history):
+    history.backups.append(prod_manifest(minutes=10, revision=170))
+    assert history.find(LATEST) == (220, SECOND)
+
+
+def test_default_source_is_the_backup_if_the_store_has_no_log():
+    found = build_change_log(MemoryStore(), "prod").resolve_moment(MomentChoice(is_default=True), [FIRST, SECOND])
+    assert (found.moment.revision, found.manifest) == (160, SECOND)
+
+
+def write_after_restore(history, source, revision, base_revision, *, is_admitted=True):
+    now = START + base_revision
+    start = history.log.begin_chain(cluster_id=f"{base_revision:x}", revision=base_revision, now=now)
+    if is_admitted:
+        restored = RestoredState("restore-1", FIRST.id, source, revision, base_revision, now, now, is_admitted)
+        history.log.record_base(start.chain, restored, now=now)
+    return append_log(history.log, start, make_transactions(base_revision, 3, start=now)).chain
+
+
+def test_writes_after_two_restores_follow_the_restored_moments(history):
+    write_after_restore(history, write_after_restore(history, history.end.chain, 102, 5000), 5001, 9000)
+    found = history.resolve(LATEST)
+    revisions = [each.revision for each in history.log.build_reader(found.moment, 100)() if each.changes]
+    assert (found.manifest, revisions) == (FIRST, [101, 102, 5001, 9001, 9002, 9003])
+
+
+def test_restore_that_admitted_no_client_leaves_no_moment(history):
+    write_after_restore(history, history.end.chain, 102, 5000, is_admitted=False)
+    assert history.find(LATEST) == (220, SECOND)
+
+
+def test_retention_keeps_what_the_base_of_a_chain_is_folded_from(history):
+    write_after_restore(history, history.end.chain, 130, 5000)
+    index, later = history.log.read_index(), prod_manifest(minutes=80, revision=221)
+    assert list(list_expired_segments(index, history.backups, START + 4000)) == []
+    assert set(find_backups_for_moments(index, [*history.backups, later], 60, START + 6000)) == {FIRST.id}

@@ -402,9 +402,9 @@ class TestAlarm:
         assert bench.run("disarm")[fact].startswith(text)
         assert bench.cluster.alarms == alarms
 
-    def test_without_the_alarm_nothing_is_done(self) -> None:
+    def test_without_the_alarm_a_file_that_stays_full_is_only_reported(self) -> None:
         bench = Bench()
-        assert (bench.run("disarm"), bench.acts) == ({}, [])
+        assert (list(bench.run("disarm")), bench.acts) == (["tight"], [])
 
 
 def test_members_that_differ_afterwards_are_told() -> None:

@@ -7,7 +7,9 @@ import pytest
 
 from activities.adapters import s3_store
 from activities.adapters.s3_store import S3Stores, parse_answer_time
+from quorate.errors import Denied
 from quorate.inventory.stores import S3
+from tests.support.s3_fault_proxy import Fault, run_fault_proxy
 
 pytestmark = pytest.mark.slow
 
@@ -59,3 +61,24 @@ def test_s3_client_cache_does_not_print_secrets() -> None:
 )
 def test_every_time_format_of_botocore_is_parsed(value: str | float) -> None:
     assert parse_answer_time(value) == datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC)
+
+
+def test_expired_token_is_replaced_from_its_file_at_once(tmp_path, monkeypatch):
+    def write_token(token):
+        (tmp_path / "keys").write_text(
+            f"[default]\naws_access_key_id=a\naws_secret_access_key=b\naws_session_token={token}"
+        )
+
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_PROFILE"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "keys"))
+    write_token("old")
+    answers = {"old": Fault(400, "ExpiredToken"), "new": Fault(200, text="data")}
+    with run_fault_proxy("http://127.0.0.1:1") as (endpoint, traffic):
+        traffic.faults = lambda asked: answers[asked.headers["x-amz-security-token"]]
+        store = S3Stores(Keys()).at(S3(bucket="backups", endpoint=endpoint, path_style=True))
+        with pytest.raises(Denied, match=r"ExpiredToken.*HTTP 400"):
+            store.get("a")
+        write_token("new")
+        assert b"".join(store.get("a")) == b"data"

@@ -81,4 +81,4 @@ def test_independent_reader_gets_every_change(tmp_path: Path, *, is_encrypted: b
     log = build_change_log(DirectoryStore(str(tmp_path / "store")), "prod", key)
     write_log(log, prod_manifest(), WRITTEN, per_segment=2)
     (chain,) = (tmp_path / "store/_log/prod").iterdir()
-    assert list(read_chain(chain, key, tmp_path)) == list(map(astuple, WRITTEN))
+    assert list(read_chain(chain, key, tmp_path)) == [astuple(each)[:5] for each in WRITTEN]

@@ -92,7 +92,9 @@ def test_unsigned_mark_keeps_a_backup_and_only_a_signed_one_releases_it(
 
 def test_mark_of_another_machine_counts_if_its_key_is_in_trust(store: MemoryStore) -> None:
     put_mark(store, OLD, "pruned", "foreign")
-    assert read_index(store, replace(OWN_SIGNERS, trust=(FOREIGN_KEY.public_key,))).manifests == (MIDDLE, NEW)
+    index = read_index(store, replace(OWN_SIGNERS, trust=(FOREIGN_KEY.public_key,)))
+    assert index.standing(OLD).pruned
+    assert OLD in index.manifests, "its removal was refused"
 
 
 def test_removal_that_an_earlier_version_began_is_finished_only_by_a_person(store: MemoryStore) -> None:

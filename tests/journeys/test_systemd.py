@@ -1,6 +1,7 @@
 """The life of a cluster of three etcd units, from `init` to the loss of its site."""
 
 import asyncio
+import re
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -124,6 +125,12 @@ def test_restore_to_a_moment_under_a_writer_takes_back_exactly_the_later_writes(
     unwanted = [write for write in journal.writes if moment.revision < write.revision < restarted_at]
     assert journal.writes[-1].revision > restarted_at
     assert journal.take_lost_writes() == unwanted
+    protected.check_figures(restore, unwanted)
+    assert int(re.search(r"/journal\S* +(\d+) removed", restore.said)[1]) >= len(unwanted)
+    first = next(write for write in journal.writes if write.revision > restarted_at)
+    protected.wait_for_change_log(first)
+    protected.type(f"quorate snapshots verify prod --revision {first.revision}")  # no backup is as old as this write
+    assert protected.type("quorate restore prod --dry-run", exit_code=2).next.startswith("quorate changes prod")
 
 
 async def test_restore_waits_for_the_passkey_of_a_second_person(protected, browser, tmp_path):
@@ -136,7 +143,6 @@ async def test_restore_waits_for_the_passkey_of_a_second_person(protected, brows
     protected.back_up()
     moment = journal.write_keys()
     protected.wait_for_change_log(journal.write_keys())
-    unwanted = [write for write in journal.writes if write.revision > moment.revision]
 
     with run_webhook_server() as webhook:
         (tmp_path / "webhook").write_text(webhook.url)
@@ -145,15 +151,18 @@ async def test_restore_waits_for_the_passkey_of_a_second_person(protected, brows
             "notify": {"webhooks": [{"url": f"file:{tmp_path}/webhook"}]},
         }
         restore = f"quorate restore prod --revision {moment.revision} {OVERRIDE} --confirm prod"
-        with temporary_fields(cli, settings), protected.begin_typing(restore):
+        with journal.keep_writing(), temporary_fields(cli, settings), protected.begin_typing(restore) as command:
             request = await asyncio.to_thread(wait_for_approval_request, webhook)
             await phone.goto(request["link"])
             await phone.get_by_role("button", name="Log in with your passkey").click()
             await phone.get_by_role("heading", name="What will be lost").wait_for()
-            assert journal.take_lost_writes() == []
+            await asyncio.to_thread(journal.wait_for_writes, 300)  # the approval is late
+            assert journal.writes[-1].revision < moment.revision + 10**9
             await phone.get_by_role("button", name="Approve with your passkey").click()
 
+    unwanted = [write for write in journal.writes if moment.revision < write.revision < moment.revision + 10**9]
     assert journal.take_lost_writes() == unwanted
+    protected.check_figures(command.result(), unwanted)
     (record,) = find_stored_objects(protected.lab, f"prod/operations/{request['operation']}")
     verified = run_shell(read_auditor_commands(), shutil.copytree(record, tmp_path / "record"))
     assert 'Good "quorate-approve" signature for kim' in verified.stdout, verified.stderr
@@ -174,7 +183,7 @@ def test_restore_of_a_lost_quorum_continues_after_daemon_and_temporal_are_killed
     survivor = lab.nodes[2]
     earlier = set(list_kept_data(lab, survivor))
 
-    with protected.begin_typing("quorate restore prod --confirm prod") as command:
+    with protected.begin_typing("quorate restore prod --snapshot latest --confirm prod") as command:
         with slow_command(cli, survivor, "mv", f"-T {DATA_DIR}.quorate-* {DATA_DIR}"):
             wait_until(lambda: set(list_kept_data(lab, survivor)) > earlier or command.done(), poll_s=0.2)
             assert node_exec(lab, survivor, ["test", "-e", DATA_DIR])[0] == 1, "this is not between the two renames"
@@ -206,7 +215,7 @@ def test_all_members_destroyed_under_a_writer_lose_at_most_two_seconds(protected
             list(pool.map(lambda node: wreck(lab, "wipe", node.name), lab.nodes))
 
     protected.start_daemon()
-    protected.type("quorate restore prod --at latest --confirm prod")
+    protected.type("quorate restore prod --confirm prod")
 
     lost = journal.take_lost_writes()
     loss_s = destroyed_at - lost[0].acknowledged_at if lost else 0

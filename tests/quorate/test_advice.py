@@ -6,7 +6,8 @@ import pytest
 from hypothesis import example, given, seed
 from hypothesis import strategies as st
 
-from quorate.advice import NO_ADVICE, PROGRAM, Advice, advise, decode_advice
+from quorate.advice import DECISION_FLAGS, NO_ADVICE, PROGRAM, Advice, advise, decode_advice
+from worker.cli.views.terminal import format_next
 
 PIECES = (
     "quorate",
@@ -75,3 +76,15 @@ def test_second_command_names_the_inventory_too() -> None:
     assert WATCH.format_line(config="lab.yaml") == (
         "quorate --config lab.yaml watch restore-1  # after an abort: quorate --config lab.yaml adopt demo"
     )
+
+
+def test_next_line_has_no_comment_that_would_swallow_a_flag():
+    advice = advise("backup", "prod", "--accept", "a  # b", comment="why")
+    assert format_next(str(advice)) == "next: quorate backup prod --accept 'a  # b'\n      # why"
+
+
+@pytest.mark.parametrize("flag", DECISION_FLAGS)
+def test_command_that_needs_a_decision_is_no_next_line(flag):
+    command, meaning = format_next(str(advise("restore", "prod", flag, "x"))).splitlines()
+    assert command == f"your decision: quorate restore prod {flag} x"
+    assert flag in meaning

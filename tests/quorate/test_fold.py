@@ -91,7 +91,7 @@ def test_fold_marks_the_moment_as_compacted_and_keeps_all_other_buckets() -> Non
     assert {name: each for name, each in buckets.items() if name != b"key"} == others
 
 
-def test_fold_adds_only_the_leases_that_a_live_key_names_and_the_backup_lacks() -> None:
+def test_fold_gives_each_lease_of_a_live_key_its_last_known_time() -> None:
     known = {(1).to_bytes(8): b"\x08\x01\x10\x64"}
     backup = write_snapshot({b"key": dict(RECORDS), b"meta": {b"term": bytes(8)}, b"lease": known})
     puts = [Change(b"lease %d" % lease, b"", 7, 1, lease) for lease in (1, 2, 3, 4, -1)]
@@ -99,7 +99,8 @@ def test_fold_adds_only_the_leases_that_a_live_key_names_and_the_backup_lacks() 
         build_transaction(7, *puts, leases=((1, 5), (2, 1), (3, 60), (-1, 7))),
         build_transaction(8, Change(b"lease 3"), leases=((2, 60), (-1, 1))),
     ]
-    assert read_buckets(fold_in_memory(backup, log, 8))[b"lease"] == known | {
+    assert read_buckets(fold_in_memory(backup, log, 8))[b"lease"] == {
+        (1).to_bytes(8): b"\x08\x01\x10\x05",  # its id was used again after the backup
         (2).to_bytes(8): b"\x08\x02\x10\x3c",
         (4).to_bytes(8): b"\x08\x04\x10\x01",  # its time is unknown, so it gets the shortest
         b"\xff" * 8: b"\x08" + b"\xff" * 9 + b"\x01\x10\x07",

@@ -1,7 +1,9 @@
 """What others have saved becomes a backup when it is whole, and is refused by name when it is not."""
 
+import bz2
 import gzip
 import io
+import lzma
 import zipfile
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
@@ -11,10 +13,12 @@ import pytest
 import zstandard
 
 from activities.backup.snapshot_import import read_saved_snapshot
-from quorate.backup.catalogue import parse_manifest
+from quorate.backup.catalogue import SnapshotSource, find_newest_backup, parse_manifest
+from quorate.cluster.history import ClusterHistory, MemberData
 from quorate.errors import BadInput, Corrupt
 from tests.support.backup_steps import dump_snapshot, filled_cluster
 from tests.support.in_process_cli import InProcessCli
+from tests.support.manifests import prod_manifest
 
 pytestmark = pytest.mark.slow
 
@@ -149,3 +153,27 @@ def test_import_writes_signed_manifest(cli: InProcessCli) -> None:
     path = next((cli.root / "store").rglob("manifest.json"))
     made = parse_manifest(path.read_bytes(), str(path.relative_to(cli.root / "store")))
     assert (made.version, made.signature != "") == ("3.6.14", True)
+
+
+@pytest.mark.parametrize(
+    ("data", "advice"),
+    [
+        (b"age-encryption.org/v1\n" + SNAPSHOT, "decrypt it first"),
+        (lzma.compress(SNAPSHOT), "xz: decompress it first"),
+        (bz2.compress(SNAPSHOT), "bzip2: decompress it first"),
+        (gzip.compress(bytes(257) + b"ustar" + bytes(250) + SNAPSHOT), "extract the snapshot first"),
+    ],
+    ids=["age", "xz", "bzip2", "tar.gz"],
+)
+def test_whole_file_in_another_form_is_not_called_damaged(cli, data, advice):
+    code, output = cli.json("snapshots", "import", lay(cli, data), "demo", *WHOSE)
+    assert (code, stored(cli)) == (2, [])
+    assert advice in output["error"]["message"]
+
+
+@pytest.mark.parametrize("minutes", [-600, 600])
+def test_import_neither_outranks_a_verified_backup_nor_proves_an_impostor(minutes):
+    own, source = prod_manifest(revision=25), SnapshotSource(name="imported", id="0", version="3.6.14")
+    imported = prod_manifest(minutes, revision=501).model_copy(update={"source": source})
+    assert (find_newest_backup([own, imported], ()), find_newest_backup([imported], ())) == (own, imported)
+    assert not ClusterHistory((own, imported), (own,)).newcomer(MemberData("a", own.cluster_id, 26, 2, 40))

@@ -255,7 +255,7 @@ def test_options_that_a_lost_site_does_not_have_are_bad_input(survey: SiteSurvey
 
 
 def test_plan_says_that_the_change_log_has_later_writes(survey: SiteSurvey) -> None:
-    latest = Moment(MANIFEST.id, "chain", MANIFEST.revision + 100, "", 1.0, 2.0)
+    latest = Moment(MANIFEST.id, f"chain-{MANIFEST.cluster_id}", MANIFEST.revision + 100, "", 1.0, 2.0)
     logged = replace(survey, seen=replace(survey.seen, latest_moment=latest))
     assert "--at latest" not in "".join(plan_site_restore(build_request(survey), survey).losses)
     assert "`--at latest` would save 100 revisions" in "".join(

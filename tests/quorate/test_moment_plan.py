@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.advice import advise
+from quorate.backup.catalogue import LiveKeyCounts
 from quorate.continuous.changes import Change, Moment, Transaction
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.moment_choice import MomentChoice
@@ -14,13 +15,15 @@ from quorate.continuous.moment_text import describe_moment
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.plan import Plan
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
 from quorate.runbooks.restore import plan_restore
 from tests.support.cluster_states import QUORUM_LOST
+from tests.support.kubernetes_changes import WrittenLog
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN
-from worker.service.plans import choose_next_command
+from worker.service.plans import choose_next_command, choose_source_options
 from worker.service.requests import approve_shown_plan
 
 REQUEST = restore_request(Path("/srv"))
@@ -38,7 +41,7 @@ def build_log(*writes: tuple[float, list[Change]]) -> list[Transaction]:
 
 
 def build_moment(revision: int) -> Moment:
-    return Moment(BACKUP.id, "chain", revision, "a" * 64, START + 59, START + 60)
+    return Moment(BACKUP.id, "chain-c1", revision, "a" * 64, START + 59, START + 60)
 
 
 def survey_log(log: list[Transaction], revision: int, *notes: str) -> MomentSurvey:
@@ -162,7 +165,7 @@ def test_log_is_ranked_against_the_data_of_a_member_by_revision(member_revision:
 
 
 def test_log_of_an_earlier_history_is_not_offered_beside_a_newer_backup() -> None:
-    earlier = Moment("demo/earlier", "chain", 5000, "", START - 3600, START - 3600)
+    earlier = Moment("demo/earlier", "chain-c1", 5000, "", START - 3600, START - 3600)
     seen = replace(QUORUM_LOST, latest_moment=earlier)
     ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
     assert [way.id for way in ways] == ["from-member", "backup"]
@@ -170,3 +173,45 @@ def test_log_of_an_earlier_history_is_not_offered_beside_a_newer_backup() -> Non
 
 def test_time_of_a_backup_is_not_given_as_that_of_its_last_write() -> None:
     assert describe_moment(Moment("demo/backup", "", 4, "", 100.0, 100.1)).startswith("revision 4, written by ")
+
+
+def test_revision_before_the_deletions_is_before_the_mark_of_the_namespace():
+    log = WrittenLog()
+    log.put("configmaps/shop/web")
+    marked = log.mark("namespaces/shop")
+    heartbeat = log.put("leases/kube-system/scheduler")
+    last = max(log.delete(f"secrets/shop/{number}") for number in range(20))
+    survey = survey_log(log.transactions, last)
+    assert survey.revision_before_shrink == marked - 1
+    assert "large deletion" in "".join(plan_moment(survey).losses)
+    assert "namespaces/shop is terminating" in "".join(plan_moment(survey_log(log.transactions, heartbeat)).losses)
+    assert "terminate /registry/namespaces/shop" in survey_log(log.transactions, marked - 1).lost_writes[0]
+
+
+@pytest.mark.parametrize(("resource", "count", "is_suspect"), [("events", 15, False), ("secrets", 4, True)])
+def test_events_neither_make_nor_hide_a_suspect_moment(resource, count, is_suspect):
+    log, backup = (
+        WrittenLog(),
+        BACKUP.model_copy(update={"live": {"/registry/events": LiveKeyCounts(keys=15, leased=15)}}),
+    )
+    found = ResolvedMoment(build_moment(log.delete(*(f"{resource}/a/{each}" for each in range(count)))), backup)
+    assert bool(survey_moment(found, earlier=log.transactions, later=(), shrink_percent=50).suspicion) == is_suspect
+
+
+def test_loss_grows_for_a_late_approver_only_while_the_cluster_takes_writes():
+    serving = plan_restore(REQUEST, replace(QUORUM_LOST, reads={"c": 50}, asked_at=START + 20))
+    assert "at most 20 s" in serving.losses[0]
+    assert "at most 4 min" in serving.age_losses(START + 240).losses[0]
+    stopped = replace(serving, loss=replace(serving.loss, ended_before=START + 20))
+    assert stopped.age_losses(START + 240).losses == serving.losses
+
+
+def test_command_after_a_plan_has_the_least_loss_unless_a_source_was_named():
+    plan = replace(plan_restore(REQUEST, QUORUM_LOST), ways=(RecoveryOption("from-member", "", "", "", "c"),))
+    assert choose_source_options(plan, is_source_named=False) == ("--from-member", "c")
+    assert choose_source_options(plan, is_source_named=True) == ("--snapshot", BACKUP.id)
+
+
+def test_plan_is_refused_without_room_for_the_fold():
+    seen = replace(CLUSTER_DOWN, moment_survey=survey_log(LOG, 42), fold_problem="only 35 MiB are free")
+    assert [gate.id for gate in plan_restore(REQUEST, seen).refusals] == ["no-space"]

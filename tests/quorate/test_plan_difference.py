@@ -113,7 +113,5 @@ def test_approval_is_void_after_changed_plan_or_new_gate() -> None:
     begin = "the cluster has changed since the approval: "
     assert find_void_reason(PLAN, replace(PLAN, mark=7, had_quorum=False)) == ""
     assert find_void_reason(PLAN, healthy) == f"{begin}gate quorum-healthy: 3 of 3 answer"
-    assert (
-        find_void_reason(PLAN, moved)
-        == f"{begin}cluster id: c1 was approved, now it is c9; gate quorum-healthy: 3 of 3 answer"
-    )
+    assert find_void_reason(PLAN, moved) == f"{begin}gate quorum-healthy: 3 of 3 answer"
+    assert find_void_reason(PLAN, replace(moved, refusals=())) == f"{begin}cluster id: c1 was approved, now it is c9"

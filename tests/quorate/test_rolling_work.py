@@ -162,9 +162,11 @@ def test_defragmentation_is_worthwhile_for_large_database_with_free_space(
 
 
 @pytest.mark.parametrize(
-    ("used", "quotas", "is_near"), [(81, {"a": 100 * MIB}, True), (79, {"a": 100 * MIB}, False), (81, {}, False)]
+    ("used", "quotas", "is_near"), [(78, {"a": 100 * MIB}, True), (40, {"a": 100 * MIB}, False), (81, {}, False)]
 )
-def test_use_is_near_the_quota_above_four_fifths_of_a_known_one(used: int, quotas: dict, is_near: bool) -> None:
+def test_nearly_full_file_needs_a_compaction_unless_most_of_it_is_free(
+    used: int, quotas: dict, is_near: bool
+) -> None:
     assert is_use_near_quota({"a": database(95, used)}, quotas) is is_near
 
 

@@ -102,8 +102,8 @@ def test_accepted_smaller_backup_becomes_new_baseline(backup_run: BackupRun) -> 
 def test_shrink_baseline_for_other_cluster_id_has_no_revision(backup_run: BackupRun) -> None:
     store = backup_run.store
     assert find_backup_baseline(MemoryStore(), "prod", CLUSTER) is None
-    assert find_backup_baseline(store, "prod", CLUSTER) == BackupBaseline("prod/20270115T080000Z-502", 41, 502)
-    assert find_backup_baseline(store, "prod", "abc") == BackupBaseline("prod/20270115T080000Z-502", 41)
+    assert find_backup_baseline(store, "prod", CLUSTER) == BackupBaseline("prod/20270115T080000Z-502", 41, 502, 0)
+    assert find_backup_baseline(store, "prod", "abc") == BackupBaseline("prod/20270115T080000Z-502", 41, 0, 0)
 
 
 def test_shrink_baseline_starts_anew_after_restore(backup_run: BackupRun, restored: Callable[[str], None]) -> None:
@@ -145,3 +145,9 @@ def test_restore_of_suspect_backup_needs_override(tmp_path: Path) -> None:
 def test_shrink_threshold_comes_from_inventory(tmp_path: Path) -> None:
     made = build_backup_request(inventory(tmp_path), "demo", "backup-1", "ada", accepted="it is so")
     assert (made.shrink_percent, made.accepted) == (50, "it is so")
+
+
+def test_expired_events_make_no_backup_suspect():
+    before = BackupBaseline("prod/1", 2500, 10, heartbeats=1500)
+    assert not list(list_shrink_suspicions(before, 20, 1020, 50, heartbeats=0))
+    assert list(list_shrink_suspicions(before, 20, 1900, 50, heartbeats=1500))

@@ -2,10 +2,12 @@
 
 import contextlib
 import http.client
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import ClassVar
 from urllib.parse import urlsplit
@@ -27,6 +29,7 @@ class Fault:
     unheard: bool = False  # the server does what it is asked, and its answer is lost
     message: str = "weather"
     text: str = ""  # the whole answer, where it is no error
+    unlisted_s: float = 0.0  # a listing lacks the objects that are younger
 
 
 FaultRule = Callable[["S3Request"], Fault | None]
@@ -67,6 +70,14 @@ class S3Traffic:
         return self.faults(asked) or Fault()
 
 
+def drop_young_objects(listing: bytes, since: float) -> bytes:
+    return re.sub(
+        rb"<(Contents|Version)>.*?<LastModified>(.*?)</LastModified>.*?</\1>",
+        lambda row: b"" if datetime.fromisoformat(row[2].decode()).timestamp() > since else row[0],
+        listing,
+    )
+
+
 class FaultHandler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     behind: ClassVar[str]
@@ -92,6 +103,8 @@ class FaultHandler(BaseHTTPRequestHandler):
         if fault.spoil and body:
             body = body[:-1] + bytes([body[-1] ^ 1])
         status, headers, answer = self.asked_behind(body)
+        if fault.unlisted_s and b"<List" in answer[:100]:
+            answer = drop_young_objects(answer, time.time() - fault.unlisted_s)
         if fault.unheard:
             self.close_connection = True
             self.connection.close()

@@ -384,7 +384,7 @@ class TestProofDrill:
         facts = {"readyz_s": "1.00", "namespaces": "4", "secrets": "2"}
         proof = replace(self.PROVED, times=times, facts=facts, unserved="")
         result = self.judged(DrillObservations(100.0, 107.0, proved=proof, lost=DataLoss(0.0, 60.0)))
-        assert (result.outcome, result.clock.readyz, result.clock.rto_s) == (DrillVerdict.PASSED, 105.0, 4.0)
+        assert (result.outcome, result.clock.readyz, result.clock.rto_s) == (DrillVerdict.PASSED, 105.0, 5.0)
         served = next(each for each in result.checks if each.id == "api-served")
         assert served.observed == "ready after 1.00 s, 4 namespaces, 2 Secrets"
 

@@ -130,7 +130,7 @@ def test_large_fleet_exports_what_has_occurred_and_the_zeros_that_alerts_need(si
     assert series["quorate_runs_total", "demo", "maintain", "maintained"] == 1
     assert series["quorate_run_held", "demo", "restore"] == 1
     assert series["quorate_run_last_timestamp_seconds", "c1", "prune", "pruned"] == 0
-    assert sum(key[0].startswith("quorate_run") and "c1" in key for key in series) == 23
+    assert sum(key[0].startswith("quorate_run") and "c1" in key for key in series) == 25
 
 
 def test_scrape_of_large_fleet_has_the_samples_that_the_library_would_write(site):

@@ -87,7 +87,7 @@ def test_refusal_advises_the_typed_command_on_a_member(
     cli.config.write_text(cli.config.read_text() + kubernetes)
     code, _, errors = cli(*shlex.split(typed))
     assert code in {2, 4}
-    assert f"next: quorate --config {cli.config} {advised}  # " in errors
+    assert f"next: quorate --config {cli.config} {advised}\n      # " in errors
 
 
 def test_overview_that_has_not_parsed_the_inventory_reads_it_only_for_such_advice(tmp_path, capsys):

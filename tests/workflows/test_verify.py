@@ -97,7 +97,7 @@ def test_unreadable_backup_is_reported_but_not_quarantined(backups: TwoBackups) 
 
     backups.store.gives_back = refuse
     result = backups.run()
-    assert (result.outcome, result.quarantined, result.verified) == ("unsound", (), ())
+    assert (result.outcome, result.quarantined, result.verified) == ("degraded", (), ())
     assert "was not verified" in result.findings[0]
     assert backups.index.quarantined == {}
 

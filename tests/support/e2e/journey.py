@@ -1,5 +1,6 @@
 """One user with one cluster, and the steps that all journeys share."""
 
+import re
 import shutil
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -10,14 +11,13 @@ from typing import Any
 
 from deploy.demo.workstation import KUBECONFIG
 from deploy.lab.lab import Lab, wreck
-from quorate.errors import Busy
+from deploy.lab.write_journal import Write, WriteJournal
 from tests.support.e2e.backup_policy import find_stored_objects
 from tests.support.e2e.inventory_edits import write_fields
 from tests.support.e2e.lab_secrets import create_secret, read_secret
 from tests.support.e2e.new_machine import NewMachine, set_up_machine
 from tests.support.e2e.new_site import count_controllers
 from tests.support.e2e.next_commands import TypedCommand
-from tests.support.e2e.write_journal import Write, WriteJournal
 from tests.support.waiting import wait_until
 from worker.runtime.temporal_server import find_free_port
 
@@ -31,6 +31,7 @@ class Journey:
     machine: NewMachine
     journal: WriteJournal
     settings: dict[str, Any]
+    ca_keys: bool = True
     console_url: str = ""
 
     @property
@@ -69,8 +70,9 @@ class Journey:
             return
         self.journal.write_keys()
         kubeconfig = f" --kubeconfig {KUBECONFIG}" * (self.lab.spec.control_plane == "systemd")  # its nodes have none
+        ca_keys = " --ca-keys" * self.ca_keys
         written = self.type(
-            f"quorate init {self.machine.node} --cluster prod --store {self.store} --ca-keys{kubeconfig}"
+            f"quorate init {self.machine.node} --cluster prod --store {self.store}{ca_keys}{kubeconfig}"
         )
         self.console_url = move_console(self.machine)
         write_fields(self.machine.cli, {"clusters": {"prod": self.settings}})
@@ -87,19 +89,17 @@ class Journey:
         assert self.journal.take_lost_writes() == []
 
     def back_up(self) -> None:
-        """Take a backup that the change log continues.
+        """Take a backup that the change log continues."""
+        self.wait_for_change_log(self.journal.write_keys())
+        self.type("quorate backup prod")
 
-        After a restore, the daemon begins a new chain and takes a backup by itself. This one has to wait for both.
-        """
-
-        def is_backed_up() -> bool:
-            exit_code = self.try_command("backup", "prod")
-            assert exit_code in {0, Busy.exit_code}
-            return exit_code == 0
-
-        with self.journal.keep_writing():
-            self.wait_for_change_log(self.journal.wait_for_writes(1))
-        wait_until(is_backed_up, poll_s=0.5)
+    def check_figures(self, restore: TypedCommand, lost: list[Write]) -> None:
+        """The result and the report of a restore under a writer enclose what that writer has lost."""
+        operation = re.findall(r"restore-[0-9A-Z]{26}", restore.said)[-1]
+        result = self.machine.cli.json("watch", operation)
+        assert self.journal.judge_figures(result, lost, has_log=True) == []
+        report = self.machine.cli.run("report", operation, "-f", "json").stdout
+        assert all(f'"{bound}": {result["loss"][bound]}' in report for bound in ("least_s", "most_s")), report
 
     def read_stored_revision(self) -> int:
         """Return the last revision of the change log, by the names of the objects in the bucket."""
@@ -150,7 +150,7 @@ class Journey:
             machine.type(machine.type(init, exit_code=2).next)  # it adds the signer that the key file names
             move_console(machine)
             machine.type("quorate up --detach")
-            machine.type("quorate restore prod-new --snapshot prod/latest --at latest --confirm prod-new")
+            machine.type(f"{machine.type('quorate', exit_code=3).next} --confirm prod-new")
             assert self.journal.take_lost_writes(self.lab.spares) == []
             yield machine
 
@@ -164,6 +164,6 @@ def move_console(machine: NewMachine) -> str:
 
 
 @contextmanager
-def begin_journey(lab: Lab, folder: Path, **settings: Any) -> Iterator[Journey]:
+def begin_journey(lab: Lab, folder: Path, *, ca_keys: bool = True, **settings: Any) -> Iterator[Journey]:
     with set_up_machine(lab, folder / "home") as machine:
-        yield Journey(machine, WriteJournal(lab), settings)
+        yield Journey(machine, WriteJournal(lab), settings, ca_keys)

@@ -48,7 +48,7 @@ def put_canary(store: ObjectStore, key: str) -> None:
         return  # a store says that only to clients that may write
     except Denied as error:
         raise Denied(
-            f"objects cannot be written (tried with {CANARY_BYTES >> 20} MiB): {error}",
+            f"objects cannot be written: {error}; the test object has {CANARY_BYTES >> 20} MiB",
             next=error.advice or RIGHTS_PAGE,
         ) from error
 

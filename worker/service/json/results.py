@@ -25,6 +25,7 @@ DATA_FIELDS = (
     "undiffered",
     "compared_revision",
     "loss",
+    "client_outage_s",
 )
 
 

@@ -57,7 +57,12 @@ def list_operation_figures(result: "OperationResult") -> Iterator[Fact]:
     if loss := result.loss:
         revisions = f"; revisions: at least {loss.revisions}" if loss.revisions else ""
         yield "lost", loss.estimate(loss.ended_before).describe() + revisions
-    times = {"etcd outage": result.outage_s, "API outage": result.api_outage_s, "took": result.duration_s}
+    times = {
+        "etcd outage": result.outage_s,
+        "for clients": result.client_outage_s,
+        "API outage": result.api_outage_s,
+        "took": result.duration_s,
+    }
     yield from ((label, format_seconds(value)) for label, value in times.items() if value is not None)
     if result.cluster_id:
         yield "cluster id", f"{result.cluster_id} ({describe_previous_id(result)})"

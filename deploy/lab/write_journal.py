@@ -4,20 +4,23 @@ import itertools
 import threading
 import time
 from base64 import b64decode
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from typing import Any
 
+from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import Lab, Node
 from deploy.lab.load import encode_base64
+from deploy.lab.printed_figures import judge_loss, judge_outage
+from deploy.lab.process import poll_until
 from deploy.lab.ready import connect_etcd
-from tests.support.waiting import wait_until
 
 PREFIX, PREFIX_END = b"/journal/", b"/journal0"
 VALUE_PREFIX = b"a value of the journal "
 PAUSE_S = 0.02
-WRITE_TIMEOUT_S = 1
+WRITE_TIMEOUT_S, WRITES_S = 1, 120
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +54,8 @@ class WriteJournal:
     def wait_for_writes(self, count: int = 20) -> Write:
         """Wait until the running writer has made so many more writes, and return the last of them."""
         wanted = len(self.writes) + count
-        wait_until(lambda: len(self.writes) >= wanted)
+        if not poll_until(lambda: len(self.writes) >= wanted, WRITES_S, PAUSE_S):
+            raise LabError(f"{self.lab.name} has not taken {count} writes in {WRITES_S} s")
         return self.writes[wanted - 1]
 
     def write_keys(self) -> Write:
@@ -68,6 +72,16 @@ class WriteJournal:
         self.writes[:] = [write for write in self.writes if write not in lost]
         return first
 
+    def judge_figures(self, result: Mapping[str, Any], lost: Sequence[Write], *, has_log: bool) -> list[str]:
+        """List what is wrong with the figures of a restore, during which the client has kept writing."""
+        kept_times, lost_times = ([each.acknowledged_at for each in writes] for writes in (self.writes, lost))
+        first_after = min(each.acknowledged_at for each in self.writes if each.revision >= result["served_revision"])
+        last_before = max(each for each in (*kept_times, *lost_times) if each < first_after)
+        return [
+            *judge_loss(result, kept=kept_times, lost=lost_times, has_log=has_log),
+            *judge_outage(result, last_before=last_before, first_after=first_after),
+        ]
+
     def _list_lost_writes(self, node: Node) -> list[Write]:
         request = {"key": encode_base64(PREFIX), "range_end": encode_base64(PREFIX_END)}
         pairs = connect_etcd(self.lab, node.client_url).call("POST", "/v3/kv/range", request).get("kvs", ())
@@ -77,7 +91,9 @@ class WriteJournal:
         return [write for write in self.writes if write.key not in stored]
 
     def _write_until(self, stop: threading.Event) -> None:
-        members = itertools.cycle([connect_etcd(self.lab, url, WRITE_TIMEOUT_S) for url in self.lab.etcd.endpoints])
+        members = itertools.cycle(
+            [connect_etcd(self.lab, each.client_url, WRITE_TIMEOUT_S) for each in self.lab.nodes]
+        )
         while not stop.wait(PAUSE_S):
             number = b"%d" % next(self.numbers)
             key, value = PREFIX + number, VALUE_PREFIX + number
