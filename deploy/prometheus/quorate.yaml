@@ -270,8 +270,8 @@ groups:
           runbook: runbooks/alerts/QuorateRetentionIdle.md
       - alert: QuorateVerifyFailing
         expr: >-
-          max by (cluster) (quorate_run_last_timestamp_seconds{kind="verify",result=~"failed|unsound"}) > max
-          by (cluster) (quorate_run_last_timestamp_seconds{kind="verify",result="sound"})
+          max by (cluster) (quorate_run_last_timestamp_seconds{kind="verify",result=~"failed|unsound|degraded"})
+          > max by (cluster) (quorate_run_last_timestamp_seconds{kind="verify",result="sound"})
         for: 1h
         labels:
           severity: warning
