@@ -3,6 +3,7 @@
 import errno
 import math
 import os
+import shutil
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -14,7 +15,7 @@ from uuid import uuid4
 from activities.adapters.directory_marker import MARKER_FILE, DirectoryMarker
 from activities.private_directory import make_private_directory
 from quorate.converge import Heartbeat
-from quorate.errors import AlreadyThere, BadInput, Denied, Missing, QuorateError, Unreachable
+from quorate.errors import AlreadyThere, BadInput, Denied, Missing, NoSpace, QuorateError, Unreachable
 from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.ports import CREATE_ONLY, StoredObject
@@ -49,6 +50,7 @@ class DirectoryStore:
 
     directory: str
     state: Path | None = None
+    reserve_bytes: int = 0  # that a put leaves free
 
     @property
     def root(self) -> Path:
@@ -149,6 +151,8 @@ class DirectoryStore:
         try:
             for chunk in chunks:
                 with map_disk_errors(what):
+                    if self.reserve_bytes and shutil.disk_usage(part).free - len(chunk) < self.reserve_bytes:
+                        raise NoSpace(f"{what}: {self.reserve_bytes >> 20} MiB of this disk have to stay free")
                     write_all(file, chunk)
                 size_bytes += len(chunk)
                 tick(f"{size_bytes >> 20} MiB stored")

@@ -153,11 +153,11 @@ class RestoreSurveyor(ClusterSurveyor):
         log = self.open_change_log(request.cluster, request.settings, request.store)
         index = log.read_index()
         if request.options.snapshot == LATEST:
-            found = log.resolve_moment(choice, seen.counting, seen.related(), index)
+            found = log.resolve_moment(choice, seen.foldable, seen.related(), index)
         else:
             backup = find_backup(seen.manifests, request.options.snapshot, request.cluster, ())
             found = log.resolve_moment(choice, (backup,), index=index)
-        latest = find_latest_moment(log, index, seen.counting, {*seen.related(), found.manifest.cluster_id})
+        latest = find_latest_moment(log, index, seen.foldable, {*seen.related(), found.manifest.cluster_id})
         seen = replace(seen, latest_moment=latest)
         named = replace(request, options=replace(request.options, snapshot=found.manifest.id))
         seen = self._sealed(named, self._afresh(named, seen))

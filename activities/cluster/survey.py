@@ -258,7 +258,7 @@ class ClusterSurveyor:
                 raise Unreachable("an earlier listing has not ended")
             try:
                 log = self.open_change_log(name, cluster, store)
-                return find_latest_moment(log, log.read_index(), seen.counting, seen.related())
+                return find_latest_moment(log, log.read_index(), seen.foldable, seen.related())
             finally:
                 lock.release()
 

@@ -196,7 +196,8 @@ class ChangeLog:
     def is_unlisted(self, key: str, index: LogIndex) -> bool:
         """Tell whether the store has an object that the listing of the index did not show."""
         listed = (each.key for chain in index.chains for part in (chain.records, chain.segments) for each in part)
-        return bool(key) and key not in index.problems and key not in listed and self._find_object(key) is not None
+        is_refused = key.rpartition("/")[0] in index.problems  # its chain is listed, and is not trusted
+        return bool(key) and not is_refused and key not in listed and self._find_object(key) is not None
 
     def _list_objects(self) -> list[StoredObject]:
         recent = self.recent_keys.copy()

@@ -26,14 +26,14 @@ from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import LogPosition
 from quorate.continuous.watch import ClusterHead, WatchedMember, WatchedMembers
 from quorate.converge import Clock
-from quorate.errors import QuorateError, Unreachable
+from quorate.errors import Denied, NoSpace, QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget
 
 NEXT_MEMBER_S = 0.05
 ROUND_S_MIN, ROUND_S_MAX = 0.25, 5.0  # the pause after all members have failed
 RETRY_S = 5.0
 SHUTDOWN_S = 5.0  # for the store; what it has not taken by then goes to the spool
-SNAPSHOT_EVERY_S = 60.0  # at most, for a backlog
+SNAPSHOT_EVERY_S = 15.0  # at most, for a backlog
 GAPS_KEPT = 10
 
 
@@ -69,6 +69,7 @@ class Follower:
 
     def __post_init__(self) -> None:
         self.rotation = MemberRotation(self.members, self.targets)
+        self.followed_restore = self.state.followed_restore
 
     async def follow(self) -> None:
         """Follow until cancelled, then store or spool all that was received."""
@@ -101,6 +102,7 @@ class Follower:
                 complete_at=recorder.find_complete_time() or state.complete_at,
                 auth=keeper.auth,
                 secret_keys=tuple(sorted(keeper.secret_keys)),
+                new_secret_keys=tuple(sorted(keeper.new_secret_keys)),
             )
         if stored:
             state = replace(state, stored_revision=stored.revision, stored_at=stored.not_after)
@@ -110,6 +112,7 @@ class Follower:
             state,
             published_at=now,
             stored_key=self.outbox.stored_key or state.stored_key,
+            followed_restore=self.followed_restore,
             unserved_since=self.rotation.unserved_since,
             member=self.watched_member,
             spooled_bytes=self.outbox.spooled_bytes,
@@ -168,7 +171,13 @@ class Follower:
         if position.chain != self.state.chain:
             self.state = FollowerState(self.state.cluster, chain=position.chain, gaps=self.state.gaps)
         recorder = ChainRecorder(self.outbox, position, known_at, self.every_s, self.clock)
-        self.keeper = BackupKeeper(recorder, self.take_backup, self.state.auth, frozenset(self.state.secret_keys))
+        self.keeper = BackupKeeper(
+            recorder,
+            self.take_backup,
+            self.state.auth,
+            frozenset(self.state.secret_keys),
+            set(self.state.new_secret_keys),
+        )
         return self.keeper
 
     async def _record_chain(self, keeper: BackupKeeper) -> NewHistory | None:
@@ -286,11 +295,12 @@ class Follower:
         if len(self.targets) > 1 and not self.has_spared_leader and await member.is_leader():
             self.has_spared_leader = True
             raise Unreachable(f"{watch.target.name} leads, so another member is asked for the missing revisions")
-        if behind > LONG_BACKLOG and self.clock.monotonic() - self.snapshot_at > SNAPSHOT_EVERY_S:
+        if behind > LONG_BACKLOG:
+            await asyncio.sleep(max(0.0, self.snapshot_at + SNAPSHOT_EVERY_S - self.clock.monotonic()))
             self.snapshot_at = self.clock.monotonic()
             try:
                 backlog = await watch.backlog_files.enter_async_context(open_backlog(member, self.backlog_directory))
-            except QuorateError as error:
+            except (Denied, NoSpace) as error:
                 self.outbox.warn(f"a watch reads {behind} revisions, which slows {watch.target.name} down: {error}")
             else:
                 watch.backlog = backlog if await member.has_revision(last) else None

@@ -157,7 +157,7 @@ class MemberWatch:
         readings = self.recorder.readings
         newest = readings.newest_revision
         await self.recorder.has_room.wait()
-        if not self.backlog and readings.newest_revision - max(newest, self.recorder.revision) > LONG_BACKLOG:
+        if readings.newest_revision - max(newest, self.recorder.revision) > LONG_BACKLOG:
             raise Unreachable("the watch has fallen far behind while the store took nothing")
 
     async def _receive_watch(self) -> Contradiction:

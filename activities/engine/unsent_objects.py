@@ -1,6 +1,6 @@
 """Keep in the state directory what a store does not take, and send it later. So a restore only needs to read."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
@@ -15,6 +15,7 @@ from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
 
 UNSENT_FOLDER = "unsent"
+REFUSALS_MAX = 5  # in one round
 
 
 def get_unsent_directory(state: Path, settings: Store) -> str:
@@ -55,9 +56,23 @@ class StoreWithUnsent(StoreWrapper):
 
 
 def list_keys_to_send(unsent: ObjectStore) -> list[str]:
-    """List manifests last, so that none arrives before its data. A folded snapshot is only temporary."""
-    keys = (each.key for each in unsent.ls("") if not each.key.partition("/")[2].startswith(FOLD_FOLDER))
-    return sorted(keys, key=lambda key: (key.endswith(MANIFEST_FILE), bool(find_snapshot_directory(key))))
+    """List small objects first, and manifests after all data. A folded snapshot is only temporary."""
+    waiting = sorted(unsent.ls(""), key=lambda each: (each.key.endswith(MANIFEST_FILE), each.size_bytes))
+    return [each.key for each in waiting if not each.key.partition("/")[2].startswith(FOLD_FOLDER)]
+
+
+def send_objects(unsent: ObjectStore, open_store: Callable[[], ObjectStore]) -> int:
+    """Send what waits, and return how much that was. A refused object holds back only the rest of its backup."""
+    keys, errors = list_keys_to_send(unsent), dict[str, QuorateError]()
+    for key in keys:
+        if (group := find_snapshot_directory(key) or key) not in errors and len(errors) < REFUSALS_MAX:
+            try:
+                send_object(unsent, open_store(), key)
+            except QuorateError as error:
+                errors[group] = error
+    if errors:
+        raise next(iter(errors.values()))
+    return len(keys)
 
 
 def send_object(unsent: ObjectStore, store: ObjectStore, key: str) -> None:

@@ -22,7 +22,7 @@ def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, sinc
         ended_before = account.ended_before or choose_stop_time(
             follower.unserved_since if follower else 0.0, seen.asked_at
         )
-    return replace(account, ended_before=ended_before, revisions=count_revisions_since(seen, cluster_id, revision))
+    return replace(account.end_at(ended_before), revisions=count_revisions_since(seen, cluster_id, revision))
 
 
 def account_backup_loss(seen: ClusterState, backup: Manifest) -> LossAccount:

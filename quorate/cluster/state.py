@@ -96,11 +96,12 @@ class ClusterState:
 
     @property
     def is_write_stop_seen(self) -> bool:
-        """Whether too many members are seen without a leader, or with a closed port on a node that answers."""
+        """Whether too many members are off, have no leader, or have a closed port on a node that answers."""
         stopped = [
             name
             for name, etcd in self.etcd.items()
-            if (not etcd.leader if isinstance(etcd, EtcdStatus) else etcd.is_refused and name in self.reachable)
+            if name in self.off
+            or (not etcd.leader if isinstance(etcd, EtcdStatus) else etcd.is_refused and name in self.reachable)
         ]
         return self.voters - len(stopped) < self.quorum
 
@@ -143,8 +144,13 @@ class ClusterState:
     @property
     def counting(self) -> tuple[Manifest, ...]:
         """The snapshots that `latest` may choose."""
+        return prefer_own_backups(self.foldable)
+
+    @property
+    def foldable(self) -> tuple[Manifest, ...]:
+        """The snapshots that a moment may be folded from. An import is one of them once it was restored."""
         out = self.discounted
-        return prefer_own_backups([each for each in self.manifests if each.counts and each.id not in out])
+        return tuple(each for each in self.manifests if each.counts and each.id not in out)
 
     @property
     def discounted(self) -> frozenset[str]:

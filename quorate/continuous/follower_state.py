@@ -44,6 +44,8 @@ class FollowerState:
     upkeep_findings: tuple[str, ...] = ()  # of the last merging, copying and removal of segments
     stored_key: str = ""  # of the newest segment, so that a late listing is not taken for a loss
     secret_keys: tuple[str, ...] = ()  # the names of the encryption keys and tokens as of the last full backup
+    new_secret_keys: tuple[str, ...] = ()  # those that wait for a full backup
+    followed_restore: str = ""  # the last restore at whose base a chain was begun
     unserved_since: float = 0.0  # no quorum has answered the follower since then
 
     @property

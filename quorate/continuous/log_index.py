@@ -254,14 +254,9 @@ def find_restored_backup(
     """Find the backup from which the base of a chain is folded; None if a part of that base is missing."""
     if (base := chain.base) is None:
         return None
-    if base.source_chain:
-        sources = (
-            each for each in ranges if each.chain == base.source_chain and each.first <= base.first <= each.last
-        )
-        return next((each.find_backup(base.first) for each in sources), None)
-    return next(
-        (each for each in backups if each.counts and (each.id, each.revision) == (base.backup, base.first)), None
-    )
+    unchanged = (each for each in backups if each.counts and (each.id, each.revision) == (base.backup, base.first))
+    sources = (each for each in ranges if each.chain == base.source_chain and each.first <= base.first <= each.last)
+    return next(unchanged, None) or next((each.find_backup(base.first) for each in sources), None)
 
 
 def build_log_index(

@@ -62,6 +62,9 @@ class MomentFinder:
             return replace(build_backup_moment(backup), notes=(note,))
         gap = self._find_gap_after(last)
         notes = (f"Later writes cannot be restored, because {gap.describe()}.",) if gap else ()
+        if len(ranges) > 1 and last.backups[-1].revision < last.first:
+            note = f"This moment follows a restore. `--revision {ranges[-2].last}` is the last one before it."
+            return self._build_moment(last, last.last, (*notes, note))
         return self._build_moment(last, last.last, notes)
 
     def _choose_revision(self, revision: int, ranges: list[RestorableRange]) -> ResolvedMoment:

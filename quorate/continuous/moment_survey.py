@@ -66,6 +66,9 @@ class KeyTally:
         self.revision_before_shrink = backup.revision
 
     def add_transaction(self, transaction: Transaction) -> None:
+        if transaction.bumped_from:  # a person has restored this state, however small it is
+            self._most_keys = self._keys_before_shrink = self._keys
+            return
         has_paused = transaction.not_after - self._deleted_at > PAUSE_S
         if (has_paused or self._keys >= self._keys_before_shrink) and not self.has_shrunk:
             self.revision_before_shrink, self._keys_before_shrink = transaction.revision - 1, self._keys

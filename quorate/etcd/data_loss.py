@@ -55,6 +55,10 @@ class LossAccount:
             max(self.revisions, closer.revisions),
         )
 
+    def end_at(self, stopped_at: float) -> "LossAccount":
+        """Set the end, unless a later write is known."""
+        return replace(self, ended_before=stopped_at if stopped_at > self.ended_after else 0.0)
+
     def without_heartbeats(self) -> "LossAccount":
         """Drop the first write that the revision clock has seen, because it may be a heartbeat."""
         return replace(self, began_before=0.0)
@@ -63,15 +67,16 @@ class LossAccount:
 def account_loss(
     samples: Collection[RevisionSample], cluster_id: str, revision: int, since: float, now: float
 ) -> LossAccount:
-    """Account for a source that holds `revision`, and lacks no write from before `since`."""
-    last_without, first_with, last_before_end, highest = _find_bounding_samples(samples, cluster_id, revision)
-    return LossAccount(
+    """Account for a source that holds `revision`, and lacks no write from before `since`, which is 0 if unknown."""
+    bounds = _find_bounding_samples(samples, cluster_id, revision, lowest=revision if since else 0)
+    last_without, first_with, last_before_end, highest = bounds
+    account = LossAccount(
         began_after=max(since, last_without.asked if last_without else 0.0),
         began_before=first_with.heard if first_with else 0.0,
         ended_after=last_before_end.asked if last_before_end else 0.0,
-        ended_before=find_stop_time(samples, now),
         revisions=max(0, highest.revision - revision) if highest else 0,
     )
+    return account.end_at(find_stop_time(samples, now))
 
 
 def find_stop_time(samples: Iterable[RevisionSample], now: float) -> float:
@@ -92,9 +97,18 @@ def select_deciding_samples(
     samples: Collection[RevisionSample], cluster_id: str, revision: int
 ) -> set[RevisionSample]:
     """Select the few samples that give `account_loss` the same result as all, also beside later ones."""
-    last_led = _find_last_verdict(each for each in samples if each.cluster_id == cluster_id)
+    last_led = _find_last_verdict(
+        each for each in samples if each.cluster_id == cluster_id and each.revision >= revision
+    )
     return set(
-        filter(None, (*_find_bounding_samples(samples, cluster_id, revision), last_led, _find_last_verdict(samples)))
+        filter(
+            None,
+            (
+                *_find_bounding_samples(samples, cluster_id, revision, lowest=revision),
+                last_led,
+                _find_last_verdict(samples),
+            ),
+        )
     )
 
 
@@ -104,11 +118,12 @@ def _find_last_verdict(samples: Iterable[RevisionSample]) -> RevisionSample | No
 
 
 def _find_bounding_samples(
-    samples: Iterable[RevisionSample], cluster_id: str, revision: int
+    samples: Iterable[RevisionSample], cluster_id: str, revision: int, *, lowest: int
 ) -> tuple[RevisionSample | None, ...]:
     """Find the samples before and after the first lost write, and those before and after the last write.
 
-    Only the leader can prove that a write was not made yet: a member that lags has not received it.
+    Only the leader can prove that a write was not made yet: a member that lags has not received it. One below
+    the revision `lowest` proves nothing, because it leads a cluster that was wiped.
     """
     own = sorted((each for each in samples if each.cluster_id == cluster_id), key=lambda each: each.heard)
 
@@ -117,7 +132,7 @@ def _find_bounding_samples(
         for each in own:
             if each.revision >= written:
                 return before, each
-            before = each if each.led else before
+            before = each if each.led and each.revision >= lowest else before
         return before, None
 
     return *find_around(revision + 1), *find_around(max((each.revision for each in own), default=0))

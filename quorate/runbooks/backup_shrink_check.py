@@ -60,7 +60,7 @@ def find_newest_counting(store: ObjectStore, keys: Iterable[str]) -> Manifest | 
             found = parse_manifest(read_small_object(store, key), key)
         except (Corrupt, Archived):
             continue
-        if found.counts and "" in found.keys:
+        if found.counts and not found.is_imported and "" in found.keys:
             return found
     return None
 

@@ -289,3 +289,9 @@ def test_retention_keeps_what_the_base_of_a_chain_is_folded_from(history):
     index, later = history.log.read_index(), prod_manifest(minutes=80, revision=221)
     assert list(list_expired_segments(index, history.backups, START + 4000)) == []
     assert set(find_backups_for_moments(index, [*history.backups, later], 60, START + 6000)) == {FIRST.id}
+
+
+def test_segment_of_a_chain_that_does_not_count_is_not_taken_for_a_late_listing(history):
+    key = history.log.read_index().newest.key
+    history.store.objects.update(dict.fromkeys(history.store.objects, b"?"))
+    assert not history.log.is_unlisted(key, history.log.read_index())

@@ -84,6 +84,13 @@ class TestLoss:
         assert estimate_loss(known, "c1", 5, 0, 600).most_s == 600 - 9, "nobody has looked since"
         assert estimate_loss([*known, tick(504, 6)], "c1", 5, 0, 505).most_s == 505 - 9
 
+    def test_leader_of_a_wiped_cluster_proves_no_absence_of_writes(self):
+        assert estimate_loss([tick(3600, 5)], "c1", 1000, since=1, now=3605).most_s == 3604
+
+    def test_stop_that_writes_have_followed_does_not_count(self):
+        known = [tick(110, 6), tick(120, 7), tick(130, 8, led=False), RevisionSample(102, 130, NO_QUORUM, 0)]
+        assert estimate_loss(known, "c1", 5, since=100, now=131) == LossEstimate(9, 31)
+
     def test_follower_dates_a_lost_quorum_unless_it_was_cut_off_long_before(self):
         assert [choose_stop_time(since, 1000) for since in (992, 700, 0)] == [992, 1000, 1000]
 
@@ -120,8 +127,8 @@ def test_few_samples_tell_the_same_loss_as_all(ticks: list[RevisionSample]) -> N
     ticks = sorted({each.heard: each for each in ticks}.values(), key=lambda each: each.heard)
     for each in ticks:
         kept = select_deciding_samples({*kept, each}, cluster_id, 5)
-    assert len(kept) <= 5
-    assert estimate_loss(kept, cluster_id, 5, 0, 100) == estimate_loss(ticks, cluster_id, 5, 0, 100)
+    assert len(kept) <= 6
+    assert estimate_loss(kept, cluster_id, 5, 0.5, 100) == estimate_loss(ticks, cluster_id, 5, 0.5, 100)
 
 
 class TestThinning:

@@ -218,15 +218,19 @@ class ClusterMonitor:
         answers = (each for each in statuses.values() if isinstance(each, EtcdStatus))
         ticks = build_revision_samples(answers, asked_at, heard_at)
         if is_quorum_surely_lost(statuses):
-            noticed_at = choose_stop_time(self.follower.unserved_since if self.follower else 0.0, heard_at)
-            ticks += (
-                RevisionSample(find_stop_time(self.deciding_ticks, heard_at) or noticed_at, heard_at, NO_QUORUM, 0),
-            )
+            ticks += (RevisionSample(self._date_stop(ticks, heard_at), heard_at, NO_QUORUM, 0),)
         self.unsaved_ticks.extend([(self.name, tick) for tick in ticks])
         with self.clock_lock:
             self.last_tick = max(ticks, key=lambda tick: tick.revision, default=self.last_tick)
             loss = self._publish_clock(ticks)
         self.fleet.record_members(self.name, statuses, loss)
+
+    def _date_stop(self, ticks: Iterable[RevisionSample], now: float) -> float:
+        """Return since when no quorum exists. If the revision has risen, there was one after the last poll."""
+        noticed_at = choose_stop_time(self.follower.unserved_since if self.follower else 0.0, now)
+        if (last := self.last_tick) and any(each.revision > last.revision for each in ticks):
+            return noticed_at if noticed_at > last.heard else now
+        return find_stop_time(self.deciding_ticks, now) or noticed_at
 
     def _publish_clock(self, new_ticks: Iterable[RevisionSample]) -> LossEstimate | None:
         """Publish the samples of the clock and the change log, and return what a restore would lose."""

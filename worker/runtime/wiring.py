@@ -30,7 +30,7 @@ from activities.engine.audited import AuditedHosts, AuditWriter
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
 from activities.engine.step_tracker import track_nothing
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore
-from activities.engine.unsent_objects import StoreWithUnsent, get_unsent_directory, list_keys_to_send, send_object
+from activities.engine.unsent_objects import StoreWithUnsent, get_unsent_directory, send_objects
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.signers import TrustedSigners
@@ -88,6 +88,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
+UNSENT_RESERVE_BYTES = 128 << 20  # for the audit trail and Temporal, which share the state disk
 CLI_CHAIN = "cli"  # audit chain of commands
 # For nodes and stores that accept a connection and are slow.
 TERMINAL_TIMEOUTS = SurveyTimeouts(node_s=10.0, store_s=10.0, closer_s=15.0, settle_s=0.0)
@@ -120,16 +121,15 @@ class ConfiguredStores:
 
     def at(self, settings: StoreSettings) -> ObjectStore:
         return StoreWithUnsent(
-            self._open_store(settings), DirectoryStore(get_unsent_directory(self.state, settings)), self.defers_writes
+            self._open_store(settings),
+            DirectoryStore(get_unsent_directory(self.state, settings), reserve_bytes=UNSENT_RESERVE_BYTES),
+            self.defers_writes,
         )
 
     def send_unsent(self, settings: StoreSettings) -> int:
         """Send the objects that wait for a store, and return their number."""
         unsent = DirectoryStore(get_unsent_directory(self.state, settings))
-        keys = list_keys_to_send(unsent)
-        for key in keys:
-            send_object(unsent, self._open_store(settings), key)
-        return len(keys)
+        return send_objects(unsent, lambda: self._open_store(settings))
 
     def _open_store(self, settings: StoreSettings) -> ObjectStore:
         store = (

@@ -26,7 +26,7 @@ def read_stored_log(wiring: Wiring, name: str, survey: ClusterState, newest_key:
     def list_log() -> StoredLog:
         log = wiring.surveyor.open_change_log(name, cluster, wiring.settings.get_store(name))
         index = log.read_index()
-        latest = find_latest_moment(log, index, survey.counting, survey.related())
+        latest = find_latest_moment(log, index, survey.foldable, survey.related())
         summary = summarize_stored_log(index, latest, kept_since=kept_since)
         return replace(summary, is_listed_late=log.is_unlisted(newest_key, index))
 

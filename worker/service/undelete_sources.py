@@ -223,13 +223,13 @@ class SourceSearch:
         backup_index = read_backup_index(self.wiring, self.cluster, self.store)
         discounted = find_discount_reasons(self.wiring, self.cluster, backup_index)
         backups = [each for each in backup_index.manifests if each.counts and each.id not in discounted]
-        ends = {
-            each.backups[-1].id: each
+        ends = [
+            each
             for each in self.index.list_ranges(backups)
-            if each.last > each.backups[-1].revision
-        }
+            if each.last > each.backups[-1].revision and each.until > after
+        ]
         for backup in reversed(backups):
-            if (end := ends.get(backup.id)) and end.until > after:
+            for end in (each for each in reversed(ends) if each.backups[-1].id == backup.id):
                 origin = (
                     "This is the newest state that has the objects: the last moment before the change log ends or "
                     f"has a gap. Changes after {format_utc_time(end.until)} do not come back."

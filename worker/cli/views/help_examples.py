@@ -169,7 +169,7 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "plan": (("Show what a restore of the cluster prod would do.", "quorate plan restore prod"),),
     "plan restore": (
-        ("Show the plan for the newest backup.", "quorate plan restore prod"),
+        ("Show the plan for the newest data.", "quorate plan restore prod"),
         ("Show the plan for the data of a surviving member.", "quorate plan restore prod --from-member etcd-1"),
     ),
     "plan replace-member": (
@@ -177,7 +177,7 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "restore": (
         ("Show the plan, and change nothing.", "quorate restore prod --dry-run"),
-        ("Restore the newest backup. Quorate shows the plan and asks first.", "quorate restore prod"),
+        ("Restore the newest data. Quorate shows the plan and asks first.", "quorate restore prod"),
         ("Restore the newest write that continuous backup has stored.", "quorate restore prod --at latest"),
         (
             "Restore a lost cluster onto the blank machines of prod-2.",
