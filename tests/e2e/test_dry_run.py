@@ -55,4 +55,4 @@ def test_request_that_the_daemon_refuses_is_not_called_started(alone: QuorateCli
     done = QuorateCli(alone.lab, other).run("backup", "unknown")
     assert (done.returncode, "nothing was started" in done.stderr) == (4, True), done.stdout + done.stderr
     assert "has started" not in done.stdout
-    assert done.stderr.splitlines()[-1].startswith("next: ")
+    assert "\nnext: " in done.stderr

@@ -102,7 +102,7 @@ def test_daemon_with_untrusted_key_names_line_that_ends_warning(quorate: Quorate
     done = quorate.run("up", "--detach")
     assert done.returncode == 0
     assert "untrusted signing key" in (quorate.state / "daemon.log").read_text()
-    *_, trust_line, next_line = done.stdout.splitlines()
+    *_, trust_line, next_line, _comment = done.stdout.splitlines()
     assert next_line.startswith("next: quorate ")
     line = yaml.safe_load(trust_line)
     assert line["trust"][0] == SIGNING_KEY.public_key

@@ -56,7 +56,12 @@ def build_workers(
     The queue for steps accepts every workflow, because version 0.1.0 started all of them there.
     """
     node_wiring = NodeWiring(
-        wiring.settings, wiring.chain, read_remote_heads=wiring.read_remote_heads, main_wiring=wiring
+        wiring.settings,
+        wiring.chain,
+        read_remote_heads=wiring.read_remote_heads,
+        follower_states=wiring.follower_states,
+        restored_states=wiring.restored_states,
+        main_wiring=wiring,
     )
     stack.enter_context(inventory.keep_current(node_wiring))
     stack.callback(node_wiring.hosts.close)

@@ -99,7 +99,7 @@ class Journey:
         result = self.machine.cli.json("watch", operation)
         assert self.journal.judge_figures(result, lost, has_log=True) == []
         report = self.machine.cli.run("report", operation, "-f", "json").stdout
-        assert all(f'"{bound}": {result["loss"][bound]}' in report for bound in ("least_s", "most_s")), report
+        assert all(f'"{bound}":{result["loss"][bound]}' in report for bound in ("least_s", "most_s")), report
 
     def read_stored_revision(self) -> int:
         """Return the last revision of the change log, by the names of the objects in the bucket."""
