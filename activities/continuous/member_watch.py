@@ -163,7 +163,7 @@ class MemberWatch:
     async def _receive_watch(self) -> Contradiction:
         recorder, pace = self.recorder, ReadPace(self.recorder.every_s)
         async with aclosing(self._open_watch(recorder.revision + 1)) as answers:
-            asked_at = recorder.clock.monotonic()
+            asked_at, first = recorder.clock.monotonic(), recorder.revision + 1
             async for answer in answers:
                 now = self.heard_at = recorder.clock.monotonic()
                 late_s = now - recorder.readings.find_interval(recorder.revision + 1, now)[1]
@@ -172,6 +172,8 @@ class MemberWatch:
                     break
                 if contradiction := await self._record_answer(answer):
                     return contradiction
+                if recorder.buffer.first_write and answer.revisions and answer.revisions[0][0] == first:
+                    recorder.hasten()  # these writes may have waited for the connection already
                 if pause_s:
                     await asyncio.sleep(pause_s)
                 asked_at = recorder.clock.monotonic()

@@ -12,7 +12,7 @@ from activities.rolling.rolling_cluster import RollingCluster, RollingServices, 
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, Unreachable
-from quorate.etcd.compaction import KEPT_S, KUBERNETES_KEY, choose_compaction
+from quorate.etcd.compaction import KEPT_S, choose_compaction
 from quorate.etcd.consistency_checks import find_hash_mismatch
 from quorate.etcd.defragmentation import (
     NOSPACE_ALARM,
@@ -25,6 +25,7 @@ from quorate.etcd.defragmentation import (
     list_nospace_members,
     needs_drain,
 )
+from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.readiness import SETTLED_S, MemberReading, get_statuses
 from quorate.etcd.space_usage import describe_largest_kinds, sample_keys

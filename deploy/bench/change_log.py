@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -52,6 +53,7 @@ def measure_backlog(say: Say) -> tuple[float, float]:
         config = site.home / "quorate.yaml"
         run_quorate(config, "down")
         revision = max(pool.map(partial(write_backlog, site), range(FILLERS)))
+        os.sync()  # or the backlog would slow down the writes that are compared with
         began = time.monotonic() + QUIET_S
         quiet_ms = time_writes(site, lambda: time.monotonic() > began)
         pool.submit(run_quorate, config, "up", "--detach")

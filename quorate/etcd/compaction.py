@@ -5,7 +5,6 @@ from collections.abc import Iterable
 from quorate.etcd.members import KeyValue
 from quorate.etcd.revision_clock import RevisionSample
 
-KUBERNETES_KEY = "compact_rev_key"  # kube-apiserver writes it before each compaction, every 5 minutes
 KEPT_S = 600.0  # of history, for clients that lag
 
 

@@ -2,13 +2,12 @@
 
 from collections.abc import Mapping
 
-from quorate.etcd.compaction import KUBERNETES_KEY
-
 HEARTBEAT_PREFIXES = tuple(
     f"/{root}/{resource}/".encode()
     for root in ("registry", "kubernetes.io")
     for resource in ("leases", "masterleases", "peerserverleases", "events")
 )
+KUBERNETES_KEY = "compact_rev_key"  # kube-apiserver writes it before each compaction, every 5 minutes
 COMPACTION_KEY = KUBERNETES_KEY.encode()
 
 

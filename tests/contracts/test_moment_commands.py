@@ -166,9 +166,7 @@ def test_pull_inside_a_gap_offers_the_same_command_for_the_moment_before_it(
     sorted((cli.root / "store").rglob("*.seg"))[1].unlink()
     at, file = format_utc_time(logged.backup.created_at.timestamp() + 15), cli.root / "moment.db"
     code, _, error = cli("snapshots", "pull", "demo", "--at", at, str(file))
-    assert (code, f"snapshots pull demo {file} --revision 12  # the last moment before it" in error) == (2, True), (
-        error
-    )
+    assert (code, f"snapshots pull demo {file} --revision 12\n" in error) == (2, True), error
 
 
 def test_plan_of_latest_and_of_its_printed_command_have_one_digest(cli: InProcessCli, logged: LoggedCluster) -> None:

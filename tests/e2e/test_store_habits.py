@@ -104,7 +104,7 @@ def test_store_without_deletes_keeps_every_backup_that_a_prune_wanted_to_remove(
         before = user.machine.cli.json("snapshots", "ls", "prod")["snapshots"]
         assert "AccessDenied" in user.type("quorate snapshots prune prod --confirm prod", exit_code=6).said
         after = user.machine.cli.json("snapshots", "ls", "prod")["snapshots"]
-    assert [each["id"] for each in after] == [each["id"] for each in before]
+    assert [each["snapshot"] for each in after] == [each["snapshot"] for each in before]
 
 
 @pytest.mark.long

@@ -168,7 +168,9 @@ class TestCommandsWithoutDaemon:
         cli.keep_snapshot()
         assert cli.json("inspect", "demo")[1]["rpo_now"]["least_s"] == 0.0
         since, ticks = BACKUP_TIME.timestamp(), SqliteRevisionSamples(cli.root / "state" / "clock.db")
-        ticks.add("demo", tuple(RevisionSample(since + at, since + at, "c1", at, led=True) for at in (41, 42, 7242)))
+        ticks.add(
+            "demo", tuple(RevisionSample(since + at, since + at, "c1", at, led=True) for at in (41, 42, 7242, 7252))
+        )
         assert cli.json("inspect", "demo")[1]["rpo_now"]["least_s"] == 7200.0
         _, out, _ = cli("inspect", "demo")
         assert "a restore now loses 2 h 0 min to " in out
@@ -220,7 +222,7 @@ class TestCommandsWithoutDaemon:
             each["unreachable"] for each in wrong
         ]
         assert [each.text or "" for each in failures if each is not None] == [
-            f"next: {each['next']}" if each["next"] else "" for each in wrong
+            f"next: {each['next']}".replace("  # ", "\n      # ") if each["next"] else "" for each in wrong
         ]
 
     def test_status_shows_every_cluster_and_next_command(self, cli: InProcessCli) -> None:
@@ -242,7 +244,7 @@ class TestCommandsWithoutDaemon:
         text = "".join(cli("doctor", "demo")[1:])
         last = [line for line in text.splitlines() if "next: " in line][-1]
         assert last.startswith("next: ssh ")
-        assert last.endswith("  # is the machine switched on and connected to the network?")
+        assert f"{last}\n      # is the machine switched on and connected to the network?" in text
 
     def test_snapshots_ls_reads_backups_from_store(self, cli: InProcessCli) -> None:
         assert cli("snapshots", "ls")[:2] == (0, "there are no snapshots\n")

@@ -37,7 +37,7 @@ def cli(tmp_path: Path, capsys: Capture) -> InProcessCli:
 @pytest.mark.parametrize("words", [*RESTORE, *OTHERS], ids=" ".join)
 def test_next_command_repeats_typed_options_with_confirmation(cli: InProcessCli, words: tuple[str, ...]) -> None:
     code, _, output = cli(*words)
-    following = output.rpartition("next: ")[2].strip()
+    following = output.rpartition("your decision: ")[2].splitlines()[0].strip()
     expected = ("quorate", "--config", str(cli.config), *words, "--confirm", "demo")
     assert (code, sorted(shlex.split(following))) == (2, sorted(expected))
 
@@ -53,7 +53,11 @@ def test_next_command_quotes_path_with_space(tmp_path: Path, capsys: Capture) ->
     home.mkdir()
     cli = InProcessCli(home, capsys)
     _, _, output = cli("thaw", "demo")
-    assert shlex.split(output.rpartition("next: ")[2])[:3] == ["quorate", "--config", str(cli.config)]
+    assert shlex.split(output.rpartition("your decision: ")[2].splitlines()[0])[:3] == [
+        "quorate",
+        "--config",
+        str(cli.config),
+    ]
 
 
 @pytest.mark.parametrize("words", [("operations", "ls"), ("drill", "ls"), ("keys", "ls", "demo")], ids=" ".join)

@@ -54,7 +54,7 @@ def test_refused_dry_run_needs_no_terminal_and_ends_with_next_command(cli: InPro
     assert not sys.stdin.isatty()
     code, out, err = cli(*words.split(), "--dry-run")
     assert (code, (out + err).count("next: ")) == (4, 1), out + err
-    assert err.splitlines()[-1].startswith("next: quorate ")
+    assert err.partition("\n      # ")[0].splitlines()[-1].startswith("next: quorate ")
     assert not (cli.root / "state" / "operations").exists()
 
 
@@ -62,7 +62,7 @@ def test_refused_dry_run_needs_no_terminal_and_ends_with_next_command(cli: InPro
 @pytest.mark.parametrize("words", ["restore demo", "replace-member demo a"])
 def test_dry_run_shows_and_ends_as_plan_command_does(cli: InProcessCli, words: str) -> None:
     code, out, err = cli(*words.split(), "--confirm", "demo", "--dry-run")
-    assert cli("plan", *words.split())[:2] == (code, f"{out}\n{err.splitlines()[-1]}\n")
+    assert cli("plan", *words.split())[:2] == (code, f"{out}\n{err[err.index('next: ') :]}")
 
 
 @pytest.mark.slow

@@ -224,7 +224,7 @@ class TestClock:
         kept = site.keep(backup_manifest(time.time() - 1000 - BACKUP_TIME.timestamp(), 41))
         exporter = site.exporter()
         since = kept.created_at.timestamp()
-        seen = {41: 290, 42: 310, 100: 650}  # each the last of its five minutes, so that none is forgotten
+        seen = {41: 290, 42: 310, 99: 650}  # each the last of its five minutes, so that none is forgotten
         looks = [RevisionSample(since + at, since + at, "c1", revision, led=True) for revision, at in seen.items()]
         exporter.monitor.wiring.revision_samples.add("demo", tuple(looks))
         exporter.look()
@@ -232,7 +232,8 @@ class TestClock:
         most = exporter.figure("quorate_rpo_current_seconds", cluster="demo", bound="most")
         assert least is not None
         assert most is not None
-        assert 0 < most - least < 60
+        assert least == 650 - 310
+        assert 0 < most - (1000 - 290) < 60
         assert exporter.figure("quorate_cluster_revision", cluster="demo") == 100
 
     def test_silent_member_is_exported_by_name(self, site: MonitoredCluster) -> None:

@@ -168,6 +168,9 @@ class TestVerify:
         assert cli("report", "verify", str(cli.root / "none.html"))[0] == 2
 
 
+UNTIL_STOP_S = 31.794  # from the request of the recorded restore to the end of its step `fence`
+
+
 class TestTrend:
     def test_report_trend_lists_all_kinds_with_recovery_times(self, cli: InProcessCli) -> None:
         code, output = cli.json("report", "trend", "demo")
@@ -187,11 +190,20 @@ class TestTrend:
 
         plan = json.loads((GOLDEN / RESTORE / "plan.json").read_text())["chosen"]["snapshot"]
         age = parse_operation_time(RESTORE) - datetime.fromisoformat(plan["created_at"]).timestamp()
-        assert lost() == (0.0, pytest.approx(age, abs=0.01))
+        assert lost() == (0.0, pytest.approx(age + UNTIL_STOP_S, abs=0.01))
         at = parse_operation_time(RESTORE) - 10
         ticks = SqliteRevisionSamples(cli.root / "state" / "clock.db")
         ticks.add("demo", (RevisionSample(at, at + 0.1, plan["cluster_id"], plan["revision"], led=True),))
-        assert lost() == (0.0, pytest.approx(10.0, abs=0.01))
+        assert lost() == (0.0, pytest.approx(10.0 + UNTIL_STOP_S, abs=0.01))
+
+    def test_report_judges_the_recorded_loss_by_the_recorded_objective(self, cli):
+        file = cli.root / "state" / "operations" / RESTORE / "outcome.json"
+        loss = {"began_after": 100, "began_before": 101, "ended_after": 339, "ended_before": 340}
+        file.write_text(json.dumps(json.loads(file.read_text()) | {"loss": loss, "objectives": [600, 120]}))
+        assert (
+            '"least_s":238.0,"met":false,"most_s":240.0,"name":"RPO","objective_s":120'
+            in cli("report", RESTORE, "-f", "json")[1]
+        )
 
     def test_loss_of_a_restored_moment_counts_from_its_last_write(self, cli: InProcessCli) -> None:
         file = cli.root / "state" / "operations" / RESTORE / "outcome.json"
@@ -207,7 +219,7 @@ class TestTrend:
         file.write_text(json.dumps(json.loads(file.read_text()) | {"moment": moment}))
         _, output = cli.json("report", "trend", "demo")
         (restore,) = next(each["operations"] for each in output["trends"] if each["kind"] == "restore")
-        assert (restore["rpo_least_s"], restore["rpo_most_s"]) == (0.0, pytest.approx(1.5, abs=0.01))
+        assert (restore["rpo_least_s"], restore["rpo_most_s"]) == (0.0, pytest.approx(1.5 + UNTIL_STOP_S, abs=0.01))
 
     def test_report_trend_prints_a_table(self, cli: InProcessCli) -> None:
         code, out, _ = cli("report", "trend", "demo")

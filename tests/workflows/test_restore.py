@@ -298,7 +298,7 @@ async def test_rollback_restores_old_cluster_and_keeps_restored_data(fakes: Rest
     async with fakes.worker():
         handle = await fakes.begin()
         hold = await wait_for_hold(handle)
-        assert (hold.step, hold.notes) == (step, ())
+        assert (hold.step, ["clients stay out" in each for each in hold.notes]) == (step, [True])
         assert hold.choices == (HoldChoice.RETRY, HoldChoice.ROLLBACK, HoldChoice.ABORT)
         fakes.machines["b"].breaks = ""
         await resolve_hold(handle, 1, HoldChoice.ROLLBACK)
