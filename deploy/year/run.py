@@ -95,7 +95,9 @@ class Run:
         site, count = self.site, len(self.site.flaws)
         try:
             if site.continuous:
-                site.wait_for_log()  # the follower may be taking the backup of a new chain
+                site.wait_for_log()
+            if site.continuous and site.expected.new_cluster:  # this waits for the backup of the new chain
+                site.require("backup", site.cluster, outcome="verified")
             snapshot = run_scheduled_backup(site)
             site.backups.setdefault(site.number, Backup(snapshot, site.expected.data))
             for identity in site.identities[-1:]:

@@ -164,11 +164,14 @@ def test_log_is_ranked_against_the_data_of_a_member_by_revision(member_revision:
     assert ways[order.index("moment")].command == "quorate restore demo --at latest"
 
 
-def test_log_of_an_earlier_history_is_not_offered_beside_a_newer_backup() -> None:
+@pytest.mark.parametrize(("finding", "is_offered"), [("ada accepts that: rebuilt", False), ("no quorum", True)])
+def test_longer_log_gives_way_to_a_later_backup_only_if_that_was_accepted(finding, is_offered):
     earlier = Moment("demo/earlier", "chain-c1", 5000, "", START - 3600, START - 3600)
-    seen = replace(QUORUM_LOST, latest_moment=earlier)
+    seen = replace(
+        QUORUM_LOST, latest_moment=earlier, manifests=(BACKUP.model_copy(update={"findings": (finding,)}),)
+    )
     ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
-    assert [way.id for way in ways] == ["from-member", "backup"]
+    assert [way.id for way in ways] == ["moment"] * is_offered + ["from-member", "backup"]
 
 
 def test_time_of_a_backup_is_not_given_as_that_of_its_last_write() -> None:
