@@ -13,7 +13,7 @@ from deploy.lab.errors import LabError
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import Lab, Node
 from deploy.lab.load import encode_base64
-from deploy.lab.printed_figures import judge_loss, judge_outage
+from deploy.lab.printed_figures import PrintedLoss, judge_loss, judge_outage
 from deploy.lab.process import poll_until
 from deploy.lab.ready import connect_etcd
 
@@ -72,13 +72,16 @@ class WriteJournal:
         self.writes[:] = [write for write in self.writes if write not in lost]
         return first
 
-    def judge_figures(self, result: Mapping[str, Any], lost: Sequence[Write], *, has_log: bool) -> list[str]:
+    def judge_figures(
+        self, result: Mapping[str, Any], lost: Sequence[Write], *, has_log: bool, printed: Sequence[PrintedLoss] = ()
+    ) -> list[str]:
         """List what is wrong with the figures of a restore, during which the client has kept writing."""
         kept_times, lost_times = ([each.acknowledged_at for each in writes] for writes in (self.writes, lost))
         first_after = min(each.acknowledged_at for each in self.writes if each.revision >= result["served_revision"])
         last_before = max(each for each in (*kept_times, *lost_times) if each < first_after)
         return [
             *judge_loss(result, kept=kept_times, lost=lost_times, has_log=has_log),
+            *(flaw for each in printed for flaw in each.judge(kept=kept_times, lost=lost_times)),
             *judge_outage(result, last_before=last_before, first_after=first_after),
         ]
 

@@ -5,9 +5,7 @@ A gate is overridden only where the runbook says that it refuses in this situati
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from dataclasses import replace
-from itertools import count
 from typing import TYPE_CHECKING
 
 from pyrage import x25519
@@ -20,17 +18,17 @@ from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import edit_cluster
 from deploy.lab.ready import api_identity
 from deploy.lab.wreck import wipe_data
-from deploy.lab.write_journal import WriteJournal
 from deploy.year import administrator
 from deploy.year.advice import follow_advice
 from deploy.year.checker import compare_values
 from deploy.year.client_data import NAMESPACES, mark_revision, read_secrets, write_changes, write_secrets
 from deploy.year.inventory import add_members, format_distant_cron
 from deploy.year.labs import NEXT_ETCD, count_fixed_members
+from deploy.year.restores import judge_restore
 from deploy.year.site import POLL_S, Backup, poll_flaws
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Sequence
 
     from deploy.lab.spec import Node
     from deploy.year.site import Site
@@ -38,8 +36,6 @@ if TYPE_CHECKING:
 SHARED_MACHINE = ("disk-slow", "far")  # all nodes of a lab share one disk and the processors
 RELOAD_S = 30
 DELETION_S = 180
-LEAST_LOSS_S = 2.0
-KEYS_OF_A_STEP = 10**6
 
 
 def take_backup(site: Site, _: str) -> None:
@@ -124,44 +120,34 @@ def wipe_members(site: Site, nodes: Sequence[Node]) -> None:
 
 
 def lose_quorum(site: Site, source: str) -> None:
-    """Wipe a majority. Restore the newest backup, or follow the advice, which has to keep every write."""
-    members = site.expected.members
-    with judge_restore(site, is_advised=source == "member"):
-        wipe_members(site, members[: len(members) // 2 + 1])
-        run_restore(site, *(follow_advice(site, "restore") if source == "member" else ()))
-    if source == "backup":
+    """Wipe a majority, or for `backup` all members, and follow the advice. It has to keep all that can be kept."""
+    members, has_survivor = site.expected.members, source == "member"
+    with judge_restore(site, has_log=site.continuous, loses_least=has_survivor or site.continuous) as restore:
+        if site.continuous:
+            site.wait_for_log()
+        wipe_members(site, members[: len(members) // 2 + 1] if has_survivor else members)
+        if not has_survivor:
+            restore.note_overview()
+        restore.run(*follow_advice(site, "restore"), gates=list_events_gates(site))
+    if not (has_survivor or site.continuous):
         site.expected = replace(site.expected, data=site.backups[max(site.backups)].data)
 
 
 def restore_backup(site: Site, number: str) -> None:
     """Restore the backup of that step. If the step has failed to take one, take the one before it."""
     backup = site.backups[max(each for each in site.backups if each <= int(number))]
-    with judge_restore(site):
-        run_restore(site, "--snapshot", backup.snapshot, gates=("quorum-healthy",))
+    with judge_restore(site, has_log=False) as restore:
+        restore.run("--snapshot", backup.snapshot, gates=("quorum-healthy", *list_events_gates(site)))
     site.expected = replace(site.expected, data=backup.data)
 
 
 def restore_moment(site: Site, _: str) -> None:
     """Restore the revision after this step's writes, which no backup has. The writes after it have to go."""
-    with judge_restore(site, has_log=True):
+    with judge_restore(site, has_log=True) as restore:
         revision = mark_revision(site.lab)
         write_changes(site.lab, site.expected.data, site.number + 2)  # it deletes what this step has added
         site.wait_for_log()
-        run_restore(site, "--revision", str(revision), gates=("quorum-healthy",))
-
-
-@contextmanager
-def judge_restore(site: Site, *, has_log: bool = False, is_advised: bool = False) -> Iterator[None]:
-    """Write during the block, and compare the figures of its restore with the writes that are gone."""
-    journal = WriteJournal(site.lab, numbers=count(site.number * KEYS_OF_A_STEP))
-    with journal.keep_writing():
-        journal.wait_for_writes()
-        yield
-        journal.wait_for_writes()
-    lost = journal.take_lost_writes()
-    site.flaws += journal.judge_figures(site.last_result, lost, has_log=has_log or (is_advised and site.continuous))
-    if is_advised and lost and lost[-1].acknowledged_at - lost[0].acknowledged_at > LEAST_LOSS_S:
-        site.flaws.append(f"the advice has lost {len(lost)} writes that a member still had")
+        restore.run("--revision", str(revision), gates=("quorum-healthy", *list_events_gates(site)))
 
 
 def undo_deletion(site: Site, _: str) -> None:
@@ -180,12 +166,6 @@ def undo_deletion(site: Site, _: str) -> None:
     for node in lab.api_nodes:
         found = read_secrets(Caller(node.api_url, api_identity(lab)), namespace)
         site.flaws += compare_values(f"the API server on {node.name}: Secrets of {namespace}", secrets, found)
-
-
-def run_restore(site: Site, *words: str, gates: tuple[str, ...] = ()) -> None:
-    advice = site.run_operation("restore", *words, outcome="restored", gates=(*gates, *list_events_gates(site)))
-    site.expected = replace(site.expected, new_cluster=True)
-    administrator.follow_restore(site.lab, advice)
 
 
 def edit_inventory(site: Site, what: str) -> None:

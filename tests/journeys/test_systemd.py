@@ -14,6 +14,7 @@ import yaml
 from deploy.lab.https import NoAnswerError
 from deploy.lab.lab import node_exec, wreck
 from deploy.lab.load import encode_base64
+from deploy.lab.printed_figures import read_loss
 from deploy.lab.quorate_yaml import build_authority_entry
 from deploy.lab.ready import connect_etcd
 from deploy.lab.wreck import read_node_file, run_checked
@@ -152,17 +153,22 @@ async def test_restore_waits_for_the_passkey_of_a_second_person(protected, brows
         }
         restore = f"quorate restore prod --revision {moment.revision} {OVERRIDE} --confirm prod"
         with journal.keep_writing(), temporary_fields(cli, settings), protected.begin_typing(restore) as command:
+            asked_at = time.monotonic()
             request = await asyncio.to_thread(wait_for_approval_request, webhook)
+            notified_loss = read_loss("the webhook", request["why"], asked_at)
             await phone.goto(request["link"])
             await phone.get_by_role("button", name="Log in with your passkey").click()
             await phone.get_by_role("heading", name="What will be lost").wait_for()
             await asyncio.to_thread(journal.wait_for_writes, 300)  # the approval is late
             assert journal.writes[-1].revision < moment.revision + 10**9
+            asked_at = time.monotonic()
+            await phone.reload()
+            shown_loss = read_loss("the console", await phone.locator("main").inner_text(), asked_at)
             await phone.get_by_role("button", name="Approve with your passkey").click()
 
     unwanted = [write for write in journal.writes if moment.revision < write.revision < moment.revision + 10**9]
     assert journal.take_lost_writes() == unwanted
-    protected.check_figures(command.result(), unwanted)
+    protected.check_figures(command.result(), unwanted, notified_loss, shown_loss)
     (record,) = find_stored_objects(protected.lab, f"prod/operations/{request['operation']}")
     verified = run_shell(read_auditor_commands(), shutil.copytree(record, tmp_path / "record"))
     assert 'Good "quorate-approve" signature for kim' in verified.stdout, verified.stderr

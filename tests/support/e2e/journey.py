@@ -11,6 +11,7 @@ from typing import Any
 
 from deploy.demo.workstation import KUBECONFIG
 from deploy.lab.lab import Lab, wreck
+from deploy.lab.printed_figures import PrintedLoss, judge_report
 from deploy.lab.write_journal import Write, WriteJournal
 from tests.support.e2e.backup_policy import find_stored_objects
 from tests.support.e2e.inventory_edits import write_fields
@@ -93,13 +94,13 @@ class Journey:
         self.wait_for_change_log(self.journal.write_keys())
         self.type("quorate backup prod")
 
-    def check_figures(self, restore: TypedCommand, lost: list[Write]) -> None:
+    def check_figures(self, restore: TypedCommand, lost: list[Write], *printed: PrintedLoss) -> None:
         """The result and the report of a restore under a writer enclose what that writer has lost."""
         operation = re.findall(r"restore-[0-9A-Z]{26}", restore.said)[-1]
         result = self.machine.cli.json("watch", operation)
-        assert self.journal.judge_figures(result, lost, has_log=True) == []
+        assert self.journal.judge_figures(result, lost, has_log=True, printed=printed) == []
         report = self.machine.cli.run("report", operation, "-f", "json").stdout
-        assert all(f'"{bound}":{result["loss"][bound]}' in report for bound in ("least_s", "most_s")), report
+        assert list(judge_report(result, report)) == []
 
     def read_stored_revision(self) -> int:
         """Return the last revision of the change log, by the names of the objects in the bucket."""
