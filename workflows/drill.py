@@ -366,7 +366,7 @@ class Drill(DrillStages):
             )
 
     async def measure_data_loss(self) -> None:
-        """Measure the data loss: for a proof from the start of the drill, for a restore from the first fault."""
+        """Measure the data loss: until the start of the drill for a proof. The account of a restore comes first."""
         result = self.observations.restored or self.observations.proved
         if not result or not result.snapshot or self.bundle_snapshot:  # files from a bundle take back no writes
             return
@@ -383,6 +383,9 @@ class Drill(DrillStages):
         except ActivityError as error:
             self.add_observations(findings=(f"the loss of a restore is unknown: {format_error(error)}",))
         else:
+            if account := self.observations.restored.loss if self.observations.restored else None:
+                estimate = account.estimate(account.ended_before)
+                loss = DataLoss(estimate.least_s, estimate.most_s)
             self.observations = replace(self.observations, lost=loss)
 
     @workflow.update

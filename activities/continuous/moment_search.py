@@ -20,13 +20,17 @@ def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: in
 
     A long log is read only if its totals cannot rule out that too many keys are gone. The fold checks all of it.
     """
-    index = found.index or log.read_index()
+    index, chain = found.index or log.read_index(), found.moment.chain
     later = read_later_transactions(log, found.moment, index)
     totals = read_long_log_totals(log, found, index)
     if totals and not may_have_shrunk(found.manifest, totals, shrink_percent):
-        return survey_moment_by_totals(found, totals, last=read_last_transactions(log, found, index), later=later)
+        last = read_last_transactions(log, chain, index, after=found.manifest.revision, until=found.moment.revision)
+        return survey_moment_by_totals(found, totals, last=last, later=later)
     earlier = log.build_reader(found.moment, found.manifest.revision, index)()
-    return survey_moment(found, earlier=earlier, later=later, shrink_percent=shrink_percent)
+    before_backup = read_last_transactions(log, chain, index, after=0, until=found.manifest.revision)
+    return survey_moment(
+        found, earlier=earlier, later=later, shrink_percent=shrink_percent, before_backup=before_backup
+    )
 
 
 def read_long_log_totals(log: ChangeLog, found: ResolvedMoment, index: LogIndex) -> KeyTotals | None:
@@ -47,15 +51,18 @@ def read_long_log_totals(log: ChangeLog, found: ResolvedMoment, index: LogIndex)
     return at_moment.subtract(at_backup) if at_backup and at_moment else None
 
 
-def read_last_transactions(log: ChangeLog, found: ResolvedMoment, index: LogIndex) -> Iterator[Transaction]:
-    """Read as much before the moment as a short log has. Damage is left to the fold."""
-    chain, until = index.find_chain(found.moment.chain), found.moment.revision
-    path = select_path(chain.segments, found.manifest.revision, until)[-SHORT_LOG_SEGMENTS:] if chain else []
+def read_last_transactions(
+    log: ChangeLog, chain_id: str, index: LogIndex, *, after: int, until: int
+) -> Iterator[Transaction]:
+    """Read as much before a revision as a short log has. Damage is left to the fold."""
+    chain = index.find_chain(chain_id)
+    path = [each for each in chain.cover if each.last > after and each.first <= until] if chain else []
+    del path[:-SHORT_LOG_SEGMENTS]
     while len(path) > 1 and sum(each.size_bytes for each in path) > SHORT_LOG_BYTES:
         del path[0]
-    after = max(path[0].first - 1, found.manifest.revision)
-    with suppress(QuorateError):
-        yield from log.read_transactions(found.moment.chain, after=after, until=until, index=index)
+    if path:
+        with suppress(QuorateError):
+            yield from log.read_transactions(chain_id, after=max(path[0].first - 1, after), until=until, index=index)
 
 
 def read_later_transactions(log: ChangeLog, moment: Moment, index: LogIndex) -> Iterator[Transaction]:

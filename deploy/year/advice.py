@@ -12,15 +12,16 @@ if TYPE_CHECKING:
     from deploy.year.site import Site
 
 NEXT_LINE = re.compile(r"^ *next: (.+)$", re.MULTILINE)
+AFTER_PAGE = re.compile(r"and then: (.+)$", re.MULTILINE)
 FORBIDDEN_WORDS = frozenset({"--confirm", "--override-gate", "--break-glass", "--powered-off", "#"})
 COMMANDS_MAX = 6
 USAGE_ERROR = 2
 
 
-def follow_advice(site: Site, runbook: str) -> list[str]:
+def follow_advice(site: Site, runbook: str, gates: tuple[str, ...] = ()) -> list[str]:
     """Follow the lines until one starts the runbook, and return its words after the cluster. The caller confirms it.
 
-    CommandError for a loop, a usage error or a dead end.
+    CommandError for a loop, a usage error or a dead end. The page of one of `gates` tells the person to go on.
     """
     typed: list[list[str]] = []
     words: list[str] = []
@@ -28,6 +29,8 @@ def follow_advice(site: Site, runbook: str) -> list[str]:
         confirmation = ("--confirm", site.cluster) if "freeze" in words else ()
         ran = site.product.run(*words, *confirmation)
         lines = NEXT_LINE.findall(ran.stdout + ran.stderr)
+        if lines and lines[-1].split()[-2:] in [["page", gate] for gate in gates]:
+            lines = AFTER_PAGE.findall(ran.stdout + ran.stderr)
         if ran.returncode == USAGE_ERROR or not (lines or (words and not ran.returncode)):
             raise CommandError(f"the advice ends at `quorate {shlex.join(words)}`: {ran.stdout}{ran.stderr}")
         program, *words = shlex.split(lines[-1]) if lines else ["quorate"]

@@ -1,4 +1,4 @@
-"""Run a restore beside a writer, and compare every figure of loss that Quorate prints with the writes that are gone."""
+"""Run a restore beside a writer, and compare every figure of loss that Quorate prints with the lost writes."""
 
 from __future__ import annotations
 

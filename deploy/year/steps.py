@@ -128,7 +128,7 @@ def lose_quorum(site: Site, source: str) -> None:
         wipe_members(site, members[: len(members) // 2 + 1] if has_survivor else members)
         if not has_survivor:
             restore.note_overview()
-        restore.run(*follow_advice(site, "restore"), gates=list_events_gates(site))
+        restore.run(*follow_advice(site, "restore", list_events_gates(site)), gates=list_events_gates(site))
     if not (has_survivor or site.continuous):
         site.expected = replace(site.expected, data=site.backups[max(site.backups)].data)
 

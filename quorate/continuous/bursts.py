@@ -95,7 +95,8 @@ class Burst:
         if self.is_deletion and scope:
             return advise("undelete", cluster, *scope, "--deletion", str(self.first_revision))
         if self.is_deletion:
-            return advise("restore", cluster, *moment, comment="this also takes back every later write")
+            override = ("--override-gate", "quorum-healthy", "--reason", "keys were deleted by mistake")
+            return advise("restore", cluster, *moment, *override, comment="this also takes back every later write")
         names, has_prefix = (
             [name_key(key, self.place.namespace) for key in self.targets],
             self.place.prefix is not None,

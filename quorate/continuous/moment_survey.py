@@ -7,12 +7,13 @@ from itertools import islice
 
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.burst_collector import BurstCollector
-from quorate.continuous.burst_text import describe_burst
 from quorate.continuous.changes import Change, KeyTotals, Moment, Transaction, has_only_heartbeats
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.log_records import get_chain_cluster_id
+from quorate.continuous.moment_warnings import LARGE_DELETION_KEYS, MomentWarnings
 from quorate.continuous.object_keys import parse_object_key
 from quorate.etcd.heartbeats import is_heartbeat_key
+from quorate.kubernetes.encryption import StorageKey
 from quorate.kubernetes.stored_objects import decode_stored_object
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.times import format_utc_time
@@ -21,8 +22,6 @@ LOST_WRITES_MAX = 5
 LATER_REVISIONS_MAX = 5000  # that are read in search of writes that are no heartbeats
 KEY_LENGTH_MAX = 200
 RECORD_OVERHEAD_BYTES = 64  # of a record in etcd's database, beside its key and value
-LARGE_DELETION_KEYS, DELETIONS_SHOWN = 20, 3
-CONTAINER_RESOURCES = frozenset({"namespaces", "customresourcedefinitions"})
 PAUSE_S = 10.0  # deletions with a longer pause between them do not belong together
 
 
@@ -39,6 +38,9 @@ class MomentSurvey:
     revision_before_shrink: int = 0
     warnings: tuple[str, ...] = ()  # deletions that the moment contains, or that go on after its restore
     first_lost_between: tuple[float, float] | None = None  # the times of the first of `lost_writes`
+    storage_keys: frozenset[StorageKey] = (
+        frozenset()
+    )  # by name, those that writes after the backup are encrypted with
 
     @property
     def origin(self) -> Manifest:
@@ -132,10 +134,10 @@ def survey_moment_by_totals(
     """Survey a moment that cannot have shrunk, from the totals since its backup and its `last` transactions."""
     average_bytes = totals.created_bytes // max(totals.created, 1) + RECORD_OVERHEAD_BYTES
     size_bytes = found.manifest.size_bytes + max(totals.created - totals.deleted, 0) * average_bytes
-    collector, (lost_writes, first_lost) = BurstCollector(), list_lost_writes(later)
+    collected, (lost_writes, first_lost) = MomentWarnings(), list_lost_writes(later)
     for transaction in last:
-        collector.add_transaction(transaction)
-    warnings = list(describe_deletions(collector))
+        collected.add_transaction(transaction)
+    warnings = list(collected.describe())
     if totals.deleted >= LARGE_DELETION_KEYS:
         warnings.append(
             f"{totals.deleted} keys were deleted between the backup and this moment; "
@@ -148,6 +150,7 @@ def survey_moment_by_totals(
         lost_writes,
         found.notes,
         warnings=tuple(warnings),
+        storage_keys=frozenset(collected.storage_keys),
         first_lost_between=first_lost,
     )
 
@@ -158,13 +161,15 @@ def survey_moment(
     earlier: Iterable[Transaction],
     later: Iterable[Transaction],
     shrink_percent: int,
+    before_backup: Iterable[Transaction] = (),
 ) -> MomentSurvey:
     """Survey a moment. `earlier` leads from the backup to the moment, and `later` continues after it."""
-    tally, collector = KeyTally(found.manifest, shrink_percent), BurstCollector()
+    tally, collected = KeyTally(found.manifest, shrink_percent), MomentWarnings()
+    collected.add_unfinished_deletions(before_backup)
     for transaction in earlier:
         tally.add_transaction(transaction)
-        collector.add_transaction(transaction)
-    tally.go_back_to_mark(collector)
+        collected.add_transaction(transaction)
+    tally.go_back_to_mark(collected.collector)
     lost_writes, first_lost = list_lost_writes(later)
     return MomentSurvey(
         moment=found.moment,
@@ -172,27 +177,12 @@ def survey_moment(
         size_bytes=tally.size_bytes,
         lost_writes=lost_writes,
         first_lost_between=first_lost,
-        warnings=tuple(describe_deletions(collector)),
+        warnings=tuple(collected.describe()),
+        storage_keys=frozenset(collected.storage_keys),
         notes=found.notes,
         suspicion=tally.describe_shrink(),
         revision_before_shrink=tally.revision_before_shrink,
     )
-
-
-def describe_deletions(collector: BurstCollector) -> Iterator[str]:
-    """Name what is terminating with all that it contains, and the largest deletions."""
-    for key, burst in collector.terminating.items():
-        if (name := parse_object_key(key)) and name.resource in CONTAINER_RESOURCES:
-            yield (
-                f"{show_on_one_line(str(name))} is terminating at this moment, so Kubernetes deletes it again with "
-                f"all its objects; `--revision {burst.revision_before}` is before that"
-            )
-    large = [each for each in collector.bursts if each.is_deletion and len(each.targets) >= LARGE_DELETION_KEYS]
-    for burst in sorted(large, key=lambda each: -each.total)[:DELETIONS_SHOWN]:
-        yield (
-            f"this moment contains a large deletion of {format_utc_time(burst.began_at)} "
-            f"({show_on_one_line(describe_burst(burst))}); `--revision {burst.revision_before}` is before it"
-        )
 
 
 def list_lost_writes(later: Iterable[Transaction]) -> tuple[tuple[str, ...], tuple[float, float] | None]:

@@ -12,6 +12,7 @@ from quorate.diagnosis import timeouts
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_recovery_options, find_thaw_problem
+from quorate.diagnosis.refused_advice import advise_step_before_restore
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.controller_hold import HOLD_FILE_NAME
@@ -188,7 +189,7 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice)
         return
     message, ways = f"quorum is lost: {answer}", find_recovery_options(case)
-    advice = ways[0].advice if ways else advise("doctor", case.name)
+    advice = advise_step_before_restore(case.settings, seen, ways[0].advice) if ways else advise("doctor", case.name)
     yield Finding("quorum-lost", "FAIL", message, evidence, advice, ways)
 
 

@@ -1,11 +1,20 @@
-"""Replace advice that a distribution would refuse: Quorate runs only some of its runbooks there."""
+"""Replace advice that Quorate would refuse: a restore before its gate, or a runbook that a distribution lacks."""
 
 from dataclasses import replace
 
 from quorate.advice import Advice, advise
+from quorate.cluster.state import ClusterState
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.models import Cluster
+from quorate.restore.gates import find_refusing_node_gate
 from quorate.runbooks import find_runbook
+
+
+def advise_step_before_restore(settings: Cluster, seen: ClusterState, advice: Advice) -> Advice:
+    """If a gate would refuse the advised restore, advise the page of that gate first."""
+    if advice.command != advise("restore").command or not (gate := find_refusing_node_gate(settings, seen)):
+        return advice
+    return advise("page", gate, comment="this gate refuses a restore; do what the page says, and then", then=advice)
 
 
 def find_refused_runbook(settings: Cluster, advice: Advice) -> str:

@@ -437,9 +437,23 @@ RESTORE_GATES: tuple[tuple[str, GateCheck, bool], ...] = (
     *((key, ignore_origin(evidence), may) for key, evidence, may in environment_gates.CONTROL_PLANE_GATES),
 )
 RESTORE_GATE_IDS = tuple(each[0] for each in RESTORE_GATES)
+NODE_GATE_IDS = frozenset(
+    {
+        *("node-unreachable", "certificate", "clock-skew", "learner", "second-etcd", "encryption-key-missing"),
+        *("pki-differs", *(each[0] for each in environment_gates.CONTROL_PLANE_GATES)),
+    }
+)
 
 
 def list_restore_gates(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> tuple[Gate, ...]:
     """List every gate that refuses, in the order of RESTORE_GATES."""
     found = ((key, evidence(cluster, seen, origin), may) for key, evidence, may in RESTORE_GATES)
     return tuple(Gate(key, said, may) for key, said, may in found if said)
+
+
+def find_refusing_node_gate(cluster: Cluster, seen: ClusterState) -> str:
+    """Return the first gate that refuses every source; "" if none does. The other gates need the survey of a plan."""
+    any_source = MemberHoldings("", "")
+    return next(
+        (key for key, check, _ in RESTORE_GATES if key in NODE_GATE_IDS and check(cluster, seen, any_source)), ""
+    )

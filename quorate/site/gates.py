@@ -12,6 +12,7 @@ from quorate.engine.plan import Gate
 from quorate.engine.site_move import SiteMove
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
+from quorate.kubernetes.encryption import StorageKey, parse_encryption_config
 from quorate.node.certificates import normalize_address
 from quorate.node.probe import NodeState
 from quorate.node.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
@@ -241,6 +242,26 @@ def check_site_login(survey: SiteSurvey) -> str:
     )
 
 
+def check_moment_keys(survey: SiteSurvey) -> str:
+    """Refuse a moment after a rotation of the encryption key. A distribution keeps that key in etcd."""
+    moment = survey.seen.moment_survey
+    if moment is None or not survey.settings.control_plane:
+        return ""
+    bundled = {key for node in survey.nodes for key in list_bundled_keys(node.template)}
+    missing = ", ".join(sorted(f"{each.name!r} of {each.provider}" for each in moment.storage_keys - bundled))
+    return missing and (
+        f"this moment has objects that are encrypted with {missing}, and the files of {survey.manifest.id} lack "
+        "that key; choose a moment before the key was changed, or the backup alone"
+    )
+
+
+def list_bundled_keys(node: BundledNode) -> Iterator[StorageKey]:
+    """List the keys by name. All files are searched, because a pod may see its configuration at another path."""
+    for file in node.files.values():
+        if file.data and b"EncryptionConfig" in file.data and (config := parse_encryption_config(file.data)):
+            yield from (StorageKey(key.provider, key.name) for keys in config.keys.values() for key in keys)
+
+
 SITE_GATES: tuple[tuple[str, Callable[[SiteSurvey], str], bool], ...] = (
     ("no-ca-keys", check_authority_keys, False),
     ("old-site-answers", check_old_site, True),
@@ -250,6 +271,7 @@ SITE_GATES: tuple[tuple[str, Callable[[SiteSurvey], str], bool], ...] = (
     ("program-missing", check_programs, True),
     ("no-credentials", check_credentials, False),
     ("auth-unproved", check_site_login, True),
+    ("encryption-key-missing", check_moment_keys, True),
 )
 SITE_GATE_IDS = tuple(each[0] for each in SITE_GATES)
 # Those gates of every restore that need neither the files nor the data of a node. The first decide whether the

@@ -226,6 +226,7 @@ def build_base_plan(
         high_water=seen.high_water(),
         had_quorum=False,
         mark=compute_revision_mark(seen) if restore.needs_canary_writes(context) else 0,
+        loss=restore.account_restore_loss(context.origin, seen).end_at(0.0),
         incident=request.incident,
         reason=request.reason,
     )
@@ -354,6 +355,8 @@ def list_followups(cluster: str, survey: SiteSurvey) -> Iterator[str]:
     others |= {path for node in survey.nodes for path in node.files.paths if get_lay_path(path, manifests) != path}
     if others := others - handled_units:
         yield f"other processes: {', '.join(sorted(others))} get their files, but no data, and are not started"
+    if settings.backup.continuous:
+        yield f"protection: writes to {cluster} can be restored only after its first backup, which the daemon takes"
     if survey.made_credentials:
         yield f"credentials: the restore writes {', '.join(survey.made_credentials)}; keep a copy in another place"
     if settings.distribution or any(each.role != API_SERVER_PROGRAM for each in settings.control_plane):

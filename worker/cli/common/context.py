@@ -1,5 +1,6 @@
 """The context of a command: the root options, the selected inventory, and the command that was typed."""
 
+import re
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -21,6 +22,8 @@ from worker.service.settings import open_settings, read_settings
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.runtime.wiring import Wiring
+
+STORE_READERS = re.compile(r"quorate ((plan )?restore|undelete|revert|changes) ")
 
 
 @dataclass(slots=True)
@@ -57,7 +60,7 @@ class CliContext:
         return Wiring(self.open_settings(), chain="cli", timeout_s=self.timeout_s)
 
     def format_advice(self, advice: Advice) -> str:
-        """Format a command to run next, with the same inventory and the same `--timeout` as this one.
+        """Format a command to run next, with the same inventory, store and `--timeout` as this one.
 
         If it needs a sandbox that the inventory lacks, it gets `--on-member`. If it offers another moment, it
         becomes the typed command with that revision.
@@ -69,6 +72,8 @@ class CliContext:
             advice = complete_advice(
                 advice, lambda: (self.settings or self.read_settings()).inventory, self.rebuild_command()
             )
+        if self.context and self.context.info_name != "init" and (store := self.context.params.get("store")):
+            advice = keep_store(advice, store)
         return advice.format_line(config=str(self.config.resolve()) if self.config else "", timeout_s=self.timeout_s)
 
     @property
@@ -84,6 +89,11 @@ class CliContext:
         """Return the typed command followed by `add`. A confirmation holds only for the typed one."""
         assert self.context is not None, "the root command sets it"
         return rebuild_command_line(self.context, *add, verb=verb, without=("confirm", *without))
+
+
+def keep_store(advice: Advice, store: str) -> Advice:
+    reads_store = STORE_READERS.match(advice.format_command())
+    return advice.with_arguments("--store", store) if reads_store and "--store" not in advice.arguments else advice
 
 
 def get_cli_context(ctx: typer.Context) -> CliContext:

@@ -1,0 +1,68 @@
+"""Collect from the writes before a moment what would go wrong after its restore."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+from quorate.continuous.backup_triggers import ENVELOPE_HEAD_BYTES
+from quorate.continuous.burst_collector import BurstCollector
+from quorate.continuous.burst_text import describe_burst
+from quorate.continuous.changes import Transaction
+from quorate.continuous.lease_times import SHORTEST_S
+from quorate.continuous.object_keys import parse_object_key
+from quorate.etcd.heartbeats import is_heartbeat_key
+from quorate.kubernetes.encryption import StorageKey, is_encrypted, parse_envelope
+from quorate.text.control_characters import show_on_one_line
+from quorate.text.times import format_utc_time
+
+LARGE_DELETION_KEYS, DELETIONS_SHOWN = 20, 3
+CONTAINER_RESOURCES = frozenset({"namespaces", "customresourcedefinitions"})
+
+
+@dataclass(slots=True)
+class MomentWarnings:
+    collector: BurstCollector = field(default_factory=BurstCollector)
+    storage_keys: set[StorageKey] = field(default_factory=set)
+    lease_by_key: dict[bytes, int] = field(default_factory=dict)
+    granted_s: dict[int, int] = field(default_factory=dict)
+
+    def add_unfinished_deletions(self, before_backup: Iterable[Transaction]) -> None:
+        earlier = BurstCollector()
+        for transaction in before_backup:
+            earlier.add_transaction(transaction)
+        self.collector.terminating |= earlier.terminating
+
+    def add_transaction(self, transaction: Transaction) -> None:
+        self.collector.add_transaction(transaction)
+        self.granted_s.update(transaction.leases)
+        for change in transaction.changes:
+            if change.lease and not is_heartbeat_key(change.key):
+                self.lease_by_key[change.key] = change.lease
+            else:
+                self.lease_by_key.pop(change.key, None)
+            if is_encrypted(change.value):
+                envelope = parse_envelope(change.value[:ENVELOPE_HEAD_BYTES])
+                self.storage_keys.add(StorageKey(envelope.provider, envelope.name))
+
+    def describe(self) -> Iterator[str]:
+        yield from describe_deletions(self.collector)
+        if count := sum(self.granted_s.get(each) == SHORTEST_S for each in self.lease_by_key.values()):
+            yield (
+                f"the change log lacks the time of the lease of {count} key{'s' * (count > 1)}; such a key may "
+                "expire seconds after the restore"
+            )
+
+
+def describe_deletions(collector: BurstCollector) -> Iterator[str]:
+    """Name what is terminating with all that it contains, and the largest deletions."""
+    for key, burst in collector.terminating.items():
+        if (name := parse_object_key(key)) and name.resource in CONTAINER_RESOURCES:
+            yield (
+                f"{show_on_one_line(str(name))} is terminating at this moment, so Kubernetes deletes it again with "
+                f"all its objects; `--revision {burst.revision_before}` is before that"
+            )
+    large = [each for each in collector.bursts if each.is_deletion and len(each.targets) >= LARGE_DELETION_KEYS]
+    for burst in sorted(large, key=lambda each: -each.total)[:DELETIONS_SHOWN]:
+        yield (
+            f"this moment contains a large deletion of {format_utc_time(burst.began_at)} "
+            f"({show_on_one_line(describe_burst(burst))}); `--revision {burst.revision_before}` is before it"
+        )
