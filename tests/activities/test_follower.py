@@ -647,3 +647,14 @@ def test_lease_id_that_is_used_again_gets_its_new_time(followed, writer):
             followed.wait_until_stored(writer.write({b"/lock": b"held"}, lease=888))
             followed.wait_until_stored(writer.call("Lease/LeaseRevoke", encode_field(1, 888)))
     assert [lease for each in followed.read_transactions() for lease in each.leases][-1] == (888, 3600)
+
+
+@pytest.mark.parametrize("names", [("a", "b", "c")])
+def test_backlog_is_not_read_from_the_leader(etcd, followed, writer, monkeypatch):
+    monkeypatch.setattr(follower, "SHORT_BACKLOG", 5)
+    log_some_writes(followed, writer)
+    head = writer.write_keys(20)
+    followed.targets = tuple(each.target for each in sorted(etcd.members, key=is_leader, reverse=True))
+    with followed.follow():
+        followed.wait_until_stored(head)
+        assert followed.state.member == followed.targets[1].name

@@ -13,6 +13,8 @@ from tests.support.e2e.inventory_edits import temporary_fields
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_machine import set_up_machine
+from tests.support.etcd_processes import run_etcd
+from tests.support.etcd_writer import EtcdWriter
 from tests.support.s3_fault_proxy import Fault, run_fault_proxy
 from tests.support.waiting import wait_until
 
@@ -68,6 +70,22 @@ def keep_one_backup(user):
         backup = {"retention": {"last": 1}, "continuous": False, "schedule": False}
         with temporary_fields(user.machine.cli, {"clusters": {"prod": {"backup": backup}}}):
             yield
+
+
+@pytest.mark.long
+def test_file_that_is_ahead_of_the_cluster_is_imported_only_with_its_id_and_is_not_latest(user, tmp_path):
+    """This comes first, because a restore raises the revision of the lab by a thousand million."""
+    user.protect()
+    assert user.journal.write_keys().revision < 1000
+    with run_etcd("3.6", tmp_path / "other", ("a",), tls=True) as other:
+        EtcdWriter(other.members[0]).write_keys(1000)
+        with other.members[0].at() as client:
+            (tmp_path / "other.db").write_bytes(b"".join(client.snapshot()))
+    command = f"quorate snapshots import {tmp_path}/other.db prod"
+    assert "--cluster-id" in user.type(command, exit_code=2).said
+    user.type(f"{command} --cluster-id abc", exit_code=3)
+    assert user.machine.cli.json("snapshots", "show", "prod/latest")["outcome"] == "verified"
+    assert "impostor" not in user.machine.cli.run("inspect", "prod").stdout
 
 
 def test_read_only_store_restores_a_moment_and_a_member_and_gets_the_records_later(user, traffic, tmp_path):
@@ -152,3 +170,35 @@ def test_rule_by_age_costs_only_the_moments_that_it_removes(user):
     for path in expired:
         path.unlink()
     restore_moment_and_backup(user)
+
+
+@pytest.mark.long
+def test_ended_credentials_are_named_and_the_log_has_no_gap_once_they_are_renewed(user, traffic):
+    user.protect()
+    user.wait_for_change_log(user.journal.write_keys())
+    traffic.faults = lambda _: Fault(400, "ExpiredToken")
+    user.journal.write_keys()
+    restore = "restore prod --override-gate quorum-healthy --reason test --confirm prod"
+    for command in (
+        *("doctor prod", "backup prod", "snapshots prune prod --confirm prod"),
+        *(f"{restore} --snapshot latest", f"{restore} --at latest"),
+    ):
+        refused = user.machine.cli.run(*command.split())
+        assert refused.returncode, command
+        assert "ExpiredToken" in refused.stdout + refused.stderr, command
+
+    traffic.faults = lambda _: None
+    user.wait_for_change_log(user.journal.write_keys())
+    assert len(find_stored_objects(user.lab, "_log/prod/*/begin-*")) == 1
+    restore_moment_and_backup(user)
+
+
+@pytest.mark.long
+def test_backup_waits_for_that_of_the_daemon_in_a_slow_store(user, traffic):
+    user.protect()
+    user.back_up()
+    traffic.asked.clear()
+    traffic.faults = lambda asked: Fault(slow_s=8) if asked.is_("PUT", "snapshot.db") else None
+    user.type("quorate schedule run-now prod")
+    wait_until(lambda: any(each.is_("PUT", "snapshot.db") for each in traffic.asked))
+    assert "which the daemon has begun by itself" in user.type("quorate backup prod").said

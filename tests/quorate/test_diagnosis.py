@@ -14,6 +14,7 @@ from quorate.etcd.members import ListedMember
 from quorate.inventory.backup_policy import Schedule
 from quorate.inventory.machines import Sandbox
 from quorate.inventory.people import Objectives
+from quorate.node.client_firewall import CLIENT_TABLE
 from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.supervised_processes import get_process
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, WIPED_NODE, node_with_etcd
@@ -194,3 +195,17 @@ def test_static_pod_log_command_runs_whole_pipe_as_root() -> None:
     program, flag, text = shlex.split(sent)
     assert (program, flag) == ("sh", "-c")
     assert text.endswith(" | head -n 1 | xargs crictl logs --tail 50")
+
+
+def test_page_of_a_refusing_gate_is_advised_before_the_restore(tmp_path):
+    lost = found(replace(QUORUM_LOST, nodes={**QUORUM_LOST.nodes, "c": NO_ANSWER}), tmp_path)[0]
+    assert lost.advice.format_command() == "quorate page node-unreachable"
+    assert str(lost.advice.then) == "quorate restore demo --from-member a"
+
+
+def test_members_behind_the_firewall_of_a_restore_are_no_lost_quorum(tmp_path):
+    node = replace(node_with_etcd(claim="restore-1 1 1 start do"), tables=frozenset({CLIENT_TABLE}))
+    seen = replace(QUORUM_LOST, nodes={"a": node, "b": node, "c": WIPED_NODE}, etcd=dict.fromkeys("abc", NO_ANSWER))
+    messages = {each.id: each.message for each in found(seen, tmp_path)}
+    assert messages["not-admitted"].startswith("2 of 3 members run with the restored data")
+    assert "quorum-lost" not in messages

@@ -175,6 +175,7 @@ def test_no_message_quotes_a_secret(text: str) -> None:
         (with_backup(f"recipients: [{RECIPIENT[:-4]}]"), "recipients.0: this key is cut short or mistyped"),
         (with_backup(f"recipients: [{SSH_KEY[:-4]}]"), "recipients.0: this key is cut short or mistyped"),
         (with_s3("access_key: env:KEY"), "4: stores.here.s3: has only one of access_key and secret_key"),
+        (with_s3("prefix: a//b"), "stores.here.s3.prefix: has an empty part"),
         (GOOD + "    keep: 90\n", "14: clusters.demo.keep: 90 has no unit"),
         (GOOD + "    keep: -1\n", "clusters.demo.keep: -1 is no usable duration"),
         (GOOD + "    approval: {expires: -60}\n", "approval.expires: -60 is no usable duration"),

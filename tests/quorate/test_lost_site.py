@@ -14,7 +14,7 @@ from activities.adapters.x509_issue import X509Issuer
 from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
-from quorate.continuous.changes import Moment
+from quorate.continuous.changes import Change, Moment, Transaction
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import survey_moment
@@ -28,11 +28,12 @@ from quorate.inventory.stores import Store
 from quorate.node.certificates import Certificate
 from quorate.node.diagnostics import NodeDiagnostics
 from quorate.node.probe import NodeState, PathState, UnitState
+from quorate.node.tar_archive import PackedFile
 from quorate.site.addresses import AddressRewrite, choose_templates
 from quorate.site.bundle_contents import BundleContents, parse_bundle
 from quorate.site.certificates import Authorities, list_authority_texts
 from quorate.site.credentials import make_credentials
-from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
+from quorate.site.gates import NewNode, SiteSurvey, list_old_ports, list_site_gates
 from quorate.site.node_files import KUBELET_PAIR, build_site_files
 from quorate.site.plan import build_site_move, plan_site_restore, plan_source_refusal, require_new_machines
 from tests.support.lost_site import (
@@ -305,3 +306,20 @@ def test_silence_of_an_old_site_behind_a_jump_host_needs_an_override(survey: Sit
     hidden = replace(survey, is_old_site_hidden=True)
     assert "unknown" in list_refusals(hidden)["old-site-answers"]
     assert list_refusals(hidden, "old-site-answers") == {}
+
+
+@pytest.mark.parametrize(("key_name", "is_refused"), [(b"old", False), (b"new", True)])
+def test_moment_whose_encryption_key_the_bundle_lacks_is_refused(survey, key_name, is_refused):
+    config = b"""kind: EncryptionConfiguration
+resources: [{resources: [secrets], providers: [aescbc: {keys: [{name: old, secret: YQ==}]}]}]"""
+    node, revision = survey.nodes[0], MANIFEST.revision + 1
+    files = {"/etc/enc.yaml": PackedFile("/etc/enc.yaml", 0o600, "root", "root", 0, 0, 0, config)}
+    secret = Change(b"/registry/secrets/a/b", b"k8s:enc:aescbc:v1:%s:data" % key_name, 3, 2)
+    moment = ResolvedMoment(Moment(MANIFEST.id, "chain", revision, "", 1.0, 2.0), MANIFEST)
+    found = survey_moment(moment, earlier=[Transaction(revision, (secret,), 1.0, 2.0)], later=(), shrink_percent=50)
+    survey = replace(
+        survey,
+        seen=replace(survey.seen, moment_survey=found),
+        nodes=(replace(node, template=replace(node.template, files=files)),),
+    )
+    assert ("encryption-key-missing" in {gate.id for gate in list_site_gates(survey)}) == is_refused
