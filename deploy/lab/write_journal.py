@@ -38,6 +38,7 @@ class WriteJournal:
     lab: Lab
     writes: list[Write] = field(default_factory=list)
     numbers: Iterator[int] = field(default_factory=itertools.count)
+    pause_s: float = PAUSE_S  # between two writes
 
     @contextmanager
     def keep_writing(self) -> Iterator[None]:
@@ -97,7 +98,7 @@ class WriteJournal:
         members = itertools.cycle(
             [connect_etcd(self.lab, each.client_url, WRITE_TIMEOUT_S) for each in self.lab.nodes]
         )
-        while not stop.wait(PAUSE_S):
+        while not stop.wait(self.pause_s):
             number = b"%d" % next(self.numbers)
             key, value = PREFIX + number, VALUE_PREFIX + number
             request = {"key": encode_base64(key), "value": encode_base64(value)}

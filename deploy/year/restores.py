@@ -7,7 +7,7 @@ import random
 import re
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING, Any
@@ -27,8 +27,9 @@ if TYPE_CHECKING:
 
 LEAST_LOSS_S = 2.0
 KEYS_OF_A_STEP = 10**6
-APPROVAL_DELAYS_S = (0, 0, 10, 35)  # 0: no second person is asked
+APPROVAL_DELAYS_S = (0, 0, 25, 40)  # since the command; with 0, no second person is asked
 PLANNING_S = 300
+WRITE_PAUSE_S = 0.1
 RPO_METRIC = re.compile(r'^quorate_rpo_current_seconds\{.*bound="(\w+)".*\} (\S+)', re.MULTILINE)
 
 
@@ -57,19 +58,19 @@ class JudgedRestore:
         site = self.site
         self._note_plan("restore", site.cluster, *words, "--dry-run")
         delay_s = random.Random(f"{site.lab.spec.shape} {site.number}").choice(APPROVAL_DELAYS_S)
-        with require_people(site, 2 if delay_s else 1), ThreadPoolExecutor(1) as pool:
+        with require_second_person(site) if delay_s else nullcontext(), ThreadPoolExecutor(1) as pool:
             result = pool.submit(site.run_operation, "restore", *words, outcome="restored", gates=gates)
             if delay_s:
-                poll_until(lambda: result.done() or self._approve_late(delay_s), PLANNING_S, POLL_S)
+                time.sleep(delay_s)  # the delay is the fault
+                poll_until(lambda: result.done() or self._approve_plan(), PLANNING_S, POLL_S)
         advice = result.result()
         site.expected = replace(site.expected, new_cluster=True)
         administrator.follow_restore(site.lab, advice)
 
-    def _approve_late(self, delay_s: float) -> bool:
+    def _approve_plan(self) -> bool:
         cluster: dict[str, Any] = self.site.ask()[1]["clusters"][0]
         if not (approval := (cluster["now"] or {}).get("approval")):
             return False
-        time.sleep(delay_s)  # the delay is the fault
         self._note_plan("approve", cluster["running"], "--as", "kim")
         self.site.require("approve", cluster["running"], "--digest", approval["digest"], "--as", "kim")
         return True
@@ -84,20 +85,22 @@ class JudgedRestore:
 
 
 @contextmanager
-def require_people(site: Site, people: int) -> Iterator[None]:
+def require_second_person(site: Site) -> Iterator[None]:
     with edit_cluster(site.lab) as cluster:
-        cluster["approval"] = {"people": people}
+        cluster["approval"] = {"people": 2}
     try:
         yield
     finally:
         with edit_cluster(site.lab) as cluster:
             del cluster["approval"]
+        site.require("reload")  # the daemon takes no weaker rule by itself
 
 
 @contextmanager
 def judge_restore(site: Site, *, has_log: bool, loses_least: bool = False) -> Iterator[JudgedRestore]:
     """Write during the block. `has_log`: the change log has every write since the source."""
-    journal, restore = WriteJournal(site.lab, numbers=count(site.number * KEYS_OF_A_STEP)), JudgedRestore(site)
+    journal = WriteJournal(site.lab, numbers=count(site.number * KEYS_OF_A_STEP), pause_s=WRITE_PAUSE_S)
+    restore = JudgedRestore(site)
     with journal.keep_writing():
         journal.wait_for_writes()
         yield restore

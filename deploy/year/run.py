@@ -96,8 +96,6 @@ class Run:
         try:
             if site.continuous:
                 site.wait_for_log()
-            if site.continuous and site.expected.new_cluster:  # this waits for the backup of the new chain
-                site.require("backup", site.cluster, outcome="verified")
             snapshot = run_scheduled_backup(site)
             site.backups.setdefault(site.number, Backup(snapshot, site.expected.data))
             for identity in site.identities[-1:]:
@@ -128,7 +126,13 @@ def begin_run(lab: Lab, record: Path | None = None, *, continuous: bool = False)
 
 def run_scheduled_backup(site: Site) -> str:
     """Let the schedule start its next run now, and return the snapshot once the whole run has ended."""
-    operation = site.require("schedule", "run-now", site.cluster)["operation"]
+    code, started = site.ask("schedule", "run-now", site.cluster)
+    if code and site.continuous and started.get("outcome") == "skipped":
+        site.require("backup", site.cluster, outcome="verified")  # it waits for the backup of the change log
+        started = site.require("schedule", "run-now", site.cluster)
+    elif code:
+        raise CommandError(f"`quorate schedule run-now` ended with exit {code}: {describe_answer(started)}")
+    operation = started["operation"]
     snapshot: str = site.require("watch", operation, outcome="verified")["snapshot"]
     runs: list[dict[str, Any]] = []
 
