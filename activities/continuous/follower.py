@@ -114,7 +114,6 @@ class Follower:
             stored_key=self.outbox.stored_key or state.stored_key,
             followed_restore=self.followed_restore,
             unserved_since=self.rotation.unserved_since,
-            closed_since=self.rotation.closed_since,
             member=self.watched_member,
             spooled_bytes=self.outbox.spooled_bytes,
             stuck_reason=self.outbox.problem
@@ -244,7 +243,7 @@ class Follower:
                 head, history = await self._watch_member(target, keeper)
             except QuorateError as error:
                 self.problem, head, history = str(error), None, None
-                self.rotation.note_failure(target, self.problem, self.clock.time())
+                self.rotation.note_question(target, self.clock.time())
             finally:
                 was_watched, self.watched_member = bool(self.watched_member), ""
             now = self.clock.monotonic()

@@ -7,7 +7,7 @@ from typing import NoReturn
 from activities.continuous.chain_recorder import ChainRecorder
 from activities.continuous.tasks import run_until_first_ends
 from quorate.continuous.watch import WatchedMembers
-from quorate.errors import NoAnswer, QuorateError, Unreachable
+from quorate.errors import QuorateError, Unreachable
 from quorate.etcd.members import EtcdTarget, compute_quorum
 
 LATE_S = 0.4  # after this long without the answer to a reading, the other members are asked too
@@ -19,20 +19,11 @@ class MemberRotation:
     targets: tuple[EtcdTarget, ...]
     turn: int = 0
     unanswered_since: dict[str, float] = field(default_factory=dict)  # by member; any answer empties it
-    refused_since: dict[str, float] = field(default_factory=dict)  # of those whose port has been closed ever since
 
     @property
     def unserved_since(self) -> float:
         """Since when so many members have answered no reading that the rest is no quorum; else 0."""
-        return self._find_loss_of_quorum(self.unanswered_since)
-
-    @property
-    def closed_since(self) -> float:
-        """Since when so many members have refused every connection that the rest is no quorum; else 0."""
-        return self._find_loss_of_quorum(self.refused_since)
-
-    def _find_loss_of_quorum(self, since: dict[str, float]) -> float:
-        times, spare = sorted(since.values()), len(self.targets) - compute_quorum(len(self.targets))
+        times, spare = sorted(self.unanswered_since.values()), len(self.targets) - compute_quorum(len(self.targets))
         return times[spare] if len(times) > spare else 0.0
 
     def take_next_target(self) -> EtcdTarget:
@@ -42,15 +33,7 @@ class MemberRotation:
     def note_question(self, target: EtcdTarget, now: float) -> None:
         self.unanswered_since.setdefault(target.name, now)
 
-    def note_failure(self, target: EtcdTarget, problem: str, now: float) -> None:
-        self.note_question(target, now)
-        if NoAnswer(problem).is_refused:
-            self.refused_since.setdefault(target.name, now)
-        else:
-            self.refused_since.pop(target.name, None)
-
     def note_answer(self) -> None:
-        self.refused_since.clear()
         self.unanswered_since.clear()
 
     async def leave_if_overtaken(self, watched: EtcdTarget, recorder: ChainRecorder) -> NoReturn:

@@ -19,8 +19,9 @@ def account_source_loss(seen: ClusterState, cluster_id: str, revision: int, sinc
     follower = seen.follower if seen.follower and not seen.follower.is_stale(seen.asked_at) else None
     ended_before = 0.0
     if not seen.has_quorum and seen.is_write_stop_seen:
-        seen_at = follower.closed_since if follower and follower.closed_since else seen.asked_at
-        ended_before = account.ended_before or choose_stop_time(follower.unserved_since if follower else 0.0, seen_at)
+        ended_before = account.ended_before or choose_stop_time(
+            follower.unserved_since if follower else 0.0, seen.asked_at
+        )
     return replace(account.end_at(ended_before), revisions=count_revisions_since(seen, cluster_id, revision))
 
 

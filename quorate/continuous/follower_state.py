@@ -47,7 +47,6 @@ class FollowerState:
     new_secret_keys: tuple[str, ...] = ()  # those that wait for a full backup
     followed_restore: str = ""  # the last restore at whose base a chain was begun
     unserved_since: float = 0.0  # no quorum has answered the follower since then
-    closed_since: float = 0.0  # too many ports for a quorum have been closed since then
 
     @property
     def behind_revisions(self) -> int:

@@ -29,6 +29,8 @@ class MomentWarnings:
         earlier = BurstCollector()
         for transaction in before_backup:
             earlier.add_transaction(transaction)
+        for burst in earlier.terminating.values():  # it may have begun sooner, and before every backup
+            burst.is_exact = False
         self.collector.terminating |= earlier.terminating
 
     def add_transaction(self, transaction: Transaction) -> None:
@@ -47,8 +49,8 @@ class MomentWarnings:
         yield from describe_deletions(self.collector)
         if count := sum(self.granted_s.get(each) == SHORTEST_S for each in self.lease_by_key.values()):
             yield (
-                f"the change log lacks the time of the lease of {count} key{'s' * (count > 1)}; such a key may "
-                "expire seconds after the restore"
+                f"the lease of {count} key{'s' * (count > 1)} has {SHORTEST_S} s, as the change log notes for an "
+                "unknown time; such a key may expire seconds after the restore"
             )
 
 
@@ -58,7 +60,9 @@ def describe_deletions(collector: BurstCollector) -> Iterator[str]:
         if (name := parse_object_key(key)) and name.resource in CONTAINER_RESOURCES:
             yield (
                 f"{show_on_one_line(str(name))} is terminating at this moment, so Kubernetes deletes it again with "
-                f"all its objects; `--revision {burst.revision_before}` is before that"
+                "all its objects; "
+            ) + (
+                f"`--revision {burst.revision_before}` is before that" if burst.is_exact else "choose an earlier one"
             )
     large = [each for each in collector.bursts if each.is_deletion and len(each.targets) >= LARGE_DELETION_KEYS]
     for burst in sorted(large, key=lambda each: -each.total)[:DELETIONS_SHOWN]:

@@ -5,6 +5,7 @@ The daemon reports this until a survey has found the cause. So the next command 
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from urllib.parse import urlsplit
 
 from quorate.advice import advise
 from quorate.cluster.state import ClusterState
@@ -13,6 +14,8 @@ from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.quorum import count_answering_voters
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, compute_quorum
+from quorate.inventory.models import Cluster
+from quorate.node.probe import NodeState
 
 MemberStatuses = Mapping[str, EtcdStatus | NoAnswer]
 
@@ -47,6 +50,24 @@ def is_quorum_surely_lost(statuses: MemberStatuses) -> bool:
     answers = [each for each in statuses.values() if isinstance(each, EtcdStatus)]
     unknown = sum(isinstance(each, NoAnswer) and not each.is_refused for each in statuses.values())
     return bool(answers) and not any(each.leader for each in answers) and unknown < compute_quorum(len(statuses))
+
+
+def list_refusing_majority(statuses: MemberStatuses) -> list[str]:
+    """List the members that refuse connections, if none answers and the others are no quorum."""
+    names = [name for name, each in statuses.items() if isinstance(each, NoAnswer) and each.is_refused]
+    has_answer = any(isinstance(each, EtcdStatus) for each in statuses.values())
+    return [] if has_answer or len(statuses) - len(names) >= compute_quorum(len(statuses)) else names
+
+
+def is_majority_stopped(cluster: Cluster, nodes: Mapping[str, NodeState | NoAnswer]) -> bool:
+    """Tell whether so many nodes have neither etcd's process nor its ports that the others are no quorum."""
+    stopped = sum(
+        not any(unit.pid for name, unit in node.units.items() if name == cluster.etcd.process)
+        and node.listening.isdisjoint(urlsplit(url).port for url in (*member.client_urls, *member.peer_urls))
+        for member in cluster.members
+        if isinstance(node := nodes.get(member.name), NodeState)
+    )
+    return len(cluster.members) - stopped < compute_quorum(len(cluster.members))
 
 
 def diagnose_polled_members(case: DiagnosisContext, state: str) -> Iterator[Finding]:

@@ -52,6 +52,7 @@ def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
             reason += f". {warning}"
         ways = find_recovery_options(case)
         advice = ways[0].advice if ways else advise("page", "impostor", comment="says how to choose the data to keep")
+        advice = advise_step_before_restore(case.settings, case.seen, advice)
         yield Finding("impostor", "FAIL", message, reason, advice, ways)
     elif evidence := history.find_impostor_evidence(case.seen):
         message = "this is not the original cluster: the serving members are younger, or were replaced by a restore"
@@ -121,6 +122,7 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
         if harm := find_thaw_problem(case):
             ways = find_recovery_options(case)
             advice = ways[0].advice if ways else advise("plan restore", case.name)
+            advice = advise_step_before_restore(case.settings, case.seen, advice)
             yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}; do not thaw it: {harm}", advice, ways)
             return
         restores = f"; to restore from a backup instead: quorate plan restore {case.name}"

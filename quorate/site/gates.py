@@ -247,19 +247,17 @@ def check_moment_keys(survey: SiteSurvey) -> str:
     moment = survey.seen.moment_survey
     if moment is None or not survey.settings.control_plane:
         return ""
-    bundled = {key for node in survey.nodes for key in list_bundled_keys(node.template)}
+    files = (file.data or b"" for node in survey.nodes for file in node.template.files.values())
+    configs = [parse_encryption_config(data) for data in files if b"EncryptionConfig" in data]
+    if None in configs:  # its keys are unknown
+        return ""
+    keys = (key for config in filter(None, configs) for listed in config.keys.values() for key in listed)
+    bundled = {StorageKey(key.provider, key.name.partition(":")[0]) for key in keys}  # as a record is parsed
     missing = ", ".join(sorted(f"{each.name!r} of {each.provider}" for each in moment.storage_keys - bundled))
     return missing and (
         f"this moment has objects that are encrypted with {missing}, and the files of {survey.manifest.id} lack "
         "that key; choose a moment before the key was changed, or the backup alone"
     )
-
-
-def list_bundled_keys(node: BundledNode) -> Iterator[StorageKey]:
-    """List the keys by name. All files are searched, because a pod may see its configuration at another path."""
-    for file in node.files.values():
-        if file.data and b"EncryptionConfig" in file.data and (config := parse_encryption_config(file.data)):
-            yield from (StorageKey(key.provider, key.name) for keys in config.keys.values() for key in keys)
 
 
 SITE_GATES: tuple[tuple[str, Callable[[SiteSurvey], str], bool], ...] = (

@@ -12,7 +12,7 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.site_move import SiteMove
-from quorate.errors import BadInput, Refusal
+from quorate.errors import BadInput, NoAnswer, Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.controller_hold import HELD_CONTROLLERS, ControllerHold
 from quorate.node.flag_edit import find_settings
@@ -213,20 +213,22 @@ def build_base_plan(
     steps = tuple(restore.extend_step_times(restore.add_node_steps(steps, chosen.shares), context))
     shared_gates = (gate for gate in list_restore_gates(settings, seen, context.origin) if gate.id in shared_gate_ids)
     refusals, overridden = split_gates((*site_gates, *shared_gates), request.overrides)
+    old_site = replace(seen, etcd=dict.fromkeys(seen.etcd, NoAnswer("")))  # nobody has seen it stop
     return Plan(
         operation=request.operation,
         chosen=replace(chosen, cluster_id="", steps=steps, rehearsal=None, absent=None),
         refusals=refusals,
         overridden=overridden,
         losses=(
-            *restore.describe_losses(context.origin, None, seen),
+            *restore.describe_losses(context.origin, None, old_site),
             *restore.describe_open_ports(settings.members, seen),
         ),
         seen=tuple(describe_new_nodes(seen)),
         high_water=seen.high_water(),
         had_quorum=False,
         mark=compute_revision_mark(seen) if restore.needs_canary_writes(context) else 0,
-        loss=restore.account_restore_loss(context.origin, seen).end_at(0.0),
+        loss=restore.account_restore_loss(context.origin, old_site),
+        surveyed_at=seen.asked_at,
         incident=request.incident,
         reason=request.reason,
     )

@@ -125,7 +125,7 @@ def test_quorum_loss_drill_restores_the_newest_moment_and_reports_its_loss(follo
     assert list_failed_checks(result) == []
     (operation,) = result["operations"]
     assert followed.json("operations", "show", operation)["outcome"]["moment"]["revision"] >= revision
-    assert result["lost"]["least_s"] == 0 <= result["lost"]["most_s"]
+    assert 0 <= result["lost"]["least_s"] <= min(2, result["lost"]["most_s"])
 
 
 def test_moment_is_proved_in_the_sandbox(followed: QuorateCli) -> None:

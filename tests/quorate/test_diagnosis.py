@@ -9,6 +9,7 @@ import pytest
 
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.member_polls import is_majority_stopped, list_refusing_majority
 from quorate.diagnosis.rules import Finding, collect_findings
 from quorate.etcd.members import ListedMember
 from quorate.inventory.backup_policy import Schedule
@@ -209,3 +210,12 @@ def test_members_behind_the_firewall_of_a_restore_are_no_lost_quorum(tmp_path):
     messages = {each.id: each.message for each in found(seen, tmp_path)}
     assert messages["not-admitted"].startswith("2 of 3 members run with the restored data")
     assert "quorum-lost" not in messages
+
+
+@pytest.mark.parametrize(
+    ("second", "is_stopped"), [(WIPED_NODE, True), (node_with_etcd(), False), (NO_ANSWER, False)]
+)
+def test_refused_ports_prove_a_stop_only_with_the_nodes(second, is_stopped, tmp_path):
+    assert list_refusing_majority(dict.fromkeys("abc", NO_ANSWER)) == ["a", "b", "c"]
+    nodes = {"a": WIPED_NODE, "b": second, "c": node_with_etcd()}
+    assert is_majority_stopped(inventory(tmp_path).clusters["demo"], nodes) == is_stopped

@@ -20,7 +20,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
 from quorate.runbooks.restore import plan_restore
-from tests.support.cluster_states import NO_ANSWER, QUORUM_LOST
+from tests.support.cluster_states import QUORUM_LOST
 from tests.support.kubernetes_changes import WrittenLog
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.restore_request import restore_request
@@ -235,16 +235,8 @@ def test_plan_warns_of_a_namespace_that_was_terminating_before_the_backup():
 def test_plan_counts_keys_whose_lease_has_no_known_time():
     put, later = build_log((1, [Change(b"/lock", b"", 42, 1, lease=7)]), (2, update_key(b"/kept")))
     log = [replace(put, leases=((7, 1),)), replace(later, leases=((7, 600),))]
-    assert "the lease of 1 key;" in "".join(plan_moment(survey_log(log, 42)).losses)
+    assert "the lease of 1 key has" in "".join(plan_moment(survey_log(log, 42)).losses)
     assert survey_log(log, 43).warnings == ()
-
-
-@pytest.mark.parametrize(("closed_after_s", "most_s"), [(11, 10), (500, 500), (None, 900)])
-def test_loss_of_a_dead_cluster_ends_when_its_ports_closed(closed_after_s, most_s):
-    closed_since = START + closed_after_s if closed_after_s else 0
-    follower = FollowerState("demo", START + 900, unserved_since=START + 10, closed_since=closed_since)
-    seen = replace(CLUSTER_DOWN, etcd=dict.fromkeys("abc", NO_ANSWER), follower=follower, asked_at=START + 900)
-    assert plan_restore(REQUEST, seen).loss.estimate(START + 2000).most_s == most_s
 
 
 def test_loss_during_a_gap_begins_at_the_end_of_the_former_chain():

@@ -159,4 +159,4 @@ def test_restore_waits_longer_for_busy_node(place: Place) -> None:
         done = run_quorate("--config", str(place.config), "restore", "demo", "--confirm", "demo", timeout_s=90)
     assert done.returncode == 4, done.stdout + done.stderr
     assert "a did not answer within 30 s" in " ".join((done.stdout + done.stderr).split())
-    assert done.stderr.endswith(" --timeout 60s restore demo --confirm demo\n")
+    assert done.stderr.endswith(" --timeout 60s restore demo\n")

@@ -8,16 +8,17 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
+from activities.cluster.queries import ask_all
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.manifest_signature import find_signature_problem
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.change_log import estimate_least_loss, find_last_gap
-from quorate.diagnosis.member_polls import is_quorum_surely_lost
+from quorate.diagnosis.member_polls import is_majority_stopped, is_quorum_surely_lost, list_refusing_majority
 from quorate.errors import Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import LossEstimate, choose_stop_time, find_stop_time, select_deciding_samples
 from quorate.etcd.members import EtcdStatus
-from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample, build_revision_samples
+from quorate.etcd.revision_clock import NO_QUORUM, SAMPLE_EVERY_S, RevisionSample, build_revision_samples
 from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import (
     MetricSample,
@@ -31,7 +32,9 @@ from quorate.monitoring.metrics import (
     sample_revision_clock,
     sample_settings,
 )
+from quorate.node.supervised_processes import build_process_probe
 from quorate.ports import ObjectStore
+from quorate.remote.command import build_node
 from worker.daemon.fleet_watch import FleetWatch
 from worker.daemon.metrics_server import MetricBoard, SavedCatalogueSamples
 from worker.daemon.pacing import is_large_fleet
@@ -224,6 +227,20 @@ class ClusterMonitor:
             self.last_tick = max(ticks, key=lambda tick: tick.revision, default=self.last_tick)
             loss = self._publish_clock(ticks)
         self.fleet.record_members(self.name, statuses, loss)
+
+    def check_closed_ports(self) -> None:
+        """If no member answers, ask the nodes whether etcd has stopped. A firewall can refuse a connection too."""
+        if not (names := list_refusing_majority(self.statuses)):
+            return
+        cluster, probe = self.cluster, build_process_probe(self.cluster.etcd.process)
+        nodes = {each.name: build_node(self.name, cluster, each) for each in cluster.members}
+        seen = ask_all(names, lambda name: self.wiring.hosts.survey(nodes[name], probe), SAMPLE_EVERY_S)
+        if is_majority_stopped(cluster, seen) and not self.answering_members:
+            with self.clock_lock:
+                now = time.time()
+                tick = RevisionSample(self._date_stop((), now), now, NO_QUORUM, 0)
+                self.unsaved_ticks.append((self.name, tick))
+                self._publish_clock([tick])
 
     def _date_stop(self, ticks: Iterable[RevisionSample], now: float) -> float:
         """Return since when no quorum exists. If the revision has risen, there was one after the last poll."""

@@ -23,7 +23,7 @@ from activities.adapters.status_probe import TlsContexts
 from quorate.drill.coverage import list_drill_coverage
 from quorate.drill.coverage_metrics import sample_drill_coverage
 from quorate.errors import Failed, Unreachable
-from quorate.etcd.revision_clock import RevisionSample
+from quorate.etcd.revision_clock import SAMPLE_EVERY_S, RevisionSample
 from quorate.monitoring.metrics import (
     MetricSample,
     RunOutcome,
@@ -459,6 +459,8 @@ def list_cluster_checks(
     yield PeriodicCheck(
         f"credentials of {name}", monitor.check_credentials, CREDENTIALS_S, f"credentials of {name}", spread=True
     )
+    if monitor.cluster.backup.continuous:
+        yield PeriodicCheck(f"closed ports of {name}", monitor.check_closed_ports, SAMPLE_EVERY_S, "closed ports")
     if remedies:  # one target, so that surveys never take all threads
         yield PeriodicCheck(f"remedies of {name}", remedies.survey_if_due, LOOK_S, "remedies")
     if removal:

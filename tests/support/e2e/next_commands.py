@@ -10,7 +10,7 @@ from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.fast_command import QUORATE
 
 NEXT_LINE = re.compile(r"^\s*(?:next|your decision): (.+)$(?:\n +# (?!--)(.+))?", re.MULTILINE)
-OVERRIDE_WORDS = re.compile(r"--(override-gate|reason|break-glass|incident|accept|as)\b|\bapprove\b")
+OVERRIDE_WORDS = re.compile(r"--(override-gate|reason|break-glass|powered-off|incident|accept|as)\b|\bapprove\b")
 MAX_STEPS = 6
 TIMEOUT_S = 600.0
 
