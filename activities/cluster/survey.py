@@ -15,7 +15,7 @@ from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.queries import PARALLEL, ask_all, collect_answers, try_asking
 from activities.cluster.unread_certificates import add_unread_certificates
 from activities.continuous.change_log import ChangeLog
-from activities.continuous.moment_search import find_latest_moment
+from activities.continuous.moment_search import find_latest_moment, find_suspect_moment
 from activities.continuous.moment_snapshot import open_log_for_reading
 from activities.streams.compression import decompress_any
 from quorate.backup.catalogue import BackupIndex
@@ -29,6 +29,8 @@ from quorate.cluster.left_out_members import LeftOutMember, drop_returned_member
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.continuous.moment_survey import MomentSurvey
 from quorate.database.last_revision import build_file_part_command, find_last_revision
 from quorate.database.wal import LogPosition, build_last_segment_command, read_log_position
 from quorate.engine.operation_records import load_lineages
@@ -251,22 +253,32 @@ class ClusterSurveyor:
         if seen.is_log_asked or seen.store or not seen.counting:
             return seen
         limit_s = min(self.patience.store_s or math.inf, max(self.patience.log_s, self.patience.timeout_s))
-        lock = self.log_listing_locks.setdefault(name, Lock())
+        lock, counting_lock = (self.log_listing_locks.setdefault(key, Lock()) for key in (name, f"{name}/keys"))
+        moments: list[Moment | None] = []  # it counts also if the look at its keys is late or fails
 
-        def find_moment(_: str) -> Moment | None:
+        def read_log(_: str) -> MomentSurvey | None:
             if not lock.acquire(timeout=limit_s):
                 raise Unreachable("an earlier listing has not ended")
             try:
                 log = self.open_change_log(name, cluster, store)
-                return find_latest_moment(log, log.read_index(), seen.foldable, seen.related())
+                index = log.read_index()
+                moments.append(find_latest_moment(log, index, seen.foldable, seen.related()))
             finally:
                 lock.release()
+            if seen.has_quorum or not moments[0] or not counting_lock.acquire(blocking=False):
+                return None
+            try:
+                found = log.resolve_moment(MomentChoice(), seen.foldable, seen.related(), index)
+                return find_suspect_moment(log, found, cluster.backup.shrink_percent)
+            finally:
+                counting_lock.release()
 
-        found = ask_all((STORE_NAME,), find_moment, limit_s)[STORE_NAME]
-        if isinstance(found, NoAnswer):
-            self.report_progress(f"the change log cannot be listed: {show_on_one_line(found.reason)}")
-            found = None
-        return replace(seen, latest_moment=found, is_log_asked=True)
+        suspect = ask_all((STORE_NAME,), read_log, limit_s)[STORE_NAME]
+        if isinstance(suspect, NoAnswer):
+            if not moments:
+                self.report_progress(f"the change log cannot be listed: {show_on_one_line(suspect.reason)}")
+            suspect = None
+        return replace(seen, latest_moment=next(iter(moments), None), suspect_moment=suspect, is_log_asked=True)
 
     def open_change_log(self, name: str, cluster: Cluster, store: Store) -> ChangeLog:
         signers = TrustedSigners(self.signatures, cluster.trust, self.read_own_key())

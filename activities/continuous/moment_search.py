@@ -1,6 +1,6 @@
 """Read what a plan needs from the change log: the survey of one moment, and the newest moment."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog, select_path
@@ -9,6 +9,7 @@ from quorate.continuous.changes import KeyTotals, Moment, Transaction
 from quorate.continuous.log_index import LogIndex
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.moment_survey import MomentSurvey, may_have_shrunk, survey_moment, survey_moment_by_totals
+from quorate.continuous.segment import SegmentName
 from quorate.errors import QuorateError
 
 CHECKED_SEGMENTS_MAX = 10
@@ -22,7 +23,9 @@ def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: in
     """
     index, chain = found.index or log.read_index(), found.moment.chain
     later = read_later_transactions(log, found.moment, index)
-    totals = read_long_log_totals(log, found, index)
+    path = list_segments(found, index)
+    is_short = len(path) <= SHORT_LOG_SEGMENTS and sum(each.size_bytes for each in path) <= SHORT_LOG_BYTES
+    totals = None if is_short else read_totals(log, found, path)
     if totals and not may_have_shrunk(found.manifest, totals, shrink_percent):
         last = read_last_transactions(log, chain, index, after=found.manifest.revision, until=found.moment.revision)
         return survey_moment_by_totals(found, totals, last=last, later=later)
@@ -33,16 +36,24 @@ def read_moment_survey(log: ChangeLog, found: ResolvedMoment, shrink_percent: in
     )
 
 
-def read_long_log_totals(log: ChangeLog, found: ResolvedMoment, index: LogIndex) -> KeyTotals | None:
-    """Read the totals between the backup and the moment from two segments.
+def find_suspect_moment(log: ChangeLog, found: ResolvedMoment, shrink_percent: int) -> MomentSurvey | None:
+    """Survey a moment only if too many of its keys are gone. Usually two segments show that they are not."""
+    totals = read_totals(log, found, list_segments(found, found.index or log.read_index()))
+    if totals and not may_have_shrunk(found.manifest, totals, shrink_percent):
+        return None
+    survey = read_moment_survey(log, found, shrink_percent)
+    return survey if survey.suspicion else None
 
-    None if the log is short, or if one of the two is unusable or has no totals.
-    """
-    after, until = found.manifest.revision, found.moment.revision
+
+def list_segments(found: ResolvedMoment, index: LogIndex) -> Sequence[SegmentName]:
     chain = index.find_chain(found.moment.chain)
-    path = select_path(chain.segments, after, until) if chain else []
-    is_short = len(path) <= SHORT_LOG_SEGMENTS and sum(each.size_bytes for each in path) <= SHORT_LOG_BYTES
-    if is_short or path[-1].last < until:
+    return select_path(chain.segments, found.manifest.revision, found.moment.revision) if chain else []
+
+
+def read_totals(log: ChangeLog, found: ResolvedMoment, path: Sequence[SegmentName]) -> KeyTotals | None:
+    """Read the totals between the backup and the moment from two segments; None if one is unusable or has none."""
+    after, until = found.manifest.revision, found.moment.revision
+    if not path or path[-1].last < until:
         return None
     try:
         at_backup, at_moment = log.read_totals(path[0], after), log.read_totals(path[-1], until)

@@ -71,6 +71,7 @@ class ClusterState:
     installed: dict[str, str] = field(default_factory=dict)  # etcd's version by node, if no member answers for it
     timeout_s: float = 0.0  # how long the survey waited for each answer; 0 for the usual short limits
     latest_moment: Moment | None = None  # of the change log; read only if a restore may be needed
+    suspect_moment: MomentSurvey | None = None  # that moment, if too many of its keys are gone
     is_log_asked: bool = False  # for `latest_moment`, also if the store was too slow to tell it
     moment_survey: MomentSurvey | None = None  # of the moment that a restore asks for
     samples: tuple[RevisionSample, ...] = ()  # since the newest backup; read only if a restore may be needed

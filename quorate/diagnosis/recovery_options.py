@@ -31,7 +31,7 @@ from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_st
 from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 from quorate.errors import BadInput, NoAnswer
-from quorate.restore.moments import MOMENT_OPTION, find_newer_moment
+from quorate.restore.moments import MOMENT_OPTION, find_newer_moment, offer_moment_before_shrink
 from quorate.runbooks.restore import describe_backup_losses
 from quorate.text.age import format_age_limit
 
@@ -217,6 +217,7 @@ def offer_restores(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
     moment = offer_latest_moment(case)
     newest = (moment, member) if member and is_change_log_ahead(case.seen, member.member) else (member, moment)
     found = tuple(way for way in (*newest, backup, *offer_uncompared_members(case)) if way)
+    found = offer_moment_before_shrink(case.name, case.seen.suspect_moment, found)
     return found or offer_database_only(case)
 
 

@@ -14,6 +14,12 @@ def advise_step_before_restore(settings: Cluster, seen: ClusterState, advice: Ad
     """If a gate would refuse the advised restore, advise the page of that gate first."""
     if advice.command != advise("restore").command or not (gate := find_refusing_node_gate(settings, seen)):
         return advice
+    if gate == "node-unreachable":
+        names = sorted(seen.unreachable.keys() - seen.left_out)
+        without = advice.with_arguments(*(word for name in names for word in ("--without", name)))
+        comment = f"first try to reach {', '.join(names)}, whose data may still count"
+        if seen.answering.keys().isdisjoint(names):
+            return advise("page", gate, comment=f"{comment}; only for a node that is gone for good", then=without)
     return advise("page", gate, comment="this gate refuses a restore; do what the page says, and then", then=advice)
 
 

@@ -115,7 +115,7 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
         MACHINE_SANDBOX_ENTRY if own else SANDBOX_ENTRY,
         explain(
             InventoryEntry("objectives", fields=(InventoryEntry("rto", "1h"), InventoryEntry("rpo", "2h"))),
-            "Set the longest allowed outage (rto) and the highest allowed age of the newest backup (rpo).",
+            "Set the longest allowed recovery (rto) and the highest allowed age of the newest backup (rpo).",
         ),
         explain(
             InventoryEntry("approval", fields=(InventoryEntry("people", 1),)),

@@ -2,6 +2,8 @@
 
 from datetime import UTC, datetime
 
+from quorate.text.quantities import round_outwards
+
 
 def format_elapsed(seconds: float | None) -> str:
     """Format `0.31 s`, `9.4 s`, `42 s`, `5 min 3 s`, `3 h 5 min`, `2 d 4 h`; a dash if unknown."""
@@ -23,6 +25,7 @@ def format_interval(least_s: float | None, most_s: float | None) -> str:
         return "unknown"
     if least_s is None or least_s == most_s:
         return format_elapsed(most_s) if least_s is not None else f"at most {format_elapsed(most_s)}"
+    least_s, most_s = round_outwards(least_s, most_s, seconds_below_s=3600)
     return f"{format_elapsed(least_s) if least_s else '0'} to {format_elapsed(most_s)}"
 
 

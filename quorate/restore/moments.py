@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from quorate.advice import advise
 from quorate.backup.catalogue import FOLD_FOLDER, Manifest
+from quorate.cluster.data_source import MemberSource
 from quorate.cluster.state import ClusterState
 from quorate.continuous.changes import Moment
 from quorate.continuous.log_records import get_chain_cluster_id
@@ -108,6 +109,15 @@ def offer_moment_before_shrink(
         f"every write after revision {revision}",
         str(advise("restore", cluster, "--snapshot", survey.backup.id, "--revision", str(revision))),
     )
-    others = [way for way in ways if way.id != MOMENT_OPTION]
+    others = [way for way in ways if way.id not in {MOMENT_OPTION, BEFORE_SHRINK_OPTION}]
     place = next((number for number, way in enumerate(others) if way.id == "backup"), len(others))
     return (*others[:place], before, *others[place:])
+
+
+def warn_of_deletions(cluster: str, source: MemberSource | None, seen: ClusterState) -> Iterator[str]:
+    """Warn that the present data of a member may lack the same keys as the newest moment."""
+    if source and not source.operation and (survey := seen.suspect_moment):
+        yield (
+            f"the data of {source.member} may contain a large deletion, as the newest moment does "
+            f"({survey.suspicion}); `{advise('changes', cluster)}` shows how to take it back"
+        )

@@ -278,6 +278,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
         former_hosts=(*aim.member_changes.former_hosts, *(host for each in aim.gone for host in each.hosts)),
         announced=tuple(list_restore_announcements(aim)),
         afterwards=(
+            *moments.warn_of_deletions(request.cluster, aim.source, aim.seen),
             *(f"lost with this restore: {each}" for each in describe_v2_loss(aim)),
             *list_removed_node_followups(
                 aim.settings, request.cluster, aim.gone, {each.member: each.unlists for each in chosen.shares}
@@ -398,6 +399,7 @@ def compute_restore_bump(aim: RestoreContext) -> int:
 def describe_restore_costs(aim: RestoreContext) -> Iterator[str]:
     """Describe what will be lost and what may go wrong."""
     yield from describe_losses(aim.origin, aim.source, aim.seen)
+    yield from (f"warning: {each}" for each in moments.warn_of_deletions(aim.request.cluster, aim.source, aim.seen))
     yield from describe_v2_loss(aim)
     yield from distribution_notes.describe_unit_risks(aim.settings, aim.source, aim.seen)
     yield from describe_open_ports(aim.staying, aim.seen)

@@ -1,5 +1,7 @@
 """Format sizes and durations."""
 
+import math
+
 SIZE_UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
 
 
@@ -36,3 +38,10 @@ def format_clock(seconds: float) -> str:
     """`00:14`: minutes and seconds."""
     whole = max(0, int(seconds))
     return f"{whole // 60:02}:{whole % 60:02}"
+
+
+def round_outwards(least_s: float, most_s: float, *, seconds_below_s: float = 600) -> tuple[float, float]:
+    """Round two bounds to the smallest unit that is printed for them, so that they stay true."""
+    units = ((10, 0.1), (seconds_below_s, 1), (86400, 60), (math.inf, 3600))
+    low, high = (next(unit_s for below_s, unit_s in units if each < below_s) for each in (least_s, most_s))
+    return math.floor(round(least_s / low, 6)) * low, math.ceil(round(most_s / high, 6)) * high

@@ -18,6 +18,7 @@ from tests.support.e2e.drills import list_failed_checks
 from tests.support.e2e.etcd_keys import etcdctl_argv, get_key, put_key
 from tests.support.e2e.inventory_edits import temporary_cluster_fields
 from tests.support.e2e.labs import run_daemon
+from tests.support.e2e.next_commands import type_command
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.waiting import wait_until
 
@@ -115,6 +116,20 @@ def test_moment_before_a_mass_deletion_is_offered_and_restored(followed: Quorate
     assert read_revision(followed) > before + 2
     report = followed.run("report", result["operation"], "--format", "md").stdout
     assert f"revision {before}, written" in report
+
+
+def test_overview_of_a_dead_cluster_advises_the_moment_before_a_mass_deletion(followed: QuorateCli) -> None:
+    put_key(followed, "/before/wipe")
+    before = wait_for_log(followed)
+    run_etcdctl(followed, "del", "/", "--prefix")
+    wait_for_log(followed)
+    for node in followed.lab.nodes:
+        wreck(followed.lab, "wipe", node.name)
+
+    advice = type_command(followed, "quorate").next
+    assert advice.endswith(f"--revision {before}")
+    assert type_command(followed, f"{advice} --confirm {followed.cluster}").exit_code == 0
+    assert get_key(followed, "/before/wipe") == "x"
 
 
 def test_quorum_loss_drill_restores_the_newest_moment_and_reports_its_loss(followed: QuorateCli) -> None:

@@ -201,7 +201,7 @@ def test_static_pod_log_command_runs_whole_pipe_as_root() -> None:
 def test_page_of_a_refusing_gate_is_advised_before_the_restore(tmp_path):
     lost = found(replace(QUORUM_LOST, nodes={**QUORUM_LOST.nodes, "c": NO_ANSWER}), tmp_path)[0]
     assert lost.advice.format_command() == "quorate page node-unreachable"
-    assert str(lost.advice.then) == "quorate restore demo --from-member a"
+    assert str(lost.advice.then) == "quorate restore demo --from-member a --without c"
 
 
 def test_members_behind_the_firewall_of_a_restore_are_no_lost_quorum(tmp_path):

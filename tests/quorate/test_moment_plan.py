@@ -18,6 +18,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
+from quorate.report.time_format import format_interval
 from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
 from quorate.runbooks.restore import plan_restore
 from tests.support.cluster_states import QUORUM_LOST
@@ -242,3 +243,17 @@ def test_plan_counts_keys_whose_lease_has_no_known_time():
 def test_loss_during_a_gap_begins_at_the_end_of_the_former_chain():
     gap = ChainEnd("chain-c1", 50, "compacted", "", START + 260, complete_at=START + 250)
     assert estimate_least_loss(BACKUP, (), FollowerState("demo", gaps=(gap,)), START + 300).most_s == 50
+
+
+def test_suspect_newest_moment_is_not_advised_and_a_member_gets_a_warning():
+    survey = survey_log(build_log((1, update_key(b"/kept")), (200, delete_keys(0, 15))), 43)
+    seen = replace(QUORUM_LOST, latest_moment=survey.moment, suspect_moment=survey)
+    ways = find_recovery_options(DiagnosisContext("demo", REQUEST.settings, seen, BACKUP_TIME))
+    assert [way.id for way in ways] == ["from-member", "before-shrink", "backup"]
+    plan = plan_restore(replace(REQUEST, options=replace(REQUEST.options, from_member="a")), seen)
+    assert all("75 % are gone" in "".join(lines) for lines in (plan.losses, plan.afterwards))
+
+
+def test_printed_bounds_enclose_the_measured_ones():
+    assert format_interval(14.6, 15.4) == "14 s to 16 s"
+    assert format_interval(3601, 3602) == "1 h to 1 h 1 min"

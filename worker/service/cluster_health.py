@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from activities.cluster.cached_backup_index import FRESH_S
 from activities.cluster.survey import SurveyTimeouts
 from quorate.advice import advise
+from quorate.cluster.revision_loss import account_backup_loss
 from quorate.cluster.state import ClusterState
 from quorate.continuous.follower_state import STALE_S, FollowerState
 from quorate.continuous.stored_log import StoredLog
@@ -28,6 +29,7 @@ from quorate.drill.coverage import DrillCoverage
 from quorate.errors import Failed, NoAnswer
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.readiness import SETTLED_S
+from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
 from quorate.inventory.models import Cluster
 from quorate.node.probe import NodeState
 from worker.runtime.open_regressions import find_regression_findings
@@ -336,4 +338,6 @@ def estimate_current_loss(
     except Failed:
         ticks = ()
     now = context.now.timestamp()
+    if stopped_at := account_backup_loss(context.seen, newest).ended_before:
+        ticks += (RevisionSample(stopped_at, now, NO_QUORUM, 0),)
     return estimate_least_loss(newest, ticks, log, now)

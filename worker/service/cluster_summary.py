@@ -10,7 +10,7 @@ from datetime import datetime
 from quorate.diagnosis.finding import Finding
 from quorate.drill.coverage import DrillCoverage
 from quorate.etcd.data_loss import LossEstimate
-from quorate.text.quantities import format_seconds
+from quorate.text.quantities import format_seconds, round_outwards
 
 UNKNOWN = "unknown"
 STATES = ("FAIL", UNKNOWN, "WARN", "OK")  # the worst first
@@ -103,7 +103,7 @@ class ClusterSummary:
         """Format the loss as a range, because etcd does not record when it has written."""
         if self.loss is None:
             return UNKNOWN
-        least, most = format_seconds(self.loss.least_s), format_seconds(self.loss.most_s)
+        least, most = map(format_seconds, round_outwards(self.loss.least_s, self.loss.most_s))
         return f"{least} to {most}" if self.loss.least_s else f"at most {most}"
 
     def format_restore_proof(self, now: float) -> str:

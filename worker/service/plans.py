@@ -59,6 +59,8 @@ def advise_after_refused_restore(plan: Plan) -> NextCommand:
         return NextCommand(advise("inspect", plan.chosen.cluster, comment=comment))
     earlier = next((way for way in plan.ways if way.id == BEFORE_SHRINK_OPTION), None)
     if earlier and any(gate.id == "suspect" for gate in plan.refusals):
+        if any(gate.id == "quorum-healthy" for gate in plan.refusals):
+            return NextCommand(advise("changes", plan.chosen.cluster, comment="shows how to take the deletion back"))
         return NextCommand(earlier.advice.with_comment("the moment before the keys were deleted"))
     return advise_gate_page(plan)
 

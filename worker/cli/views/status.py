@@ -169,6 +169,6 @@ def render_degraded_backup(cluster: ClusterSummary, server: ServerState, style: 
     lines += [f"  reason: {each}" for each in newest.findings]
     lines = [wrap_quoted_lines(line, style.columns) for line in lines]
     lines.append("  what that means: quorate page degraded")
-    if server.can_back_up(cluster):
+    if server.can_back_up(cluster) and not cluster.findings:  # their cause may degrade the next one too
         lines.append(style.format_next(advise("backup", cluster.name), 2))
     return "\n".join(lines)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
 from quorate.engine.undeletion import name_claim_data
-from quorate.text.quantities import format_seconds, format_size
+from quorate.text.quantities import format_seconds, format_size, round_outwards
 from worker.service.results import get_operation_kind, is_restore
 
 if TYPE_CHECKING:
@@ -163,7 +163,9 @@ def list_drill_objectives(result: "DrillResult") -> Iterator[Fact]:
         return
     yield "RTO", " of ".join(map(format_optional_duration, (result.clock.rto_s, result.rto_objective_s)))
     if result.lost.most_s is not None:
-        data_loss = " to ".join(map(format_optional_duration, (result.lost.least_s, result.lost.most_s)))
+        data_loss = " to ".join(
+            map(format_optional_duration, round_outwards(result.lost.least_s or 0, result.lost.most_s))
+        )
         yield "RPO", f"{data_loss} of {format_optional_duration(result.rpo_objective_s)}"
 
 
