@@ -516,6 +516,10 @@ class S3Store:
                 self.client.head_bucket(**self._bucket())
         except Missing as error:
             raise Denied(f"there is no bucket {self.settings.bucket}") from error
+        except Denied:
+            with map_s3_errors(f"bucket {self.settings.bucket}"):  # the answer to HEAD has no body, and so no reason
+                self.client.list_objects_v2(**self._bucket(), Prefix=self._key(""), MaxKeys=1)
+            raise
 
     def _list_rows(self, kind: ListingKind, prefix: str, skip: str = "") -> Iterator[Any]:
         where = {**self._bucket(), "Prefix": self._key(prefix)}
