@@ -24,7 +24,7 @@ class PrintedLoss:
     asked_at: float = math.inf
     read_at: float = math.inf
 
-    def judge(self, *, kept: Sequence[float], lost: Sequence[float]) -> Iterator[str]:
+    def judge_bounds(self, *, kept: Sequence[float], lost: Sequence[float]) -> Iterator[str]:
         first = min(lost, default=0.0)
         shortest_s = max((each - first for each in lost if each <= self.asked_at), default=0.0)
         last_kept = max((each for each in kept if each < first), default=-math.inf)
@@ -52,7 +52,7 @@ def judge_loss(
         if lost:
             yield f"the restore names no loss, and {len(lost)} writes are lost"
         return
-    yield from PrintedLoss("the restore", loss["least_s"], loss["most_s"]).judge(kept=kept, lost=lost)
+    yield from PrintedLoss("the restore", loss["least_s"], loss["most_s"]).judge_bounds(kept=kept, lost=lost)
     if has_log and loss["most_s"] - loss["least_s"] > BOUNDS_APART_S:
         yield f"the bounds of {loss} are more than {BOUNDS_APART_S:.0f} s apart, although the change log is current"
 

@@ -82,7 +82,7 @@ class WriteJournal:
         last_before = max(each for each in (*kept_times, *lost_times) if each < first_after)
         return [
             *judge_loss(result, kept=kept_times, lost=lost_times, has_log=has_log),
-            *(flaw for each in printed for flaw in each.judge(kept=kept_times, lost=lost_times)),
+            *(flaw for each in printed for flaw in each.judge_bounds(kept=kept_times, lost=lost_times)),
             *judge_outage(result, last_before=last_before, first_after=first_after),
         ]
 

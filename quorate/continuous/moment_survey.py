@@ -38,9 +38,7 @@ class MomentSurvey:
     revision_before_shrink: int = 0
     warnings: tuple[str, ...] = ()  # deletions that the moment contains, or that go on after its restore
     first_lost_between: tuple[float, float] | None = None  # the times of the first of `lost_writes`
-    storage_keys: frozenset[StorageKey] = (
-        frozenset()
-    )  # by name, those that writes after the backup are encrypted with
+    storage_keys: frozenset[StorageKey] = frozenset()  # those that encrypt the writes after the backup
 
     @property
     def origin(self) -> Manifest:
@@ -137,7 +135,7 @@ def survey_moment_by_totals(
     collected, (lost_writes, first_lost) = MomentWarnings(), list_lost_writes(later)
     for transaction in last:
         collected.add_transaction(transaction)
-    warnings = list(collected.describe())
+    warnings = list(collected.list_warnings())
     if totals.deleted >= LARGE_DELETION_KEYS:
         warnings.append(
             f"{totals.deleted} keys were deleted between the backup and this moment; "
@@ -177,7 +175,7 @@ def survey_moment(
         size_bytes=tally.size_bytes,
         lost_writes=lost_writes,
         first_lost_between=first_lost,
-        warnings=tuple(collected.describe()),
+        warnings=tuple(collected.list_warnings()),
         storage_keys=frozenset(collected.storage_keys),
         notes=found.notes,
         suspicion=tally.describe_shrink(),

@@ -45,7 +45,7 @@ class MomentWarnings:
                 envelope = parse_envelope(change.value[:ENVELOPE_HEAD_BYTES])
                 self.storage_keys.add(StorageKey(envelope.provider, envelope.name))
 
-    def describe(self) -> Iterator[str]:
+    def list_warnings(self) -> Iterator[str]:
         yield from describe_deletions(self.collector)
         if count := sum(self.granted_s.get(each) == SHORTEST_S for each in self.lease_by_key.values()):
             yield (

@@ -100,6 +100,7 @@ class Journey:
         result = self.machine.cli.json("watch", operation)
         assert self.journal.judge_figures(result, lost, has_log=True, printed=printed) == []
         report = self.machine.cli.run("report", operation, "-f", "json").stdout
+        assert result["loss"]
         assert list(judge_report(result, report)) == []
 
     def read_stored_revision(self) -> int:
