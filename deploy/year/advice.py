@@ -37,7 +37,8 @@ def follow_advice(site: Site, runbook: str, gates: tuple[str, ...] = ()) -> list
         words = words[2:] if words[:1] == ["--config"] else words
         if program != "quorate" or FORBIDDEN_WORDS.intersection(words) or (words and words in typed):
             raise CommandError(f"after {typed}, this advice cannot be followed: {lines[-1]}")
-        if words[:2] == [runbook, site.cluster]:
-            return words[2:]
+        command = words[2:] if words[:1] == ["--timeout"] else words  # operations wait long by themselves
+        if command[:2] == [runbook, site.cluster]:
+            return command[2:]
         typed.append(words)
     raise CommandError(f"the advice does not lead to `{runbook}`: {typed}")

@@ -56,31 +56,34 @@ class JudgedRestore:
     def run(self, *words: str, gates: tuple[str, ...] = ()) -> None:
         """Read the plan, and restore. For some restores, a second person approves late."""
         site = self.site
-        self._note_plan("restore", site.cluster, *words, "--dry-run")
+        is_loss_known = "--from-member" not in words
+        self._note_plan("restore", site.cluster, *words, "--dry-run", is_loss_known=is_loss_known)
         delay_s = random.Random(f"{site.lab.spec.shape} {site.number}").choice(APPROVAL_DELAYS_S)
         with require_second_person(site) if delay_s else nullcontext(), ThreadPoolExecutor(1) as pool:
             result = pool.submit(site.run_operation, "restore", *words, outcome="restored", gates=gates)
             if delay_s:
                 time.sleep(delay_s)  # the delay is the fault
-                poll_until(lambda: result.done() or self._approve_plan(), PLANNING_S, POLL_S)
+                poll_until(
+                    lambda: result.done() or self._approve_plan(is_loss_known=is_loss_known), PLANNING_S, POLL_S
+                )
         advice = result.result()
         site.expected = replace(site.expected, new_cluster=True)
         administrator.follow_restore(site.lab, advice)
 
-    def _approve_plan(self) -> bool:
+    def _approve_plan(self, *, is_loss_known: bool) -> bool:
         cluster: dict[str, Any] = self.site.ask()[1]["clusters"][0]
         if not (approval := (cluster["now"] or {}).get("approval")):
             return False
-        self._note_plan("approve", cluster["running"], "--as", "kim")
+        self._note_plan("approve", cluster["running"], "--as", "kim", is_loss_known=is_loss_known)
         self.site.require("approve", cluster["running"], "--digest", approval["digest"], "--as", "kim")
         return True
 
-    def _note_plan(self, *words: str) -> None:
+    def _note_plan(self, *words: str, is_loss_known: bool) -> None:
         asked_at = time.monotonic()
         ran = self.site.product.run(*words)
         if loss := read_loss(f"`quorate {words[0]}`", ran.stdout + ran.stderr, asked_at):
             self.printed.append(loss)
-        elif "--from-member" not in words and words[0] == "restore":
+        elif is_loss_known:
             self.site.flaws.append(f"the plan names no loss: {ran.stdout}{ran.stderr}")
 
 

@@ -12,7 +12,6 @@ from quorate.diagnosis import timeouts
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.recovery_options import find_majority_cluster_id, find_recovery_options, find_thaw_problem
-from quorate.diagnosis.refused_advice import advise_step_before_restore
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.node.controller_hold import HOLD_FILE_NAME
@@ -52,7 +51,6 @@ def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
             reason += f". {warning}"
         ways = find_recovery_options(case)
         advice = ways[0].advice if ways else advise("page", "impostor", comment="says how to choose the data to keep")
-        advice = advise_step_before_restore(case.settings, case.seen, advice)
         yield Finding("impostor", "FAIL", message, reason, advice, ways)
     elif evidence := history.find_impostor_evidence(case.seen):
         message = "this is not the original cluster: the serving members are younger, or were replaced by a restore"
@@ -122,7 +120,6 @@ def diagnose_frozen(case: DiagnosisContext) -> Iterator[Finding]:
         if harm := find_thaw_problem(case):
             ways = find_recovery_options(case)
             advice = ways[0].advice if ways else advise("plan restore", case.name)
-            advice = advise_step_before_restore(case.settings, case.seen, advice)
             yield Finding(FROZEN_STATE, "FAIL", message, f"{evidence}; do not thaw it: {harm}", advice, ways)
             return
         restores = f"; to restore from a backup instead: quorate plan restore {case.name}"
@@ -191,7 +188,7 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice)
         return
     message, ways = f"quorum is lost: {answer}", find_recovery_options(case)
-    advice = advise_step_before_restore(case.settings, seen, ways[0].advice) if ways else advise("doctor", case.name)
+    advice = ways[0].advice if ways else advise("doctor", case.name)
     yield Finding("quorum-lost", "FAIL", message, evidence, advice, ways)
 
 

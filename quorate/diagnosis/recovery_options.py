@@ -17,6 +17,7 @@ from quorate.cluster.history import (
     find_furthest_data,
     find_impostor_evidence,
 )
+from quorate.cluster.late_answers import list_undecided
 from quorate.cluster.revision_loss import account_moment_loss, describe_lost_revisions
 from quorate.cluster.state import ClusterState
 from quorate.cluster.unreadable_members import find_unreadable_members, is_member_hanging
@@ -92,9 +93,11 @@ def find_stray_members(seen: ClusterState) -> dict[str, str]:
 
 def offer_member_repair(case: DiagnosisContext) -> Iterator[RecoveryOption]:
     """Offer a repair for each lost member. While the quorum holds, a restore is never offered."""
-    apart, slow = find_stray_members(case.seen), list_slow_members(case)
-    yield from (offer_longer_look(case, name) for name in slow)
-    for name in sorted({*case.gone, *apart} - set(slow)):
+    apart = find_stray_members(case.seen)
+    slow_nodes = case.seen.unreachable.keys() & list_undecided(case.settings, case.seen)
+    slow = {*list_slow_members(case), *slow_nodes.intersection(case.gone)}
+    yield from (offer_longer_look(case, name) for name in sorted(slow))
+    for name in sorted({*case.gone, *apart} - slow):
         if name in case.seen.unreachable:
             yield build_option(
                 "reach", f"find out why {name} does not answer", NO_LOSS, advise("doctor", case.name), name

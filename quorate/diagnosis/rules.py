@@ -23,7 +23,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_data import diagnose_data_mismatch, diagnose_deleted_data
 from quorate.diagnosis.merge import merge_findings
-from quorate.diagnosis.refused_advice import adapt_to_distribution
+from quorate.diagnosis.refused_advice import adapt_to_distribution, advise_step_before_restore
 from quorate.diagnosis.remedies import attach_remedies
 from quorate.diagnosis.restore_tools import diagnose_restore_tools
 from quorate.inventory.fields import format_setting_duration
@@ -252,6 +252,10 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         *left_out_nodes.diagnose_left_out_nodes(case),
         *membership.diagnose_future_members(case),
         *attach_remedies(members, [finding for rule in FINDING_RULES for finding in rule(members)]),
+    ]
+    findings = [
+        replace(each, advice=advise_step_before_restore(members.settings, members.seen, each.advice))
+        for each in findings
     ]
     if case.claim:
         findings = [replace(finding, advice=advise("watch", case.claim)) for finding in findings]

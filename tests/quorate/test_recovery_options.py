@@ -14,6 +14,7 @@ from quorate.diagnosis.rules import collect_findings
 from quorate.errors import CommandFailed, NoAnswer
 from quorate.etcd.members import EtcdStatus
 from quorate.node.diagnostics import NodeDiagnostics
+from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.text.age import format_age
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, node_with_etcd
 from tests.support.demo_cluster import etcd_status, inventory
@@ -22,6 +23,7 @@ from tests.support.member_states import STOPPED_NODE, cluster_of, serving_cluste
 
 NO_BACKUP: dict[str, object] = {"manifests": ()}
 LATE = NoAnswer("it did not answer within 10 s", late=True)
+SLOW_NODE_WITHOUT_ETCD = replace(serving_cluster_of("rru"), nodes={**serving_cluster_of("rru").nodes, "c": LATE})
 NO_LOG = NoAnswer("no such file", CommandFailed.kind)
 
 
@@ -46,6 +48,8 @@ def found(seen: ClusterState, tmp_path: Path) -> list[tuple[str, str]]:
         (serving_cluster_of("rrw"), [("replace-member", "c")]),
         (serving_cluster_of("rrc"), [("remove-cause", "c")]),
         (serving_cluster_of("rru"), [("reach", "c")]),
+        (SLOW_NODE_WITHOUT_ETCD, [(LONGER_LOOK_OPTION, "c")]),
+        (replace(SLOW_NODE_WITHOUT_ETCD, timeout_s=60), [("reach", "c")]),
         (serving_cluster_of("rrr"), [("look", "c")]),
         (cluster_of("sss"), [("start", "a"), ("from-member", "a"), ("backup", "")]),
         (cluster_of("wss"), [("start", "b"), ("from-member", "b"), ("backup", "")]),

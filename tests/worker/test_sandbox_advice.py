@@ -104,3 +104,12 @@ def test_daemon_admits_a_drill_on_a_member() -> None:
     assert request.prove
     assert request.prove.on_member
     assert admit_request(request, inventory) == request
+
+
+def test_advice_keeps_the_typed_store_where_a_command_takes_one():
+    context = typer.Context(typer.main.get_command(build_app(())), info_name="changes")
+    context.params["store"] = "second"
+    cli = CliContext(None, context)
+    assert cli.format_advice(advise("restore", "demo")) == "quorate restore demo --store second"
+    assert cli.format_advice(advise("restore", "demo", "--store", "third")) == "quorate restore demo --store third"
+    assert cli.format_advice(advise("inspect", "demo")) == "quorate inspect demo"
