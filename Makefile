@@ -82,8 +82,8 @@ year: setup  ## 17 operations and faults in a row, each judged by the cluster al
 soak: setup  ## scheduled runs back to back through one daemon, then a year of records: RUNS=2000
 	@$(BIN)/python -m deploy.soak $(if $(filter file,$(origin RUNS)),,--runs $(RUNS))
 
-lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD=
-	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) \
+lab-up: setup  ## a real cluster: LAB=demo MEMBERS=3 ETCD=3.6 CONTROL_PLANE=systemd (or static-pods, external, none) SHAPE=plain (or kubeadm, hardened, debian, centos, moved, kubespray, cfssl, k3s) SANDBOX= SPARES=0 NEXT_ETCD= VARIANT= (virtual-ip, moved, sqlite)
+	@$(BIN)/python -m deploy.lab up $(LAB) --members $(MEMBERS) --etcd $(ETCD) --shape $(SHAPE) --spares $(SPARES) $(if $(VARIANT),--variant $(VARIANT)) \
 		$(if $(CONTROL_PLANE),--control-plane $(CONTROL_PLANE)) $(if $(SANDBOX),--sandbox) $(if $(NEXT_ETCD),--next-etcd $(NEXT_ETCD))
 
 lab-down: setup  ## remove it: LAB=demo

@@ -25,7 +25,7 @@ POD_PARTS = (CONTROL_PLANE, NODE_AGENT, CRICTL)
 
 def make_k0s_parts(_spec: LabSpec, client: DockerClient, say: Say) -> str:
     make_recipe(CONTROL_PLANE, say=say)
-    return image.node_image(client, say)
+    return image.derive_image(client, "k0s-node", image.node_image(client, say), image.HERE / "k0s_node", say)
 
 
 def make_rke2_parts(spec: LabSpec, client: DockerClient, say: Say) -> str:

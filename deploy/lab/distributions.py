@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from deploy.lab.distribution_stand_ins import K0S, RKE2
 from deploy.lab.k3s import K3S
+from deploy.lab.k3s_files import get_root
 
 if TYPE_CHECKING:
     from deploy.lab.distribution import LabDistribution
@@ -15,6 +17,8 @@ DISTRIBUTIONS = {"k3s": K3S, "k0s": K0S, "rke2": RKE2}
 
 
 def find_distribution(spec: LabSpec) -> LabDistribution | None:
+    if spec.shape == "k3s":
+        return replace(K3S, data_dir=f"{get_root(spec)}/server/db/etcd")
     return DISTRIBUTIONS[spec.shape] if spec.control_plane == "distribution" else None
 
 

@@ -39,13 +39,17 @@ def node_image(client: DockerClient, say: Say) -> str:
 
 def pod_node_image(client: DockerClient, say: Say) -> str:
     """The plain node's with containerd and what starts a kubelet, under a name of its own."""
-    plain = node_image(client, say)
-    made_of = (file.read_bytes() for file in sorted(POD_CONTEXT.iterdir()))
-    name = f"quorate-lab-pod-node:{hash_image_sources(plain.encode(), *made_of)}"
+    return derive_image(client, "pod-node", node_image(client, say), POD_CONTEXT, say)
+
+
+def derive_image(client: DockerClient, kind: str, base: str, folder: Path, say: Say) -> str:
+    """Build the Dockerfile of a folder on another image, unless that was done. Return the name."""
+    made_of = (file.read_bytes() for file in sorted(folder.iterdir()))
+    name = f"quorate-lab-{kind}:{hash_image_sources(base.encode(), *made_of)}"
     with lock_cache("image"):
         if not has_image(client, name):
-            say("lab: building the image of a node that runs pods: containerd, runc (usually 40 s)")
-            build_image(client, name, POD_CONTEXT, say, {"NODE": plain})
+            say(f"lab: building the image {kind} (usually 40 s)")
+            build_image(client, name, folder, say, {"NODE": base})
     return name
 
 

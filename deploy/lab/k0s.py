@@ -12,6 +12,7 @@ from deploy.lab.image import HERE
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.machine import NodeFile
 from deploy.lab.node_files import KUBERNETES_NAMES, LOCAL, pair_files
+from deploy.lab.virtual_ip import format_keepalived_config, get_virtual_ip
 
 if TYPE_CHECKING:
     from deploy.lab.spec import Lab, Node
@@ -65,6 +66,7 @@ def list_files(lab: Lab, node: Node, trust: Trust) -> list[NodeFile]:
         NodeFile(f"/etc/systemd/system/{UNIT}", unit.encode()),
         NodeFile(f"/etc/systemd/system/multi-user.target.wants/{UNIT}", target=f"/etc/systemd/system/{UNIT}"),
         NodeFile("/etc/k0s/k0s.yaml", yaml.safe_dump(config).encode(), 0o600),
+        NodeFile(f"{ROOT}/keepalived.conf", format_keepalived_config(get_virtual_ip(node))),
         NodeFile(TOKEN_FILE, token, 0o600) if joins else NodeFile(f"{ROOT}/manifests/tokens/lab.yaml", secret, 0o600),
         NodeFile(f"{ROOT}/manifests/etcd-member/definition.yaml", MEMBER_DEFINITION),
         *(NodeFile(f"{ROOT}/bin/{name}", target=f"/opt/{part}/{name}") for name, part in PROGRAM_PARTS.items()),
@@ -95,7 +97,10 @@ def list_certificate_files(node: Node, trust: Trust) -> list[NodeFile]:
         *pair_files(f"{PKI}/etcd/peer", trust.etcd.sign(node.address, hosts=(node.address,))),
         *pair_files(f"{PKI}/apiserver-etcd-client", trust.etcd.sign("apiserver-etcd-client", hosts=LOCAL)),
         *pair_files(f"{PKI}/ca", authority),
-        *pair_files(f"{PKI}/server", sign("kubernetes", hosts=(node.name, node.address, *LOCAL, *KUBERNETES_NAMES))),
+        *pair_files(
+            f"{PKI}/server",
+            sign("kubernetes", hosts=(node.name, node.address, get_virtual_ip(node), *LOCAL, *KUBERNETES_NAMES)),
+        ),
         NodeFile(f"{PKI}/sa.pub", trust.service_accounts.cert),
         NodeFile(f"{PKI}/sa.key", trust.service_accounts.key, 0o600),
         *(

@@ -13,7 +13,7 @@ from deploy.lab.clients import api_identity
 from deploy.lab.distribution import LabDistribution
 from deploy.lab.errors import LabError
 from deploy.lab.https import Caller
-from deploy.lab.k3s_files import AGENT_UNIT, CONTEXT, DATA_DIR, PAUSE_ARCHIVE, PAUSE_IMAGE, ROOT, SERVER_UNIT
+from deploy.lab.k3s_files import AGENT_UNIT, CONTEXT, DATA_DIR, PAUSE_IMAGE, SERVER_UNIT
 from deploy.lab.k3s_program import API_SERVER, PROGRAM, link_etcd_programs, make_k3s
 from deploy.lab.node_access import node_exec, read_node_file, run_checked
 from deploy.lab.pki import write_secret
@@ -50,14 +50,11 @@ def make_parts(_: LabSpec, client: DockerClient, say: Say) -> str:
     make_k3s(say)
     link_etcd_programs()
     base = image.pod_node_image(client, say)
-    name = f"quorate-lab-k3s-node:{image.hash_image_sources(base.encode(), (CONTEXT / 'Dockerfile').read_bytes())}"
-    with lock_cache("image"):
-        if not image.has_image(client, name):
-            image.build_image(client, name, CONTEXT, say, {"NODE": base})
     with lock_cache("pod-images"):
-        if not PROGRAM.path(PAUSE_ARCHIVE).is_file():
-            make_archive(client, base, PAUSE_IMAGE, PROGRAM.path(PAUSE_ARCHIVE))
-    return name
+        for name, pod_image in k3s_files.ARCHIVES.items():
+            if not PROGRAM.path(name).is_file():
+                make_archive(client, base, pod_image, PROGRAM.path(name))
+    return image.derive_image(client, "k3s-node", base, CONTEXT, say)
 
 
 def set_up(lab: Lab) -> None:
@@ -92,17 +89,18 @@ def fetch_credentials(lab: Lab) -> None:
     """Replace the lab's own certificates and kubeconfig by those that K3s has made."""
     first = lab.nodes[0]
     for name, path in CREDENTIALS.items():
-        write_secret(lab.folder / name, read_node_file(lab, first, f"{ROOT}/server/tls/{path}"))
+        write_secret(
+            lab.folder / name, read_node_file(lab, first, f"{k3s_files.get_root(lab.spec)}/server/tls/{path}")
+        )
     kubeconfig = read_node_file(lab, first, KUBECONFIG).replace(b"127.0.0.1", first.address.encode())
     write_secret(Path(str(lab.kubeconfig)), kubeconfig)
 
 
 def build_workload() -> dict[str, object]:
-    """Build a DaemonSet whose pods only sleep. They use the node's network, since the lab has none for pods."""
+    """Build a DaemonSet whose pods only sleep."""
     labels = {"app": WORKLOAD}
     pod = {
         "containers": [{"name": WORKLOAD, "image": PAUSE_IMAGE.reference, "imagePullPolicy": "Never"}],
-        "hostNetwork": True,
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
     }

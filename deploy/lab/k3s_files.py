@@ -11,7 +11,7 @@ from deploy.lab.image import HERE
 from deploy.lab.k3s_program import PROGRAM
 from deploy.lab.kubeadm import build_kubelet_config
 from deploy.lab.machine import NodeFile
-from deploy.lab.pod_images import PAUSE, PodImage
+from deploy.lab.pod_images import BUSYBOX, PAUSE, PodImage
 
 if TYPE_CHECKING:
     from deploy.lab.spec import Lab, LabSpec, Node
@@ -22,30 +22,41 @@ ROOT = "/var/lib/rancher/k3s"
 DATA_DIR = f"{ROOT}/server/db/etcd"
 CONFIG = "/etc/rancher/k3s/config.yaml"
 SERVER_UNIT, AGENT_UNIT = "k3s.service", "k3s-agent.service"
-PAUSE_IMAGE, PAUSE_ARCHIVE = PodImage("pause", PAUSE), "pause.tar"
+PAUSE_IMAGE = PodImage("pause", PAUSE)
+ARCHIVES = {"pause.tar": PAUSE_IMAGE, "busybox.tar": BUSYBOX}
 CONTAINERD_TEMPLATE = "config-v3.toml.tmpl"
 ADD_ONS = ("coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes")  # they need images
-SWITCHED_OFF = ("kube-proxy", "network-policy", "helm-controller", "cloud-controller")
+SWITCHED_OFF = ("network-policy", "helm-controller", "cloud-controller")
 
 
-def list_blank_files(_: LabSpec) -> list[NodeFile]:
+def get_root(spec: LabSpec) -> str:
+    return "/var/lib/moved-k3s" if spec.variant == "moved" else ROOT
+
+
+def list_blank_files(spec: LabSpec) -> list[NodeFile]:
     """List what lets a container without a registry run pods. The node's image has the links to the program."""
     kubelet: dict[str, object] = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
-    kubelet_config = kubelet | build_kubelet_config()
+    kubelet_config, root = kubelet | build_kubelet_config(), get_root(spec)
     return [
-        NodeFile(f"{ROOT}/agent/images/{PAUSE_ARCHIVE}", PROGRAM.path(PAUSE_ARCHIVE).read_bytes()),
-        NodeFile(f"{ROOT}/agent/etc/containerd/{CONTAINERD_TEMPLATE}", (CONTEXT / CONTAINERD_TEMPLATE).read_bytes()),
-        NodeFile(f"{ROOT}/agent/etc/kubelet.conf.d/50-lab.conf", yaml.safe_dump(kubelet_config).encode()),
+        *(NodeFile(f"{root}/agent/images/{name}", PROGRAM.path(name).read_bytes()) for name in ARCHIVES),
+        NodeFile(f"{root}/agent/etc/containerd/{CONTAINERD_TEMPLATE}", (CONTEXT / CONTAINERD_TEMPLATE).read_bytes()),
+        NodeFile(f"{root}/agent/etc/kubelet.conf.d/50-lab.conf", yaml.safe_dump(kubelet_config).encode()),
     ]
 
 
 def list_files(lab: Lab, node: Node, trust: Trust) -> list[NodeFile]:
+    return [*list_blank_files(lab.spec), *list_role_files(lab, node, derive_token(trust))]
+
+
+def list_role_files(lab: Lab, node: Node, token: str) -> list[NodeFile]:
     """List the files of a server or an agent. Its unit is not enabled yet."""
-    config = build_config(lab, node, derive_token(trust))
-    files = [*list_blank_files(lab.spec), NodeFile(CONFIG, yaml.safe_dump(config, sort_keys=False).encode(), 0o600)]
+    config = build_config(lab, node, token)
+    files = [NodeFile(CONFIG, yaml.safe_dump(config, sort_keys=False).encode(), 0o600)]
     if node in lab.agents:
         return [*files, *list_unit_files(AGENT_UNIT, "agent")]
-    bindings = NodeFile(f"{ROOT}/server/manifests/rolebindings.yaml", PROGRAM.path("rolebindings.yaml").read_bytes())
+    bindings = NodeFile(
+        f"{get_root(lab.spec)}/server/manifests/rolebindings.yaml", PROGRAM.path("rolebindings.yaml").read_bytes()
+    )
     return [*files, *list_unit_files(SERVER_UNIT, "server"), bindings]
 
 
@@ -58,7 +69,8 @@ def build_config(lab: Lab, node: Node, token: str) -> dict[str, object]:
     """Build `config.yaml`. The first server founds the cluster, and all other machines join it."""
     first = lab.nodes[0]
     config: dict[str, object] = {
-        **({"cluster-init": True} if node == first else {"server": first.api_url}),
+        **({"cluster-init": lab.spec.variant != "sqlite"} if node == first else {"server": first.api_url}),
+        **({"data-dir": get_root(lab.spec)} if lab.spec.variant == "moved" else {}),
         "token": token,
         "node-ip": node.address,
         "snapshotter": "native",
@@ -69,7 +81,6 @@ def build_config(lab: Lab, node: Node, token: str) -> dict[str, object]:
         return config
     return config | {
         "secrets-encryption": True,
-        "flannel-backend": "none",
         "disable": list(ADD_ONS),
         **{f"disable-{part}": True for part in SWITCHED_OFF},
         "etcd-arg": [f"quota-backend-bytes={lab.spec.quota_mib << 20}"],

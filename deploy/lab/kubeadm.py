@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import yaml
 
+from deploy.lab import virtual_ip
 from deploy.lab.binaries import KUBERNETES
 from deploy.lab.image import POD_CONTEXT
 from deploy.lab.machine import NodeFile
@@ -36,7 +37,9 @@ UNITS = ("kubeadm.service", "kubelet.service", "kubelet.service.d/10-kubeadm.con
 
 def kubeadm_files(spec: LabSpec, number: int, nodes: tuple[Node, ...], trust: Trust) -> list[NodeFile]:
     """The authorities that all nodes share, the configuration, and the programs."""
+    address = virtual_ip.get_virtual_ip(nodes[0])
     return [
+        *(virtual_ip.list_endpoint_files(address, nodes) if spec.variant == "virtual-ip" else ()),
         *(packaged_programs() if spec.shape == "kubeadm" else program_links("/usr/local/bin")),
         *(moved_files() if spec.shape == "moved" else ()),
         *([build_encryption_file(trust)] if spec.encrypts_secrets else ()),
@@ -60,7 +63,7 @@ def build_encryption_file(trust: Trust) -> NodeFile:
 def blank_files() -> list[NodeFile]:
     """Programs and images. A container fails kubeadm's checks of the machine, so a join leaves them out."""
     wrapper = b'#!/bin/sh\n[ "$1" != join ] || set -- "$@" --skip-phases=preflight\nexec /opt/kubelet/kubeadm "$@"\n'
-    images_only = b"[Service]\nExecStart=\nExecStart=/usr/local/sbin/import-images\n"
+    images_only = b"[Service]\nExecStart=\nExecStart=/usr/local/sbin/import-images\nRemainAfterExit=yes\n"
     return [
         *(each for each in program_links("/usr/local/bin") if not each.path.endswith("kubeadm")),
         NodeFile("/usr/local/bin/kubeadm", wrapper, 0o755),
@@ -124,7 +127,9 @@ def format_init_config(spec: LabSpec, node: Node, nodes: tuple[Node, ...], *, fo
     }
     if spec.encrypts_secrets:
         cluster["apiServer"] = {"extraArgs": format_extra_args({"encryption-provider-config": ENCRYPTION_FILE})}
-    if spec.spares:
+    if spec.variant == "virtual-ip":
+        cluster["controlPlaneEndpoint"] = f"{virtual_ip.get_virtual_ip(node)}:{virtual_ip.PORT}"
+    elif spec.spares:
         cluster["controlPlaneEndpoint"] = f"{nodes[0].address}:6443"
     documents = [
         {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "InitConfiguration", **init},

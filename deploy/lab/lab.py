@@ -6,12 +6,14 @@ import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from ipaddress import IPv4Network
 from typing import TYPE_CHECKING
 
 from docker.errors import APIError, DockerException, NotFound
 
-from deploy.lab import addresses, age, engine, image, kubeadm, machine, parts, pod_images, s3
+from deploy.lab import addresses, age, engine, image, k3s_files, kubeadm, machine, parts, pod_images, s3
 from deploy.lab.cache import lock_cache
+from deploy.lab.checks import has_ssh_banner
 from deploy.lab.digest import Digest, digest
 from deploy.lab.distributions import find_distribution
 from deploy.lab.errors import LabError
@@ -28,12 +30,14 @@ from deploy.lab.node_files import (
     spare_files,
 )
 from deploy.lab.pki import create_authority, signing_pair, write_secret
+from deploy.lab.process import poll_until
 from deploy.lab.quorate_yaml import quorate_yaml
 from deploy.lab.ready import ADMINS, await_ready, find_unready
 from deploy.lab.spec import HOME, LABEL, Etcd, Lab, LabSpec, Node, check_name, load_lab
-from deploy.lab.ssh import ssh_key, write_identity, write_known_hosts
+from deploy.lab.ssh import SshKey, ssh_key, write_identity, write_known_hosts
 from deploy.lab.supervised import STATIC_POD
 from deploy.lab.trust import Trust
+from deploy.lab.virtual_ip import get_virtual_ip
 from deploy.lab.wreck import wreck
 
 if TYPE_CHECKING:
@@ -143,7 +147,7 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
         elif distribution:
             own = distribution.list_blank_files(spec) if node in spares else distribution.list_files(lab, node, trust)
             files, programs = list_identity_files(spec, trust, host_key) + own, distribution.list_programs(spec)
-        elif node in spares:
+        elif node in (*spares, *agents):
             files = spare_files(spec, nodes, node, trust, host_key)
         elif node in nodes:
             files = node_files(spec, number, nodes, trust, host_key)
@@ -159,12 +163,49 @@ def assemble_lab(spec: LabSpec, client: DockerClient, node_image: str) -> Lab:
     if distribution:
         distribution.set_up(lab)
     await_ready(lab, READY_S, new=True)
-    if spec.shape == "moved":
-        leave_old_data(lab)
-    if spares and spec.control_plane == "static-pods":
-        allow_joins(lab)
+    lab = finish_kubeadm(lab) if spec.control_plane == "static-pods" else lab
     lab.save()
     return lab
+
+
+def finish_kubeadm(lab: Lab) -> Lab:
+    if lab.spec.shape == "moved":
+        leave_old_data(lab)
+    if lab.spares or lab.agents:
+        allow_joins(lab)
+    for node in lab.agents:
+        join_worker(lab, node)
+    return replace(lab, virtual_ip=get_virtual_ip(lab.nodes[0])) if lab.spec.variant == "virtual-ip" else lab
+
+
+def add_blank_machine(lab: Lab, number: int) -> Node:
+    """Boot one more machine that has only the programs of kubeadm or K3s. It goes when the lab goes."""
+    spec, subnet, host_key = lab.spec, IPv4Network((lab.nodes[0].address, 24), strict=False), ssh_key()
+    node = Node(f"{spec.name}-{number}", addresses.get_node_address(subnet, number), f"quorate-{spec.name}-{number}")
+    with (lab.folder / "ssh/known_hosts").open("a") as known_hosts:
+        known_hosts.write(f"{node.address} {host_key.public.decode()}\n")
+    trust = replace(new_trust(spec, ()), operator=SshKey(b"", (lab.folder / "ssh/id_ed25519.pub").read_bytes()))
+    own, files = find_distribution(spec), list_identity_files(spec, trust, host_key)
+    files += own.list_blank_files(spec) if own else kubeadm.blank_files()
+    programs = own.list_programs(spec) if own else parts.node_programs(spec)
+    machine.build_container(spec, node, get_container(lab, lab.nodes[0]).attrs["Image"], files, programs).start()
+    if not poll_until(lambda: has_ssh_banner(node.address), READY_S, 0.5):
+        raise LabError(f"{node.name} has not booted after {READY_S} s")
+    if not own:
+        run_checked(lab, node, "systemctl", "start", "kubeadm.service")  # waits for the images
+    return node
+
+
+def join_worker(lab: Lab, node: Node) -> None:
+    """Make a blank machine a worker, as the manual of its installer says."""
+    first = lab.nodes[0]
+    if lab.spec.shape == "k3s":
+        token = run_checked(lab, first, "cat", f"{k3s_files.get_root(lab.spec)}/server/token").strip()
+        put_files(lab, node, k3s_files.list_role_files(replace(lab, agents=(node,)), node, token))
+        join = f"systemctl enable --now {k3s_files.AGENT_UNIT}"
+    else:
+        join = run_checked(lab, first, "kubeadm", "token", "create", "--print-join-command").strip().splitlines()[-1]
+    run_checked(lab, node, "timeout", str(READY_S), "sh", "-c", join)
 
 
 def allow_joins(lab: Lab) -> None:

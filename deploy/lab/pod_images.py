@@ -25,6 +25,13 @@ REPOSITORY = "quorate.lab"
 PAUSE = "3.10.1"  # what kubeadm asks for; containerd.toml says the same
 # conda-forge's programs need no library, but they are position-independent and start through the dynamic loader.
 LOADER = "/lib/ld-linux-aarch64.so.1" if platform.machine() == "aarch64" else "/lib64/ld-linux-x86-64.so.2"
+PACKAGED_DOCKERFILE = """FROM {node} AS debian
+RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends {name} \\
+ && mkdir -p /out/run /out/tmp && p=$(command -v {name}) && cp -L --parents $p $(ldd $p | grep -o '/[^ ]*') /out
+FROM scratch
+COPY --from=debian /out /
+ENV PATH=/usr/sbin:/usr/bin
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,16 +41,24 @@ class PodImage:
     name: str
     tag: str
     programs: tuple[Path, ...] = ()
+    is_packaged: bool = False  # its program is that of Debian's package of its name
 
     @property
     def reference(self) -> str:
         return f"{REPOSITORY}/{self.name}:{self.tag}"
 
     def dockerfile(self, node_image: str) -> str:
+        if self.is_packaged:
+            return PACKAGED_DOCKERFILE.format(node=node_image, name=self.name)
         if not self.programs:
             return f'FROM scratch\nCOPY --from={node_image} /usr/bin/catatonit /pause\nENTRYPOINT ["/pause", "-P"]\n'
         copies = "".join(f"COPY {program.name} /usr/local/bin/\n" for program in self.programs)
         return f"FROM scratch\nCOPY --from={node_image} {LOADER} {LOADER}\n{copies}ENV PATH=/usr/local/bin\n"
+
+
+BUSYBOX, HAPROXY, KEEPALIVED = (
+    PodImage(name, "debian", is_packaged=True) for name in ("busybox", "haproxy", "keepalived")
+)
 
 
 def etcd_tag(spec: LabSpec) -> str:
@@ -62,6 +77,7 @@ def list_images(spec: LabSpec) -> tuple[PodImage, ...]:
         PodImage("pause", PAUSE),
         *(build_etcd_image(release) for release in list_releases(spec)),
         *(PodImage(name, f"v{KUBERNETES}", (CONTROL_PLANE.path(name),)) for name in components),
+        *((BUSYBOX, HAPROXY, KEEPALIVED) if spec.variant == "virtual-ip" else ()),
     )
 
 
@@ -72,7 +88,7 @@ def list_releases(spec: LabSpec) -> tuple[Recipe, ...]:
 def get_folder(spec: LabSpec) -> Path:
     """Archives as `docker save` writes them; a node imports all of one folder."""
     versions = "-and-".join(release.version for release in list_releases(spec))
-    return get_cache() / "pod-images" / f"{KUBERNETES}-etcd-{versions}"
+    return get_cache() / "pod-images" / "-".join(filter(None, (KUBERNETES, "etcd", versions, spec.variant)))
 
 
 def make_pod_images(client: DockerClient, node_image: str, spec: LabSpec, say: Say) -> None:

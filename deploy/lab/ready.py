@@ -63,7 +63,8 @@ def list_checks(lab: Lab) -> Iterator[Check]:
     """Everything a lab is waited for, in words."""
     for node in lab.machines:
         yield f"{node.name}: sshd", partial(has_ssh_banner, node.address)
-    for node in () if get_loopback_url(lab.spec) else lab.nodes:  # else its API server is the sign
+    has_open_etcd = not get_loopback_url(lab.spec) and lab.spec.variant != "sqlite"
+    for node in lab.nodes if has_open_etcd else ():  # else its API server is the sign
         yield f"{node.name}: etcd", partial(etcd_healthy, lab, node.client_url)
     for node in lab.nodes if lab.spec.shape == "kubespray" else ():
         yield f"{node.name}: etcd for events", partial(etcd_healthy, lab, kubespray.get_events_url(node))
@@ -80,7 +81,7 @@ def control_plane_checks(lab: Lab) -> Iterator[Check]:
     """Every API server, one leader of each kind, and the namespace that comes last."""
     for node in lab.api_nodes:
         yield f"{node.name}: kube-apiserver", partial(api_ready, lab, node.api_url)
-    for name in ("kube-controller-manager", "kube-scheduler"):
+    for name in () if lab.spec.variant == "sqlite" else ("kube-controller-manager", "kube-scheduler"):  # no election
         yield f"{name}: a leader", partial(has_lease_holder, lab, name)
     yield "namespace default", partial(has_default, lab)
 

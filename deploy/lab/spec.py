@@ -29,6 +29,11 @@ SHAPES = {
     "k0s": ("distribution",),
     "rke2": ("distribution",),
 }
+VARIANTS = {
+    "virtual-ip": ("static-pods",),
+    "moved": ("k3s",),
+    "sqlite": ("k3s",),
+}  # with the shapes or control planes
 NAME = re.compile(r"[a-z][a-z0-9-]{0,19}")
 LABEL = "quorate-lab"
 
@@ -48,6 +53,7 @@ class LabSpec:
     spares: int = 0  # machines that are prepared to become members
     next_etcd: str | None = None  # a second version to upgrade to: its release is built, and nodes have its image
     encrypts_secrets: bool = False  # for kubeadm; K3s always does
+    variant: str = ""  # another usual installation of the shape
 
     def __post_init__(self) -> None:
         check_name(self.name)
@@ -70,6 +76,10 @@ class LabSpec:
             raise LabError(f"a lab of shape {self.shape} has its data outside the filesystem that can be bounded")
         if self.shape in {"k0s", "rke2"} and (self.etcd != "3.6" or self.spares):
             raise LabError(f"a lab of shape {self.shape} has etcd 3.6 and no spare machines")
+        if self.variant and not {self.shape, self.control_plane}.intersection(VARIANTS.get(self.variant, ())):
+            raise LabError(f"a lab of shape {self.shape} with {self.control_plane} has no variant {self.variant}")
+        if self.variant == "sqlite" and self.members > 1:
+            raise LabError("K3s on SQLite has one server: set MEMBERS=1")
         if self.shape == "k3s" and (self.etcd, self.next_etcd) != ("3.6", None):
             raise LabError("K3s has etcd 3.6 in its program: a lab of shape k3s takes no other etcd")
 
@@ -81,7 +91,7 @@ class LabSpec:
     @property
     def agents(self) -> int:
         """How many machines only run pods. A single server of K3s is a whole cluster, and has none."""
-        return 1 if self.shape == "k3s" and self.members > 1 else 0
+        return 1 if (self.shape == "k3s" and self.members > 1) or self.variant == "virtual-ip" else 0
 
     @property
     def machines(self) -> int:
@@ -161,6 +171,7 @@ class Lab:
     sandbox: Node | None = None  # with etcd's programs, and no cluster
     spares: tuple[Node, ...] = ()  # installed as the nodes are; nothing runs, and the inventory lacks them
     agents: tuple[Node, ...] = ()  # with a kubelet, and no control plane
+    virtual_ip: str = ""  # of `controlPlaneEndpoint`
 
     @property
     def machines(self) -> tuple[Node, ...]:
@@ -215,4 +226,5 @@ def load_lab(name: str) -> Lab:
         Node(**said["sandbox"]) if said.get("sandbox") else None,
         tuple(Node(**node) for node in said.get("spares", ())),
         tuple(Node(**node) for node in said.get("agents", ())),
+        said.get("virtual_ip", ""),
     )
