@@ -20,6 +20,7 @@ from quorate.inventory.stores import Store
 from quorate.node.certificates import Certificate
 from quorate.node.etcd_release import ReleaseProgram
 from quorate.node.probe import NodeState, Probe
+from quorate.node.stored_tool import StoredTool
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.known_hosts import HostKey
 from quorate.ssh_signatures import SshSignature
@@ -138,6 +139,9 @@ class ReleaseFiles(Protocol):
 
     def find_program(self, source: str, name: str) -> ReleaseProgram:
         """Describe one program of an archive or a directory; BadInput if it is unreadable or lacks the program."""
+
+    def find_restore_tool(self, source: str, version: str, architecture: str) -> StoredTool:
+        """Describe the restore tool; BadInput if it is missing, or is built for another minor version or machine."""
 
     def hash_archive(self, source: str) -> str:
         """Return the SHA-256 of an archive, as etcd publishes it; "" for a directory."""
@@ -356,7 +360,7 @@ class ObjectStore(Protocol):
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
         """Lock the object until then.
 
-        Under governance, users with the bypass permission can still delete it. Never shortens.
+        Under governance, users with the bypass permission can still delete it. A later end or a stricter mode stays.
         """
 
     def describe_lock(self, key: str) -> str:
@@ -488,6 +492,7 @@ class KubeNode:
     zone: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     taints: tuple[str, ...] = ()  # as `kubectl taint` takes them: KEY[=VALUE]:EFFECT
+    cri_socket: str = ""  # in an annotation, without which kubeadm before 1.34 upgrades no node
 
 
 @dataclass(frozen=True, slots=True)
@@ -513,7 +518,7 @@ class ApiServerClient(Protocol):
     def nodes(self) -> tuple[KubeNode, ...]:
         """Return every registered node."""
 
-    def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...]) -> None:
+    def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...], cri_socket: str = "") -> None:
         """Set these labels on a Node, and add those of the taints that it lacks."""
 
     def delete_node(self, name: str) -> None:

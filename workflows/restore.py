@@ -96,5 +96,9 @@ class Restore(PlannedOperation):
 
 
 def advise_planning_again(plan: Plan) -> str:
-    without = (word for name in plan.chosen.without for word in ("--without", name))
-    return str(advise("plan restore", plan.chosen.cluster, *plan.list_source_options(), *without))
+    options = [word for name in plan.chosen.without for word in ("--without", name)]
+    if site := plan.chosen.shares[0].site:
+        options += ("--endpoint", "=".join(site.endpoint)) if site.endpoint else ()
+    elif plan.chosen.bundle:
+        options.append("--with-old-token")
+    return str(advise("plan restore", plan.chosen.cluster, *plan.list_source_options(), *options))

@@ -156,9 +156,9 @@ class AzureStore:
         """Set the immutability policy of the current version. Azure itself would shorten an unlocked one."""
         what, until = f"lock {self._format_url(key)} until {until:%Y-%m-%d}", until.replace(microsecond=0)
         present = self._read_properties(key, "lock").immutability_policy
-        if present.expiry_time and present.expiry_time > until:
-            raise Denied(f"{what}: the object is locked for longer")
-        if (present.expiry_time, (present.policy_mode or "").lower()) == (until, LOCK_MODES[mode].lower()):
+        until, present_mode = max(until, present.expiry_time or until), (present.policy_mode or "").lower()
+        mode = "compliance" if present_mode == LOCK_MODES["compliance"].lower() else mode
+        if (present.expiry_time, present_mode) == (until, LOCK_MODES[mode].lower()):
             return
         with map_azure_errors(what):
             policy = ImmutabilityPolicy(expiry_time=until, policy_mode=LOCK_MODES[mode])

@@ -26,6 +26,7 @@ SECRETS = "/api/v1/secrets?limit=500"
 SECRETS_FIRST_PAGE = "/api/v1/secrets?limit=1"
 KUBEADM_CONFIG, KUBEADM_KEY = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config", "ClusterConfiguration"
 NODES = "/api/v1/nodes"
+CRI_SOCKET_ANNOTATION = "kubeadm.alpha.kubernetes.io/cri-socket"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 ACCESS_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 NEEDED_RIGHTS = (  # verb, group, resource, namespace
@@ -104,15 +105,18 @@ class KubeApi:
                 each["metadata"].get("labels", {}).get(ZONE_LABEL, ""),
                 each["metadata"].get("labels", {}),
                 tuple(map(format_taint, each.get("spec", {}).get("taints", []))),
+                each["metadata"].get("annotations", {}).get(CRI_SOCKET_ANNOTATION, ""),
             )
             for each in listed
         )
 
-    def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...]) -> None:
+    def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...], cri_socket: str = "") -> None:
         """Replace the Node. Its resource version makes this fail if the kubelet has written it meanwhile."""
         path = f"{NODES}/{quote(name)}"
         node = self._call("GET", path) or {}
         node["metadata"]["labels"] = {**node["metadata"].get("labels", {}), **labels}
+        if cri_socket:
+            node["metadata"].setdefault("annotations", {}).setdefault(CRI_SOCKET_ANNOTATION, cri_socket)
         present = node.setdefault("spec", {}).get("taints", [])
         taken = {(each["key"], each["effect"]) for each in present}
         added = (each for each in map(parse_taint, taints) if (each["key"], each["effect"]) not in taken)

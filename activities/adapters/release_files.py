@@ -2,15 +2,21 @@
 
 import hashlib
 import lzma
+import re
 import tarfile
 import zlib
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 
-from quorate.errors import BadInput
+from quorate.errors import BadInput, Denied
+from quorate.etcd.members import get_minor_version
 from quorate.node.etcd_release import RELEASE_PROGRAMS, ReleaseProgram
+from quorate.node.restore_tool import RestoreTool
+from quorate.node.stored_tool import StoredTool
 
 CHUNK_BYTES = 1 << 20
+ELF_MACHINES = {b"\x3e\0": "x86_64", b"\xb7\0": "aarch64", b"\x15\0": "ppc64le", b"\0\x16": "s390x"}
+GO_MODULE_VERSION = re.compile(rb"\tgo\.etcd\.io/etcd/api/v3\tv(3\.[1-9]\d*\.\d+)\s")
 
 
 class LocalReleases:
@@ -28,6 +34,17 @@ class LocalReleases:
     def find_program(self, source: str, name: str) -> ReleaseProgram:
         for _, data in read_programs(source, (name,)):
             return ReleaseProgram(name, len(data), hashlib.sha256(data).hexdigest())
+        raise BadInput(f"{source} has no program `{name}`")
+
+    def find_restore_tool(self, source: str, version: str, architecture: str) -> StoredTool:
+        """Read what the file tells of itself. A restore runs the tool on each node before it stops anything."""
+        name = RestoreTool("", version).program
+        for _, data in read_programs(source, (name,)):
+            own_version = found[1].decode() if (found := GO_MODULE_VERSION.search(data)) else version
+            machine = ELF_MACHINES.get(data[18:20], architecture)
+            if (get_minor_version(own_version), machine) != (get_minor_version(version), architecture):
+                raise BadInput(f"{source} has {name} {own_version} for {machine}, not {version} for {architecture}")
+            return StoredTool(source, name, own_version, len(data), hashlib.sha256(data).hexdigest(), "")
         raise BadInput(f"{source} has no program `{name}`")
 
     def hash_archive(self, source: str) -> str:
@@ -63,3 +80,16 @@ def read_programs(source: str, names: tuple[str, ...] = RELEASE_PROGRAMS) -> Ite
     except OSError as error:
         hint = "the daemon reads it too, and under systemd it sees neither /tmp nor home directories"
         raise BadInput(f"{source}: {error.strerror or error}; {hint}") from error
+
+
+def unpack_programs(archive: str, directory: str) -> None:
+    """Write the programs of an archive into a directory. Other files there stay."""
+    try:
+        Path(directory).mkdir(parents=True, exist_ok=True)
+        for name, data in read_programs(archive):
+            part = Path(directory) / f"{name}.part"
+            part.write_bytes(data)
+            part.chmod(0o755)
+            part.replace(part.with_name(name))
+    except OSError as error:
+        raise Denied(f"{directory} is no directory that can be written: {error.strerror}") from error

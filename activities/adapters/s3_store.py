@@ -475,6 +475,20 @@ class S3Store:
         return [self.client.head_object(**self._object(key)).get("VersionId", "")]
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
+        """Lock the object. S3 refuses a lock that is shorter or weaker than the default of the bucket."""
+        try:
+            self._put_retention(key, until, mode)
+        except Denied:
+            present = {}
+            with suppress(Denied):
+                present = self._lock(self.client.get_object_retention, key, "Retention")
+            if not (present_until := present.get("RetainUntilDate")):
+                raise
+            mode = "compliance" if present["Mode"] == LOCK_MODES["compliance"] else mode
+            if present_until < until or present["Mode"] != LOCK_MODES[mode]:
+                self._put_retention(key, max(until, present_until), mode)
+
+    def _put_retention(self, key: str, until: datetime, mode: LockMode) -> None:
         retention: ObjectLockRetentionUnionTypeDef = {"Mode": LOCK_MODES[mode], "RetainUntilDate": until}
         with map_s3_errors(f"lock {self._url(key)} until {until:%Y-%m-%d}"):
             self.client.put_object_retention(**self._object(key), Retention=retention)

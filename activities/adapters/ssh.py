@@ -19,6 +19,7 @@ from quorate.errors import CommandFailed, QuorateError, Unreachable
 from quorate.inventory.machines import Ssh
 from quorate.node.probe import NodeState, Probe, parse_probe_output
 from quorate.node.probe_script import build_probe_script
+from quorate.node.restore_tool import NOEXEC_REASON
 from quorate.ports import RemoteNode
 from quorate.remote import batch, guard
 from quorate.remote.command import Command, Node, Ticket
@@ -34,7 +35,8 @@ QUOTED_COMMAND_MAX = 160  # characters
 # Tested in the directory in which a restore stores its tool, because that may forbid programs to run.
 TRY_PROGRAM = (
     'd=$(mktemp -d "$1/quorate-try.XXXXXXXX") || exit; trap \'rm -rf "$d"\' EXIT; shift; '
-    'cat >"$d/program" && chmod 0700 "$d/program" && "$d/program" "$@"'
+    'cat >"$d/program" && chmod 0700 "$d/program" && "$d/program" "$@" || '
+    f'{{ findmnt -no OPTIONS -T "$d" | grep -qw noexec && echo {shlex.quote(NOEXEC_REASON)} >&2; exit 1; }}'
 )
 TRY_S = 120.0
 SURVEY_S = 120.0  # a machine that swaps answers slowly, but one that hangs delays a plan
@@ -62,7 +64,7 @@ class SshHosts(SshConnections):
         """Yield a command's standard output on the bulk connection. Its standard error is for the error message."""
         marks, quote = OutputMarkers(), self._quoting(node)
         with map_ssh_errors(node):
-            channel = self.transport(node, "bulk").open_session(timeout=self.get_answer_timeout_s(node))
+            channel = self.open_session(node, "bulk")
             try:
                 channel.settimeout(max(self.get_answer_timeout_s(node), command.silence_s))
                 channel.exec_command(quote(add_sudo(node, marks.enclose(str(command), with_errors=False))))
@@ -115,8 +117,8 @@ class SshHosts(SshConnections):
         sshd then closes the whole connection (`ieof packet referred to nonexistent channel`).
         """
         with map_ssh_errors(node):
-            transport = self.transport(node, purpose)
-            channel = transport.open_session(timeout=self.get_answer_timeout_s(node))
+            channel = self.open_session(node, purpose)
+            transport = channel.get_transport()
             try:
                 channel.settimeout(1.0)
                 channel.exec_command(line if chunks else f"{line} </dev/null")

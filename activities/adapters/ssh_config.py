@@ -48,6 +48,12 @@ from quorate.remote.ssh_destination import SshDestination, SshIdentity
 
 SSH_TIMEOUT_S = 30.0  # `Match exec` runs programs, and `CanonicalizeHostname` asks DNS
 HOPS_MAX = 16
+IGNORED_OPTIONS = ("PKCS11Provider", "KnownHostsCommand", "RevokedHostKeys", "BindAddress", "BindInterface")
+STARTS_SSH = re.compile(r"\s*(exec\s+)?(\S*/)?ssh\s")
+INNER_SSH_WARNING = (
+    "The ProxyCommand starts ssh, which needs ~/.ssh of the account that runs the daemon. Under systemd or in a "
+    "container, use ProxyJump or `ssh.jump` instead."
+)
 ADDRESS = re.compile(r"(?:(?P<user>.+)@)?(?:\[(?P<bracketed>[^]]+)\]|(?P<host>[^:]+))(?::(?P<port>[0-9]{1,5}))?")
 PATH_VARIABLE = re.compile(r"%(.)|\$\{(\w+)\}")
 
@@ -94,7 +100,8 @@ class SshConfig:
             command = get_option(options, "proxycommand")
             if command and get_option(options, "proxyusefdpass") == "yes":
                 raise BadInput(f"the ProxyCommand for {address.host} needs ProxyUseFdpass, which Quorate lacks")
-            return replace(machine, proxy_command=command)
+            own_warnings = (INNER_SSH_WARNING,) if STARTS_SSH.match(command or "") else ()
+            return replace(machine, proxy_command=command, warnings=(*machine.warnings, *own_warnings))
         first, *later = map(parse_address, expand_jump(jump, machine).split(","))
         nearest = self._resolve_route(first, depth=depth + 1)
         others = [self._build_machine(each, self._read_options(each, has_route=True)) for each in later]
@@ -199,8 +206,8 @@ class SshConfig:
             "SSH_AUTH_SOCK"
         ):
             yield f"Quorate does not read IdentityAgent. To use that agent, set SSH_AUTH_SOCK to {path}."
-        for key, name in (("pkcs11provider", "PKCS11Provider"), ("knownhostscommand", "KnownHostsCommand")):
-            if get_option(options, key):
+        for name in IGNORED_OPTIONS:
+            if get_option(options, name.lower()):
                 yield f"ssh uses {name} for {machine.host}, but Quorate does not."
         if get_option(options, "stricthostkeychecking") in {"false", "no", "off"}:
             yield f"ssh does not check the host key of {machine.host}. Quorate always pins and checks it."

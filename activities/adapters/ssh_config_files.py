@@ -84,7 +84,8 @@ def matches_block(key: str, words: list[str], host: str, options: SshOptions) ->
     if unsupported := criteria & {"exec", "canonical", "final", "localnetwork", "tagged"}:
         raise ValueError(f"only ssh itself can evaluate `Match {min(unsupported)}`")
     settings = [f"HostName {get_host_name(host, options)}", *(f"User {user}" for user in options.get("user", ()))]
-    text = "\n".join([*settings, f"{key} {shlex.join(words)}", "Applies yes"])
+    patterns = (word.replace("[", "[[]") for word in words)  # ssh knows only `*` and `?`
+    text = "\n".join([*settings, f"{key} {shlex.join(patterns)}", "Applies yes"])
     return "applies" in paramiko.SSHConfig.from_text(text).lookup(host)
 
 

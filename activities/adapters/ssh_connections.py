@@ -29,6 +29,7 @@ from quorate.remote.known_hosts import HostKey
 
 NEVER_REKEY_BYTES = 2**40  # paramiko#822: its own rekey at 512 MiB drops pooled connections
 CONNECT_S = 5.0
+CONNECTIONS_MAX = 8  # to one node for one purpose
 FORWARDING_IDLE_S = 60.0
 ConnectionKey = tuple[str, Ssh, str]  # host, SSH settings, purpose
 KEY_TYPES = (  # one handshake each
@@ -62,10 +63,25 @@ class SshConnections:
     used_at: dict[ConnectionKey, float] = field(default_factory=dict)  # by `time.monotonic()`
     tunnels: list[paramiko.Transport] = field(default_factory=list)  # the connection of each open tunnel
 
-    def transport(self, node: Node, purpose: str) -> paramiko.Transport:
+    def open_session(self, node: Node, purpose: str) -> paramiko.Channel:
+        """Open a session. If a connection has as many as sshd allows, take a further connection."""
+        for number in range(CONNECTIONS_MAX):
+            transport = self.transport(node, purpose, number)
+            try:
+                return transport.open_session(timeout=self.get_answer_timeout_s(node))
+            except paramiko.SSHException as error:  # of two refused threads, only one gets a ChannelException
+                if not transport.is_active() or str(error).startswith(CHANNEL_TIMEOUT_ERROR):
+                    raise
+        raise Unreachable(
+            f"{describe_node(node)} runs and accepts the login, but refuses a session on {CONNECTIONS_MAX} "
+            "connections: raise MaxSessions in its sshd_config",
+            late=True,
+        )
+
+    def transport(self, node: Node, purpose: str, number: int = 0) -> paramiko.Transport:
         """Return a connection for the purpose. A jump host has one for all nodes behind it."""
         purpose = "commands" if self.shares_connections and purpose != "jump" else purpose
-        key, asked = (node.host, node.ssh, purpose), time.monotonic()
+        key, asked = (node.host, node.ssh, f"{purpose}{number or ''}"), time.monotonic()
         with self.lock:
             lock = self.locks.setdefault(key, threading.Lock())
         with lock:

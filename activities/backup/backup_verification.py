@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 from temporalio import activity
 
-from activities.backup.bundle_reader import bundle_defect
 from activities.backup.log_proof import LogProver
+from activities.cluster.bundle_reader import bundle_defect
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket

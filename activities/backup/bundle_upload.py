@@ -7,7 +7,7 @@ from functools import partial
 
 from temporalio import activity
 
-from activities.backup.bundle_reader import hash_bundle
+from activities.cluster.bundle_reader import hash_bundle
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
 from activities.engine.step_ticket import build_ticket
@@ -26,6 +26,7 @@ from quorate.node.flag_comparison import mask_flag_value
 from quorate.node.probe import NodeState
 from quorate.node.tar_archive import PackedFile, build_tar_command, unpack_tar
 from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.disk_sync import get_parent
 from quorate.runbooks.backup import BackupStepInput
 
 NODES_AT_ONCE = 4  # each with at most NODE_BYTES_MAX in memory
@@ -134,7 +135,9 @@ class NodeFileReader:
         }
         first |= {each.path for each in seen.programs.manifests}
         command = bundle.build_file_listing_command(
-            first, (*bundle.PKI_DIRECTORIES, *self.wanted.paths), "/etc/kubernetes"
+            first,
+            (*bundle.PKI_DIRECTORIES, *self.wanted.paths, *map(get_parent, self.wanted.manifests)),
+            "/etc/kubernetes",
         )
         files, users, groups = bundle.parse_file_listing(printed(command).decode(errors="replace"))
         kept = tuple(each for each in files if self.wanted.ca_keys or not bundle.is_ca_key(each.path, signing))
@@ -143,6 +146,7 @@ class NodeFileReader:
         # A file that an argument names may name others, as the kubeconfig of a webhook does.
         for find_paths in (partial(bundle.find_argument_paths, self.wanted), bundle.find_referenced_paths):
             settings = (each for each in packed if not bundle.is_workload(self.wanted, each.path))
+            settings = (each for each in settings if not bundle.is_foreign_pod(self.wanted, seen, each))
             more = find_paths(settings) - {each.path for each in files}
             if not more:
                 continue

@@ -1,5 +1,6 @@
 """Upload a restore tool from a node or from this machine into the store: compressed, and read back."""
 
+import math
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
@@ -78,6 +79,13 @@ class RestoreToolUpload:
             return ()
         return upload_in_time("the restore tool", partial(self._keep, task, ticket), self.services.clock, tick)
 
+    def store_fetched_tool(
+        self, store: ObjectStore, offer: NodeTool, read: ReadProgram, cluster: str, ticket: Ticket
+    ) -> None:
+        upload = ProgramUpload(read, store, self.services.clock, math.inf, drop_progress)
+        sizes = list_object_sizes(store, format_tools_prefix(offer.version))
+        self._store(upload, offer, find_undescribed_tool(sizes, offer), cluster, ticket)
+
     def _keep(self, task: BackupStepInput, ticket: Ticket, limit: float) -> None:
         assert task.choice, "published before it was chosen"
         store = self.services.stores.at(task.request.store, ticket)
@@ -90,11 +98,11 @@ class RestoreToolUpload:
             node = next(node for node in task.request.nodes if node.name == offer.node)
             read = partial(self.services.hosts.read, node, Command(("cat", "--", offer.path)))
             upload = ProgramUpload(read, store, self.services.clock, limit, drop_progress)
-            self._store(upload, offer, find_undescribed_tool(sizes, offer), task, ticket)
+            self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, ticket)
         if task.request.programs and not on_nodes and (release_tool := self._try_release(task, signed, ticket)):
             offer, read_release = release_tool
             upload = ProgramUpload(read_release, store, self.services.clock, limit, drop_progress)
-            self._store(upload, offer, find_undescribed_tool(sizes, offer), task, ticket)
+            self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, ticket)
 
     def _try_release(
         self, task: BackupStepInput, signed: list[str], ticket: Ticket
@@ -113,9 +121,7 @@ class RestoreToolUpload:
         output = self.services.hosts.try_program(node, ("version",), read(), ticket)
         return NodeTool(node.name, source, check_release_tool(source, output, version), architecture), read
 
-    def _store(
-        self, upload: "ProgramUpload", offer: NodeTool, left: str, task: BackupStepInput, ticket: Ticket
-    ) -> None:
+    def _store(self, upload: "ProgramUpload", offer: NodeTool, left: str, cluster: str, ticket: Ticket) -> None:
         """Store and sign a tool.
 
         Every attempt has its own key, unless the store has this very program already.
@@ -130,7 +136,7 @@ class RestoreToolUpload:
             sha256=laid.program.sha256,
             stored_bytes=laid.packed.size_bytes,
             stored_sha256=laid.packed.sha256,
-            cluster=task.request.cluster,
+            cluster=cluster,
             node=offer.node,
             path=offer.path,
             operation=ticket.operation,

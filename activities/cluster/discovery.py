@@ -30,7 +30,7 @@ from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.etcd.members_in_database import StoredMembers, read_stored_members
 from quorate.node.processes import ETCD_PROGRAM
 from quorate.ports import EtcdClients, RemoteNodes, SecretResolver
-from quorate.remote.command import Node, Ticket, format_root_ssh
+from quorate.remote.command import Command, Node, Ticket, format_root_ssh
 
 # Called before the login to these hosts, each with the member that is expected there; raises if one is not trusted.
 TrustHosts = Callable[[Mapping[str, str]], None]
@@ -115,11 +115,16 @@ class ClusterDiscovery:
 
     def _read_installation(self, node: Node, chosen: str) -> installation.Installation | None:
         """Read the unit of a distribution's server, and its settings; None if the node has no such unit."""
+
+        def read(command: Command) -> bytes:
+            return b"".join(self.hosts.read(node, command))
+
         units = self.hosts.survey(node, installation.UNITS_PROBE)
         for usual, unit in installation.list_server_units(units, chosen):
             if not installation.build_installation(usual).files.token:
-                return installation.read_unit_installation(usual, unit)
-            server = read_server_state(lambda command: b"".join(self.hosts.read(node, command)), unit.unit, usual.id)
+                found = installation.read_unit_installation(usual, unit)
+                return replace(found, api_port=installation.read_k0s_api_port(read, found.config_file))
+            server = read_server_state(read, unit.unit, usual.id)
             return installation.read_server_installation(usual, unit.unit, server)
         return None
 

@@ -31,11 +31,13 @@ from quorate.diagnosis.startup import is_member_starting, may_soon_serve
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import Archived, BadInput, NoSpace, QuorateError, Refusal
+from quorate.errors import Archived, BadInput, CommandFailed, NoAnswer, NoSpace, QuorateError, Refusal
 from quorate.inventory.models import Cluster
+from quorate.node.client_firewall import NFT_PATH, ClientFirewall, build_rule_trial
 from quorate.node.etcd_release import parse_program_version
 from quorate.node.etcd_servers_flag import list_url_searches
 from quorate.node.probe import NodeState, Probe
+from quorate.node.restore_tool import IMAGE_ETCD, advise_fetch
 from quorate.node.temporary_etcd import find_etcd_program
 from quorate.ports import ObjectStore
 from quorate.remote.command import Command, Node, build_node
@@ -50,7 +52,7 @@ from quorate.restore.removed_members import (
     select_listed,
 )
 from quorate.runbooks import lay
-from quorate.runbooks.restore import build_restore_context, plan_restore
+from quorate.runbooks.restore import RestoreContext, build_restore_context, plan_restore
 
 OPENED_BYTES = 1 << 17
 REACH_S = 2.0
@@ -107,7 +109,7 @@ class RestoreSurveyor(ClusterSurveyor):
         seen = self.survey(request.cluster, request.settings, request.store)
         seen = self.add_stored_moment(request.cluster, request.settings, request.store, seen)
         seen = self._sealed(request, self._afresh(request, seen))
-        return self.with_forwarding(request.cluster, request.settings, seen)
+        return self.with_forwarding(request.cluster, request.settings, self._try_firewalls(request, seen))
 
     def _plan_surveyed(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
         if (
@@ -132,6 +134,7 @@ class RestoreSurveyor(ClusterSurveyor):
             if not (request.options.from_member or request.options.from_kept):
                 seen = self._sealed(request, self._afresh(request, seen))
         seen = self.with_forwarding(request.cluster, request.settings, self._add_installed_versions(request, seen))
+        seen = self._try_firewalls(request, seen)
         if kubernetes := request.settings.kubernetes:
             why = self.why_no_kubeconfig(kubernetes.kubeconfig)
             if not why and seen.has_quorum:  # without a quorum the API servers cannot answer
@@ -139,6 +142,7 @@ class RestoreSurveyor(ClusterSurveyor):
             seen = replace(seen, kubeconfig=why)
         seen = self.add_write_times(request.cluster, seen)
         context = build_restore_context(request, seen)
+        self._require_temporary_etcd(context)
         seen = replace(seen, bootstrap=survey_start(self, context, self.fold_directory))
         case = DiagnosisContext(request.cluster, request.settings, seen, datetime.now(UTC))
         ways = find_recovery_options(exclude_left_out_nodes(case))
@@ -168,6 +172,30 @@ class RestoreSurveyor(ClusterSurveyor):
             except NoSpace as error:
                 seen = replace(seen, fold_problem=f"on the machine of Quorate, {error}")
         return replace(seen, moment_survey=read_moment_survey(log, found, request.settings.backup.shrink_percent))
+
+    def _require_temporary_etcd(self, context: RestoreContext) -> None:
+        if context.source and (scratch := context.source.scratch) and scratch.release and self.releases:
+            try:
+                self.releases.find_program(scratch.release, IMAGE_ETCD)
+            except BadInput as error:
+                message = f"this data can be read only with the etcd of `etcd.programs`: {error}; nothing was changed"
+                raise Refusal(message, next=advise_fetch(context.request.cluster)) from error
+
+    def _try_firewalls(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
+        """Mark the nodes on which the rule against clients would keep etcd from starting."""
+        trial = build_rule_trial("/dev/null", ClientFirewall("", (2379,)).format_rules())
+
+        def try_rule(name: str) -> bytes:
+            node = build_node(request.cluster, request.settings, request.settings.member(name, request.cluster))
+            return b"".join(self.hosts.read(node, trial))
+
+        answers = ask_all([name for name, node in seen.reachable.items() if NFT_PATH in node.paths], try_rule)
+        broken = {
+            name: replace(seen.reachable[name], has_broken_nft=True)
+            for name, each in answers.items()
+            if isinstance(each, NoAnswer) and each.kind == CommandFailed.kind
+        }
+        return replace(seen, nodes={**seen.nodes, **broken})
 
     def _add_installed_versions(self, request: OperationRequest[RestoreOptions], seen: ClusterState) -> ClusterState:
         """Ask etcd's program for its version, where neither a member nor a backup tells it."""

@@ -13,6 +13,7 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from activities.cluster.bundle_reader import read_bundled_token
 from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.survey import ClusterSurveyor, ignore_message
 from activities.continuous.fold_file import open_database_copy
@@ -27,6 +28,7 @@ from quorate.distributions.bootstrap_data import (
     parse_stored_data,
     read_last_values,
 )
+from quorate.distributions.old_token import assume_token
 from quorate.distributions.server_state import ServerState
 from quorate.distributions.server_token import compute_bootstrap_key
 from quorate.distributions.start_checks import ExaminedServer, StartFindings, StartSituation, judge_start
@@ -59,8 +61,16 @@ def survey_start(surveyor: ClusterSurveyor, context: RestoreContext, directory: 
     except QuorateError as error:
         unknown.append(f"the token that the data needs is unknown ({error}); {CHECKED_LATER}")
     states = {name: answer for name, answer in answers.items() if isinstance(answer, ServerState)}
+    if bundle := context.token_bundle:
+        token = read_bundled_token(
+            surveyor.stores.at(context.request.store), surveyor.cipher, bundle, context.snapshot
+        )
+        states = {name: assume_token(state, token) for name, state in states.items()}
     etcd_dirs = {name: node.lies(settings.etcd.data_dir).real for name, node in nodes.items()}
     findings = examine_start(settings.distribution or "", states, etcd_dirs, data)
+    if (text := findings.evidence.get("token-differs")) and not (bundle or context.source):
+        text += "; if the token was rotated after the backup, add --with-old-token"
+        findings = replace(findings, evidence={**findings.evidence, "token-differs": text})
     return replace(findings, unknown=(*unknown, *findings.unknown))
 
 

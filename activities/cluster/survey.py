@@ -45,7 +45,16 @@ from quorate.node.certificates import Certificate, normalize_address
 from quorate.node.etcd_config import build_config_probe
 from quorate.node.probe import NodeState, Probe
 from quorate.node.restore_tool import find_restore_tool
-from quorate.ports import Certificates, Cipher, EtcdClients, ObjectStore, ObjectStores, RemoteNodes, SignatureVerifier
+from quorate.ports import (
+    Certificates,
+    Cipher,
+    EtcdClients,
+    ObjectStore,
+    ObjectStores,
+    ReleaseFiles,
+    RemoteNodes,
+    SignatureVerifier,
+)
 from quorate.remote.command import Node, build_node
 from quorate.restore.node_plans import list_url_ports
 from quorate.runbooks.prove import get_last_proof_time
@@ -140,6 +149,7 @@ class ClusterSurveyor:
     is_logged_in: Callable[[Node], bool] = assume_no_login
     read_samples: Callable[[str, float], tuple[RevisionSample, ...]] = lambda _cluster, _since: ()
     read_follower: Callable[[str], FollowerState | None] = lambda _cluster: None
+    releases: ReleaseFiles | None = None
     log_listing_locks: dict[str, Lock] = field(default_factory=dict, repr=False, compare=False)  # by cluster
 
     def survey(self, name: str, cluster: Cluster, store: Store, gone: Collection[str] = ()) -> ClusterState:
@@ -225,7 +235,7 @@ class ClusterSurveyor:
         )
         if may_be_electing(whole, read):
             whole = self._elected(cluster, whole)
-        whole = self._tooled(cluster, store, self._closer(name, cluster, whole))
+        whole = self._add_restore_tools(cluster, store, self._closer(name, cluster, whole))
         may_need_restore = not whole.has_quorum or find_impostor_evidence(whole)
         return (
             self.add_write_times(name, self.add_latest_moment(name, cluster, store, whole))
@@ -296,7 +306,28 @@ class ClusterSurveyor:
             and self.is_logged_in(build_node(name, cluster, member))
         }
 
-    def _tooled(self, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
+    def _add_restore_tools(self, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
+        """Give each node without a restore tool that of the store, or else that of `etcd.programs`."""
+        seen = self._add_stored_tools(cluster, store, seen)
+        source, version, releases = cluster.etcd.programs, get_running_version(seen), self.releases
+        if not (source and version and releases):
+            return seen
+        bare = {
+            name: node
+            for name, node in seen.reachable.items()
+            if not find_restore_tool(cluster.etcd, node).version or (node.stored and node.stored.unsigned)
+        }
+        architectures = {node.architecture for node in bare.values()}
+        tools = ask_all(architectures, lambda each: releases.find_restore_tool(source, version, each))
+        found = {
+            name: replace(node, release_problem=tool.reason)
+            if isinstance(tool := tools[node.architecture], NoAnswer)
+            else replace(node, stored=tool)
+            for name, node in bare.items()
+        }
+        return replace(seen, nodes={**seen.nodes, **found})
+
+    def _add_stored_tools(self, cluster: Cluster, store: Store, seen: ClusterState) -> ClusterState:
         """Add the store's restore tools for nodes that have none."""
         bare = {
             name: node for name, node in seen.reachable.items() if not find_restore_tool(cluster.etcd, node).version

@@ -11,15 +11,16 @@ from quorate.inventory.models import Cluster
 from quorate.node.authority_files import PEM_BLOCK
 from quorate.node.leaf_files import build_leaf_listing, get_unit, parse_leaf_listing
 from quorate.node.probe import NodeState
-from quorate.node.tls_files import list_certificate_files
+from quorate.node.tls_files import list_certificate_files, list_self_signed_files
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Node
 
 
 def add_unread_certificates(hosts: RemoteNodes, node: Node, settings: Cluster, seen: NodeState) -> NodeState:
-    wanted, signs = list_certificate_files(get_unit(settings.etcd.process, seen)), seen.signs
+    unit, signs = get_unit(settings.etcd.process, seen), seen.signs
+    wanted, self_signed = list_certificate_files(unit), list_self_signed_files(unit, settings.etcd.data_dir)
     read = {*signs.pems.keys() - signs.control_plane, *signs.absent}
-    if not (unread := [path for path in wanted if path not in read]):
+    if not (unread := [path for path in (*wanted, *self_signed) if path not in read]):
         return seen
     try:
         printed = b"".join(hosts.read(node, build_leaf_listing(unread, ())))

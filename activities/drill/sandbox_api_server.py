@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from temporalio import activity
 
-from activities.backup.bundle_reader import read_bundle
+from activities.cluster.bundle_reader import read_bundle
 from activities.drill.sandbox_bootstrap import read_bootstrap_keys
 from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs
 from activities.drill.sandbox_restore import read_chosen_manifest, run_guarded_step

@@ -3,16 +3,26 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from activities.cluster.bundle_reader import read_bundled_token
 from activities.cluster.start_survey import examine_start, read_database_keys
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket, define_activity
 from activities.streams.checksums import verify_sha256
 from activities.streams.compression import decompress_zstd
 from activities.streams.encryption import decrypt_stream
+from activities.streams.node_upload import send_to_node
 from activities.streams.pipeline import run_with_heartbeat
 from quorate.advice import advise
 from quorate.converge import Heartbeat, Receipt, RemainingActs, converge, require_success
 from quorate.distributions.bootstrap_data import STORED_PREFIXES, StoredData, parse_stored_data
+from quorate.distributions.old_token import (
+    RELOAD,
+    TokenFiles,
+    assume_token,
+    build_secret_write,
+    build_token_files,
+    format_present_tokens,
+)
 from quorate.distributions.server_state import ServerState, read_server_state
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
@@ -44,11 +54,57 @@ class BootstrapActivities:
     def put_files_back(self, task: NodeStepInput) -> Receipt:
         return self._rename_files(task, FilesAside.put_back)
 
+    @define_activity("servers.lay_token")
+    def lay_token(self, task: NodeStepInput) -> Receipt:
+        ticket = build_node_ticket(task)
+        return run_with_heartbeat(lambda tick: self._lay_token(task, ticket, tick), self.services.tick)
+
+    @define_activity("servers.put_token_back")
+    def put_token_back(self, task: NodeStepInput) -> Receipt:
+        started, host = (
+            self.services.clock.time(),
+            self.services.hosts.at(task.share.node, Probe(), build_node_ticket(task)),
+        )
+        host.look()
+        ran = require_success(host.do(TokenFiles(task.claim.home).build_undo_commands(), self.services.tick)).ran
+        return Receipt(ran, started, self.services.clock.time() - started)
+
+    def _lay_token(self, task: NodeStepInput, ticket: Ticket, tick: Heartbeat) -> Receipt:
+        """Tokens travel as input, which no record has. The present one is kept, since the kept data needs it."""
+        started, distribution = self.services.clock.time(), task.share.etcd.distribution
+        assert distribution
+        host = self.services.hosts.at(task.share.node, Probe(), ticket)
+        host.look()
+        require_success(host.do((RELOAD,), tick))  # an earlier attempt may have edited the unit
+        token, server = self._read_token(task, ticket), self._read_server(task.share, distribution.id, ticket)
+        files, kept = build_token_files(server, token), f"{server.settings.server_dir}/token.before-{task.operation}"
+        host = self.services.hosts.at(task.share.node, Probe(paths=(*files, kept)), ticket)
+        seen = host.look()
+        copy = TokenFiles(task.claim.home).build_copy_command(tuple(path for path in files if path in seen.paths))
+        ran = require_success(host.do((copy,), tick)).ran
+        if kept not in seen.paths:
+            files = {kept: format_present_tokens(server), **files}
+        for path, content in files.items():
+            send_to_node(host, build_secret_write(path, len(content)), (content,), path, tick)
+        ran += require_success(host.do((RELOAD,), tick)).ran
+        if (laid := self._read_server(task.share, distribution.id, ticket).token).value != token:
+            raise Refusal(f"{task.share.member} still takes another token from {laid.source}")
+        return Receipt(ran, started, self.services.clock.time() - started)
+
+    def _read_token(self, task: NodeStepInput | ClusterStepInput, ticket: Ticket) -> str:
+        assert task.store
+        assert task.bundle
+        store = self.services.stores.at(task.store, ticket)
+        return read_bundled_token(store, self.services.cipher, task.bundle, task.snapshot)
+
     def _check_servers(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> None:
         distribution = task.shares[0].etcd.distribution
         assert distribution, "only the plan of a distribution has this step"
         data = self._read_data(task, ticket, tick)
         states = {share.member: self._read_server(share, distribution.id, ticket) for share in task.shares}
+        if task.bundle and not task.shares[0].site:
+            token = self._read_token(task, ticket)
+            states = {name: assume_token(state, token) for name, state in states.items()}
         findings = examine_start(distribution.id, states, {each.member: each.data_dir for each in task.shares}, data)
         if refusals := {gate: text for gate, text in findings.evidence.items() if gate not in task.detail.accepted}:
             reasons = "; ".join(f"gate {gate}: {text}" for gate, text in refusals.items())

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from activities.backup.bundle_reader import read_verified_bundle
+from activities.cluster.bundle_reader import read_verified_bundle
 from activities.engine.services import Services
 from activities.restore.node_activities import build_node_ticket, define_activity
 from activities.streams.node_upload import send_to_node

@@ -13,13 +13,14 @@ from activities.streams.node_upload import send_release_program, send_restore_to
 from activities.streams.shared_reads import SharedReads
 from quorate.continuous.restored_state import RestoredState
 from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, Wait, converge, require_success
+from quorate.distributions.old_token import TokenFiles
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import CommandFailed, DidNotConverge
 from quorate.node.client_firewall import PEER_TABLE
 from quorate.node.data_directory import RestoreCommand
 from quorate.node.directory_swap import DirectoryOwnership
-from quorate.node.etcd_release import build_flag_trial
+from quorate.node.etcd_release import ReleaseProgram, build_flag_trial
 from quorate.node.log_errors import find_exit_reason
 from quorate.node.member_join_trial import MemberJoinTrial
 from quorate.node.probe import NodeState, Probe
@@ -66,9 +67,12 @@ class NodeActivities:
     @define_activity("nodes.release")
     def release(self, task: NodeStepInput) -> Receipt:
         """Release the node. As the last step there, it also reports which services ran before and do not run now."""
-        look = task.claim.look() | task.all_services.look() | task.freeze_note.look()
+        token_copy = TokenFiles(task.claim.home).archive
+        look = task.claim.look() | task.all_services.look() | task.freeze_note.look() | Probe(paths=(token_copy,))
 
         def left(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            if token_copy in seen.paths:
+                return (Command(("rm", "-f", token_copy)),)
             frozen = any(unit.frozen(seen) for unit in task.all_services.units)
             return merge_acts(
                 [() if frozen else task.freeze_note.remove(seen, waited_s), task.claim.release(seen, waited_s)]
@@ -213,11 +217,11 @@ class NodeActivities:
     @define_activity("nodes.shut_out")
     def shut_out(self, task: NodeStepInput) -> Receipt:
         """Block removed nodes, if the node has a firewall; the plan reports nodes without one."""
-        return self._converge(task, task.block_rule.look(), task.block_rule.shut_out)
+        return self._change_block(task, task.block_rule.shut_out)
 
     @define_activity("nodes.let_in")
     def let_in(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.block_rule.look(), task.block_rule.let_in)
+        return self._change_block(task, task.block_rule.let_in)
 
     @define_activity("nodes.unlist")
     def unlist(self, task: NodeStepInput) -> Receipt:
@@ -238,6 +242,12 @@ class NodeActivities:
         except (DidNotConverge, CommandFailed) as error:
             said = host.do((task.data_replay.journal(),), self.services.tick).ran[0].tail
             raise DidNotConverge(f"{error}; its journal ends: {said}") from error
+
+    def _change_block(self, task: NodeStepInput, decide: Decide[NodeState, Command]) -> Receipt:
+        """Pass over a node on which the plan of a restore has found no working firewall."""
+        if task.block_rule.absent.addresses and not (task.share.clients.firewall or task.replaced):
+            return Receipt(started=self.services.clock.time())
+        return self._converge(task, task.block_rule.look(), decide)
 
     def _send_etcd(self, task: NodeStepInput, host: RemoteNode) -> None:
         """Send the etcd of `etcd.programs` to the node, and check its version there."""
@@ -323,6 +333,11 @@ class NodeActivities:
     def _push(self, task: NodeStepInput, pushed: UploadedTool) -> tuple[ActRun, ...]:
         """Send the restore tool. It is verified while it is read from the store, and again on the node."""
         host, ticket = self._host(task, pushed.look()), build_node_ticket(task)
+        if (tool := pushed.tool).is_local:
+            program = ReleaseProgram(tool.program, tool.size_bytes, tool.sha256)
+            chunks = self.services.releases.read_program(tool.key, program)
+            send_release_program(host, pushed, chunks, ticket, self.services.tick)
+            return self._loop(task, host, pushed.proved).receipt.ran
         placed = send_restore_tool(
             host, pushed, self.services.stores.at(task.store, ticket), ticket, self.services.tick
         )

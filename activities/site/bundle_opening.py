@@ -2,14 +2,14 @@
 
 from dataclasses import dataclass
 
-from activities.backup.bundle_reader import read_verified_bundle
+from activities.cluster.bundle_reader import open_bundle
 from quorate.backup.catalogue import ManifestBundle
 from quorate.converge import Clock
 from quorate.engine.approved_plan import BundleRef, SnapshotRef
 from quorate.engine.site_move import SiteMove
 from quorate.errors import Denied
 from quorate.ports import CertificateIssuer, Certificates, Cipher, ObjectStore, SecretResolver
-from quorate.site.bundle_contents import BundleContents, parse_bundle
+from quorate.site.bundle_contents import BundleContents
 from quorate.site.certificates import Authorities, list_authority_texts
 
 
@@ -26,10 +26,7 @@ class BundleOpener:
     def read_contents(
         self, store: ObjectStore, bundle: ManifestBundle | BundleRef, snapshot: SnapshotRef
     ) -> BundleContents:
-        # The snapshot of a moment may be encrypted although its backup is not.
-        recipients = snapshot.recipients if bundle.key.endswith(".age") else ()
-        chunks = read_verified_bundle(store, self.cipher, bundle, recipients, snapshot.identities)
-        return parse_bundle(b"".join(chunks), bundle.key)
+        return open_bundle(store, self.cipher, bundle, snapshot)
 
     def collect_authorities(self, contents: BundleContents, move: SiteMove) -> Authorities:
         texts = list_authority_texts(contents, map(self.secrets.resolve, move.authority))

@@ -14,9 +14,10 @@ from activities.restore.node_activities import build_node_ticket
 from activities.site.node_preparation import get_move
 from quorate.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import DidNotConverge
+from quorate.errors import DidNotConverge, QuorateError
 from quorate.ports import ApiServerClient, KubeObjectClients
 from quorate.site.addresses import AddressRewrite, is_old_node
+from quorate.site.volumes import describe_tied_volumes
 
 # kubeadm writes the address of the control plane into each of them: for upgrades, for joins, and for kube-proxy.
 KUBEADM_CONFIG_MAPS = ("kube-system/kubeadm-config", "kube-public/cluster-info", "kube-system/kube-proxy")
@@ -55,7 +56,19 @@ class SiteRecordActivities:
             if distribution:
                 self._free_leases(task, api, (distribution.id, f"{distribution.id}-etcd"))
                 self._wait_for_removal(task, api, names)
-        return Receipt(started=started, duration_s=self.services.clock.time() - started)
+        facts = {"left": self._describe_volumes(task)}
+        return Receipt(started=started, duration_s=self.services.clock.time() - started, facts=facts)
+
+    def _describe_volumes(self, task: ClusterStepInput) -> str:
+        url, new_nodes = task.api_urls[0], [each.node_name for each in get_move(task.shares[0]).new]
+        try:
+            with tunnel_to_api_server(self.apis.tunnels, url, [share.node for share in task.shares]) as dial:
+                listed = self.objects.open_objects(task.kubeconfig, url, dial).read_object(
+                    "/api/v1/persistentvolumes"
+                )
+        except QuorateError as error:
+            return f"it is unknown which volumes are tied to lost Nodes: {error}"
+        return "\n".join(describe_tied_volumes((listed or {}).get("items", ()), new_nodes))
 
     def _free_leases(self, task: ClusterStepInput, api: ApiServerClient, names: Iterable[str]) -> None:
         """Free the leases that old servers hold. Only their holders remove the finalizers of a Node."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from urllib.parse import urlsplit
 
 from temporalio import activity
 
@@ -12,16 +13,17 @@ from activities.restore.node_activities import build_node_ticket, define_activit
 from activities.site.bundle_opening import BundleOpener
 from activities.streams.node_upload import send_to_node
 from activities.streams.pipeline import run_with_heartbeat
-from quorate.converge import Heartbeat, Receipt, converge, require_success
+from quorate.converge import Heartbeat, Receipt, RemainingActs, Wait, converge, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.site_move import SiteMove
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.errors import Denied, Refusal
 from quorate.node.missing_files import build_checksum_command, parse_checksums
-from quorate.node.probe import Probe
+from quorate.node.probe import NodeState, Probe
 from quorate.node.supervised_processes import NodeServices
 from quorate.ports import CredentialFiles
-from quorate.remote.command import Command, Ticket, get_reference_path
+from quorate.remote.command import Command, Ticket, build_rename_command, get_reference_path
+from quorate.remote.disk_sync import build_file_sync
 from quorate.site import node_files
 from quorate.site.bundle_contents import BundledNode
 from quorate.site.certificates import Authorities
@@ -67,6 +69,31 @@ class NodePreparationActivities:
             commands.append(Command(("chown", share.owner, share.data_dir)))
         enabled = self._run_commands(task, commands)
         return Receipt(fenced.ran + enabled.ran, fenced.started, fenced.duration_s + enabled.duration_s)
+
+    @define_activity("site.start_endpoint")
+    def start_endpoint(self, task: NodeStepInput) -> Receipt:
+        """Give the kubelet the pods of the virtual IP. If that stays silent, the restore goes on with a finding."""
+        move, clock = get_move(task.share), self.services.clock
+        pairs = [pair for pair in task.share.lays if pair[1] in move.endpoint_pods]
+        url = urlsplit(move.endpoint_url)
+        dials = (f"{url.hostname}:{url.port or 443}",) if url.hostname else ()
+
+        def decide(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            if moves := [build_rename_command(*pair) for pair in pairs if seen.has(*pair) == (True, False)]:
+                return (*moves, build_file_sync(*move.endpoint_pods))
+            is_awaited = dials and "open" not in seen.dials.values() and waited_s < task.patience_s / 2
+            return Wait(f"{move.endpoint_url} does not answer yet", 1.0) if is_awaited else ()
+
+        probe = Probe(paths=tuple(path for pair in pairs for path in pair), dials=dials)
+        host = self.services.hosts.at(task.share.node, probe, build_node_ticket(task))
+        done = converge(host, decide, task.patience_s, clock, self.services.tick)
+        if not dials or "open" in done.seen.dials.values():
+            return done.receipt
+        finding = (
+            f"{task.share.member} does not reach {move.endpoint_url}, so no worker can join: check DNS, the images "
+            f"and the name of the network interface for {', '.join(move.endpoint_pods)}"
+        )
+        return replace(done.receipt, facts={"left": finding})
 
     @define_activity("site.disable")
     def disable_units(self, task: NodeStepInput) -> Receipt:

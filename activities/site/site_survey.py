@@ -81,6 +81,7 @@ class SiteSurveyor:
         except BadInput as error:
             offered = error.advice.arguments[1:] if "--revision" in error.advice.arguments else ()
             source = offered if "--snapshot" in offered else ("--snapshot", request.options.snapshot, *offered)
+            source += ("--endpoint", request.options.endpoint) if request.options.endpoint else ()
             raise BadInput(str(error), next=advise("plan restore", request.cluster, *source)) from error
 
     def _survey_site(
@@ -98,7 +99,7 @@ class SiteSurveyor:
             store, manifest.bundle, build_snapshot_ref(manifest, settings.backup.identities)
         )
         plan.require_supported(bundle.settings)
-        move = plan.build_site_move(settings, bundle, hostnames)
+        move = plan.build_site_move(settings, bundle, hostnames, request.options.endpoint)
         authorities = self.opener.collect_authorities(bundle, move)
         new_nodes = tuple(
             self._survey_node(

@@ -21,6 +21,7 @@ NODE_FILES_MAX = 200  # the manifest lists each of them by path
 PKI_DIRECTORIES = ("/etc/kubernetes/pki", "/var/lib/kubelet/pki")
 NODE_SETTINGS_FILES = (
     "/var/lib/kubelet/config.yaml",
+    "/var/lib/kubelet/instance-config.yaml",
     "/var/lib/kubelet/kubeadm-flags.env",
     "/etc/default/kubelet",
     "/etc/sysconfig/kubelet",
@@ -47,6 +48,7 @@ CA_CERTIFICATE_FILE = re.compile(r"(^|[/.-])ca\.(crt|pem)$")
 PACKAGED_CHART_FILE = re.compile(r"/server/manifests/rke2-[^/]*(?<!-config)\.yaml$")
 PACKAGED_CHART_BYTES_MIN = 32 << 10
 SIGNING_KEY_OPTION = re.compile(r"^cluster-signing-.*key-file$")
+ENDPOINT_IMAGE = re.compile(rb"""image["']?:\s*\S*(kube-vip|keepalived|haproxy|nginx)(?!-cloud)""")
 UNIT_FILE_PROPERTIES = "Id,FragmentPath,DropInPaths,EnvironmentFiles,User,Group,UnitFileState"
 
 
@@ -168,6 +170,13 @@ def is_workload(request: BundleRequest, path: str) -> bool:
     return any(each.endswith("/manifests") and path.startswith(f"{each}/") for each in request.paths)
 
 
+def is_foreign_pod(request: BundleRequest, seen: NodeState, file: PackedFile) -> bool:
+    """Tell whether a static pod serves neither the cluster nor its endpoint. It may mount any file of the machine."""
+    own = {*request.manifests, *(each.path for each in seen.programs.manifests)}
+    is_manifest = file.path.startswith(tuple(f"{posixpath.dirname(each)}/" for each in request.manifests))
+    return is_manifest and file.path not in own and not ENDPOINT_IMAGE.search(file.data or b"")
+
+
 def find_signing_keys(flags: Mapping[str, Mapping[str, str]]) -> frozenset[str]:
     """Find the keys that sign certificates, from the flags of the controller manager."""
     return frozenset(
@@ -242,6 +251,7 @@ _REFERENCE = re.compile(r"""^[\s-]*([\w.-]+):\s*["']?(/[^\s"'{}]+)["']?\s*$""", 
 _ARGUMENT = re.compile(
     r"""(?:(?<![\w-])([a-z-][a-z\d-]*|[A-Z\d_]+_FILE)=["']?|(--[a-z\d-]+)["'\s\\]+)(/[^\s"',\]]+)"""
 )
+_K0S_CONFIG = re.compile(r"""^ExecStart=\S*k0s .*\s["']?(?:--config|-c)["'=\s]+(/[^\s"']+)""", re.MULTILINE)
 _COMMENT = re.compile(r"(^|\s)#.*")
 # A secret may begin with a slash, and must not reach the command that lists files.
 SECRET_SETTING = re.compile(r"(token|password|secret([_-]?(access[_-]?)?key)?)$", re.IGNORECASE)
@@ -259,10 +269,11 @@ def find_argument_paths(request: BundleRequest, packed: Iterable[PackedFile]) ->
     """Find the files in the arguments of a server with a token, such as `audit-policy-file=/path` in an `*-arg`.
 
     Its process hides the arguments, so they are read from its unit and its configuration. Logs are left out, and so
-    are `tls` and `cred`, which the server writes from the snapshot.
+    are `tls` and `cred`, which the server writes from the snapshot. Of k0s, only `--config` counts.
     """
     if not request.token:
-        return frozenset()
+        units = (each.data.decode(errors="replace") for each in packed if each.data)
+        return frozenset(path for text in units for path in _K0S_CONFIG.findall(text))
     written = tuple(posixpath.join(posixpath.dirname(request.token), each) for each in ("tls/", "cred/"))
     texts = (_COMMENT.sub("", each.data.decode(errors="replace")) for each in packed if each.data)
     found = ((name or flag, path) for text in texts for name, flag, path in _ARGUMENT.findall(text))

@@ -98,7 +98,7 @@ def find_stopped_source(
     db = node.paths.get(f"{settings.etcd.data_dir}/member/snap/db")
     reach = seen.disks.get(name)
     inspect = advise("inspect", cluster)
-    if not unit.gone:
+    if not unit.gone and not settings.distribution:  # a restore stops such a server itself
         raise BadInput(f"{name} does not answer, but {unit.unit} is {unit.state}: stop it first", next=inspect)
     if db is None:
         raise BadInput(

@@ -23,6 +23,7 @@ from quorate.node.log_errors import format_log_line
 from quorate.node.probe import NodeState, UnitState
 from quorate.node.processes import KUBELET_UNIT
 from quorate.node.supervised_processes import SupervisedProcess, get_etcd_process
+from quorate.node.tls_files import is_self_signed_file
 from quorate.node.unknown_flags import list_unknown_flags
 from quorate.remote.command import format_root_shell, quote_script
 
@@ -113,7 +114,13 @@ def advise_rotation(cluster: str) -> Advice:
 def list_etcd_certificates(seen: ClusterState, name: str) -> Iterator[tuple[str, Certificate]]:
     """Yield the certificates in etcd's files on which its connections depend."""
     others = list_control_plane_files(seen, name)
-    return list_in_use({path: found for path, found in seen.certificates.get(name, {}).items() if path not in others})
+    return list_in_use(
+        {
+            path: found
+            for path, found in seen.certificates.get(name, {}).items()
+            if path not in others and not is_self_signed_file(path)
+        }
+    )
 
 
 def list_control_plane_certificates(seen: ClusterState, name: str) -> Iterator[tuple[str, Certificate]]:

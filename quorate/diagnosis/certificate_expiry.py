@@ -8,6 +8,7 @@ from quorate.cluster.state import ClusterState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.node.certificates import DAY_S, EXPIRY_NOTICE_DAYS, Certificate, list_issuers
+from quorate.node.tls_files import is_self_signed_file
 from quorate.restore.environment_gates import CERTIFICATE_DAYS_MIN
 
 
@@ -17,9 +18,16 @@ def find_first_expiry(seen: ClusterState, name: str) -> tuple[str, Certificate] 
     A member's own certificate comes before an authority that expires on the same day.
     """
     ends = sorted(
-        list_etcd_certificates(seen, name), key=lambda each: (each[1].not_after // DAY_S, each[1].authority, each[0])
+        (*list_etcd_certificates(seen, name), *list_self_signed(seen, name)),
+        key=lambda each: (each[1].not_after // DAY_S, each[1].authority, each[0]),
     )
     return next(iter(ends), None)
+
+
+def list_self_signed(seen: ClusterState, name: str) -> Iterator[tuple[str, Certificate]]:
+    """List the certificates that etcd has made itself. No gate and no rotation is about them."""
+    files = seen.certificates.get(name, {})
+    return ((path, each) for path in sorted(files) if is_self_signed_file(path) for each in files[path])
 
 
 def advise_etcd_renewal(case: DiagnosisContext, name: str, path: str, certificate: Certificate) -> Advice:
@@ -56,3 +64,10 @@ def diagnose_certificate_expiry(case: DiagnosisContext) -> Iterator[Finding]:
                 evidence = describe_renewal(case.seen, name, certificate)
                 advice = advise_etcd_renewal(case, name, path, certificate)
                 yield Finding("certificate-soon", "NOTE", message, evidence, advice)
+        for path, certificate in list_self_signed(case.seen, name):
+            if (left := certificate.days_left(node.now)) < EXPIRY_NOTICE_DAYS:
+                message = f"{name}: {path} " + (f"expires in {left:.0f} days" if left > 0 else "has expired")
+                evidence = (
+                    "etcd has made it for auto-tls, and makes a new one only if the file is missing at its start"
+                )
+                yield Finding("certificate-soon", "NOTE", message, evidence, advise("page", "certificate-soon"))

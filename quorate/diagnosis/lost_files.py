@@ -7,7 +7,13 @@ from quorate.cluster.outage_causes import OutageCause
 from quorate.cluster.state import ClusterState
 from quorate.errors import NoAnswer
 from quorate.inventory.models import Cluster
-from quorate.runbooks.lay import find_fullest_backup, find_lost_files, list_files_in_backup
+from quorate.runbooks.lay import (
+    advise_new_address,
+    find_foreign_address,
+    find_fullest_backup,
+    find_lost_files,
+    list_files_in_backup,
+)
 
 
 def find_lost_file_causes(cluster: str, settings: Cluster, seen: ClusterState) -> Iterator[OutageCause]:
@@ -29,6 +35,8 @@ def advise_lay(cluster: str, settings: Cluster, seen: ClusterState, name: str) -
     """Advise to lay a node's missing files; no advice if none are missing or no backup has them."""
     lost = find_lost_files(settings, seen.reachable[name])
     backup = find_fullest_backup(seen.manifests, seen, name, lost) if lost else None
-    return (
-        advise("lay", cluster, "--node", name) if backup and list_files_in_backup(backup, name, lost) else NO_ADVICE
-    )
+    if not (backup and list_files_in_backup(backup, name, lost)):
+        return NO_ADVICE
+    if find_foreign_address(backup, settings.member(name, cluster), seen.reachable[name]):
+        return advise_new_address(cluster, seen, name)
+    return advise("lay", cluster, "--node", name)

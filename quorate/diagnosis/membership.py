@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from quorate.advice import advise
+from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.cluster.history import find_impostor_evidence
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
@@ -34,11 +34,32 @@ def select_members(case: DiagnosisContext) -> DiagnosisContext:
     return exclude_nodes(present, find_future_members(present))
 
 
+def list_hanging_servers(case: DiagnosisContext, unlisted: tuple[str, ...]) -> list[str]:
+    """List those servers that run, or try to, on data of a cluster that has dropped them."""
+    nodes = ((name, case.seen.reachable.get(name)) for name in unlisted if case.settings.has_server_token)
+    return [name for name, node in nodes if node and case.has_data(node) and case.unit(node).state != "inactive"]
+
+
+def advise_taking_over(case: DiagnosisContext) -> Advice:
+    """Advise a migration if the inventory has a new machine for each dead one."""
+    present = exclude_left_out_nodes(case)
+    new = find_future_members(present)
+    dead = [name for name in present.gone if (node := present.seen.unreachable.get(name)) and not node.late]
+    if not new or len(new) != len(dead) or set(new) & set(dead) or not case.settings.is_managed("migrate"):
+        return NO_ADVICE
+    return advise("migrate", case.name, *(word for name in dead for word in ("--remove", name)))
+
+
 def diagnose_future_members(case: DiagnosisContext) -> Iterator[Finding]:
     present = exclude_left_out_nodes(case)
-    if names := find_future_members(present):
+    names = find_future_members(present)
+    if hanging := list_hanging_servers(present, names):
+        message = f"{join_names(hanging)}: the server does not serve, and the cluster no longer lists it"
+        evidence = "as after --cluster-reset on another server: it cannot join while it has its old data"
+        yield Finding("not-a-member", "FAIL", message, evidence, advise("replace-member", case.name, hanging[0]))
+    elif names:
         pairs = 2 * len(names) == len(present.settings.members)
-        advice = advise("migrate" if pairs else "scale", case.name, "--dry-run")
+        advice = advise_taking_over(case) or advise("migrate" if pairs else "scale", case.name, "--dry-run")
         evidence = "a restore would make them members. Let new nodes join, and delete those that have left"
         yield Finding(
             "not-a-member",

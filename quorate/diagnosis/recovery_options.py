@@ -288,7 +288,7 @@ def offer_hanging_member(
     ]
     rivals = [data for name, data in member_data.items() if chosen and name == chosen[0].member]
     best = find_furthest_data(case.seen, [*rivals, *starting])
-    if best is None or best not in starting:
+    if best is None or best not in starting or best in rivals:
         return None
     what = (
         f"freeze the cluster, then restore from {best.member}, which has its data but cannot answer without a quorum"

@@ -6,14 +6,18 @@ from quorate.advice import Advice, advise
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.models import Cluster
+from quorate.node.restore_tool import advise_fetch, lacks_restore_tool
 from quorate.restore.gates import find_refusing_node_gate
 from quorate.runbooks import find_runbook
 
 
 def advise_step_before_restore(settings: Cluster, seen: ClusterState, advice: Advice) -> Advice:
     """If a gate would refuse the advised restore, advise the page of that gate first."""
-    if advice.command != advise("restore").command or not (gate := find_refusing_node_gate(settings, seen)):
+    if advice.command != advise("restore").command:
         return advice
+    if not (gate := find_refusing_node_gate(settings, seen)):
+        is_tool_missing = not seen.store and lacks_restore_tool(settings.etcd, seen.reachable.values())
+        return advise_fetch(advice.arguments[0], then=advice) if is_tool_missing else advice
     if gate == "node-unreachable":
         names = sorted(seen.unreachable.keys() - seen.left_out)
         without = advice.with_arguments(*(word for name in names for word in ("--without", name)))

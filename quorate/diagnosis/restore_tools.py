@@ -6,7 +6,7 @@ from quorate.advice import advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.etcd.members import get_minor_version
-from quorate.node.restore_tool import describe_missing_tool, find_restore_tool
+from quorate.node.restore_tool import advise_fetch, describe_missing_tool, find_restore_tool, lacks_restore_tool
 
 
 def diagnose_restore_tools(case: DiagnosisContext) -> Iterator[Finding]:
@@ -27,7 +27,9 @@ def diagnose_restore_tools(case: DiagnosisContext) -> Iterator[Finding]:
             if is_unknown
             else "a restore would be refused, because a node has no usable restore tool",
             "; ".join(f"{', '.join(names)}: {problem}" for problem, names in nodes_by_problem.items()),
-            advise("page", "no-restore-tool", comment="says how to give the cluster one"),
+            advise_fetch(case.name)
+            if lacks_restore_tool(case.settings.etcd, case.seen.reachable.values())
+            else advise("page", "no-restore-tool", comment="says how to give the cluster one"),
         )
 
 

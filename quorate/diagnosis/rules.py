@@ -257,6 +257,8 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         replace(each, advice=advise_step_before_restore(members.settings, members.seen, each.advice))
         for each in findings
     ]
+    if migration := membership.advise_taking_over(case):
+        findings = [replace(each, advice=migration) if each.id == "member-lost" else each for each in findings]
     if case.claim:
         findings = [replace(finding, advice=advise("watch", case.claim)) for finding in findings]
     if frozen := next((finding for finding in findings if finding.id == FROZEN_STATE), None):

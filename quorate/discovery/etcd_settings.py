@@ -17,11 +17,10 @@ from quorate.node.supervised_processes import get_process
 
 TlsValues = tuple[DraftValue, DraftValue, DraftValue]  # ca, cert, key
 DEFAULT_TOOL = "/usr/local/bin/etcdutl"
-DEFAULT_PROGRAMS = "/opt/quorate/etcd"
 
 
 def build_managed_etcd_entries(
-    files: TlsValues, own: Distribution, known: tuple[VisitedNode, ...]
+    files: TlsValues, own: Distribution, known: tuple[VisitedNode, ...], programs_directory: str
 ) -> tuple[InventoryEntry, ...]:
     """Build the etcd section for a distribution, whose unit runs etcd together with the control plane."""
     servers = tuple(each for each in known if find_distribution(each))
@@ -29,10 +28,12 @@ def build_managed_etcd_entries(
     data_dir = require_one_value("data_dir", servers, lambda each: (find_distribution(each) or own).data_dir)
     names = ("ca", "cert", "key")
     tls = tuple(InventoryEntry(n, v.value, v.source, v.decide) for n, v in zip(names, files, strict=True))
+    reason = f"{own.title} has no etcdutl, which a restore needs. `quorate fetch-etcd` puts etcd's programs here."
+    tool = find_own_restore_tool(servers) or InventoryEntry("programs", programs_directory, source=reason)
     return (
         *((InventoryEntry("unit", unit, "This runs etcd and the control plane."),) if unit else ()),
         InventoryEntry("data_dir", data_dir),
-        *((choose_restore_tool(servers),) if "restore" in own.runbooks else ()),
+        *((tool,) if "restore" in own.runbooks else ()),
         InventoryEntry("tls", fields=tls),
     )
 
@@ -56,7 +57,7 @@ def build_etcd_entries(files: TlsValues, known: tuple[VisitedNode, ...]) -> tupl
             if (wal := require_one_value("wal_dir", known, find_wal_dir))
             else ()
         ),
-        choose_restore_tool(known),
+        find_own_restore_tool(known) or build_missing_tool_entry(known),
         *((InventoryEntry("tls", fields=tls),) if scheme == "https" else ()),
     )
 
@@ -96,9 +97,13 @@ def find_wal_dir(met: VisitedNode) -> str:
     return unit.directory(told) or told if unit and told else ""
 
 
-def choose_restore_tool(known: tuple[VisitedNode, ...]) -> InventoryEntry:
-    """Choose the first restore tool that all nodes have and that fits the running version."""
-    version = next((each.etcd.version for each in known if isinstance(each.etcd, EtcdStatus)), "")
+def get_etcd_version(known: tuple[VisitedNode, ...]) -> str:
+    return next((each.etcd.version for each in known if isinstance(each.etcd, EtcdStatus)), "")
+
+
+def find_own_restore_tool(known: tuple[VisitedNode, ...]) -> InventoryEntry | None:
+    """Find the first restore tool that all nodes have and that fits the running version."""
+    version = get_etcd_version(known)
     for path in known[0].there.tools if known[0].there else ():
         if all(each.there and is_tool_compatible(path, each.there.tools.get(path, ""), version) for each in known):
             return InventoryEntry("restore_tool", path, source="Found on every node.")
@@ -111,19 +116,18 @@ def choose_restore_tool(known: tuple[VisitedNode, ...]) -> InventoryEntry:
         return InventoryEntry(
             "restore_tool", DEFAULT_TOOL, source="It is not installed. A restore copies it from etcd's image."
         )
-    if distribution := next(filter(None, map(find_distribution, known)), None):
-        return InventoryEntry(
-            "programs",
-            DEFAULT_PROGRAMS,
-            decide=f"{distribution.title} has no etcdutl, which a restore needs. Copy it from the release archive of "
-            f"etcd {get_minor_version(version) or '(its version)'} for the nodes' architecture into this directory, "
-            "on the machine of the daemon. The next backup puts it into the store.",
-        )
+    return None
+
+
+def build_missing_tool_entry(known: tuple[VisitedNode, ...]) -> InventoryEntry:
+    version = get_etcd_version(known)
     where = {path: None for each in known if each.there for path in each.there.tools}
     found = f"{', '.join(where)} is missing on a node or has another version" if where else "None was found"
     wanted = f"the etcdutl of etcd {get_minor_version(version) or '(its version)'}"
     return InventoryEntry(
-        "restore_tool", DEFAULT_TOOL, decide=f"Install {wanted} at this path on every node. {found}."
+        "restore_tool",
+        DEFAULT_TOOL,
+        decide=f"Install {wanted} at this path on every node, unless `quorate fetch-etcd` has run. {found}.",
     )
 
 

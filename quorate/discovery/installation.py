@@ -5,12 +5,16 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from quorate.distributions.server_state import ServerState
+import yaml
+
+from quorate.distributions.server_state import ReadOutput, ServerState, read_rows
+from quorate.distributions.start_checks import list_restore_obstacles
 from quorate.etcd.members import ListedMember, rename_members
-from quorate.inventory.distribution_files import DistributionFiles, locate_files, move_path
+from quorate.inventory.distribution_files import K0S_CONFIG, DistributionFiles, locate_files, move_path
 from quorate.inventory.distributions import API_PORT, DISTRIBUTIONS, Distribution, find_unit_distribution
 from quorate.node.effective_flags import parse_arguments
 from quorate.node.probe import NodeState, Probe, UnitState
+from quorate.text.yaml_reader import load_typed_yaml
 
 # A node has one of these even if the distribution's `data-dir` was moved.
 HINT_PATHS = ("/etc/rancher", "/etc/k0s", "/run/k0s")
@@ -26,6 +30,8 @@ class Installation:
     kubeconfig: str = ""
     api_port: int = API_PORT  # 0 on a server that runs no API server
     node_name: str = ""  # "" if it is unknown
+    restore_obstacles: tuple[str, ...] = ()
+    config_file: str = ""  # of k0s
 
     @property
     def files(self) -> DistributionFiles:
@@ -33,7 +39,8 @@ class Installation:
 
     @property
     def paths(self) -> tuple[str, ...]:
-        return tuple(filter(None, (self.distribution.mark, self.distribution.data_dir, self.kubeconfig)))
+        own = self.distribution
+        return tuple(filter(None, (own.mark, own.data_dir, own.member_dir, own.sqlite_file, self.kubeconfig)))
 
     def remove_random_endings(self, rows: tuple[ListedMember, ...]) -> tuple[ListedMember, ...]:
         """Name members after their nodes. K3s and RKE2 add an ending, which changes whenever a member joins."""
@@ -74,9 +81,20 @@ def list_server_units(node: NodeState, chosen: str) -> Iterator[tuple[Distributi
 
 
 def read_unit_installation(usual: Distribution, unit: UnitState) -> Installation:
-    """Read the installation of a distribution whose `data-dir` can only be an argument of its unit."""
-    root = parse_arguments(unit.argv).get("data-dir", "")
-    return build_installation(usual, unit=unit.unit, root=root if root.startswith("/") else "")
+    """Read the installation of k0s, whose `data-dir` can only be an argument of its unit."""
+    arguments = parse_arguments(unit.argv)
+    root, config_file = arguments.get("data-dir", ""), arguments.get("config") or arguments.get("c") or K0S_CONFIG
+    found = build_installation(usual, unit=unit.unit, root=root if root.startswith("/") else "")
+    return replace(found, config_file=config_file)
+
+
+def read_k0s_api_port(read: ReadOutput, config_file: str) -> int:
+    """Read `spec.api.port`. The file is optional."""
+    text = read_rows(read, 'files "$1"', config_file)["file"].get(config_file, "")
+    try:
+        return int(load_typed_yaml(text)["spec"]["api"]["port"]) or API_PORT
+    except (KeyError, TypeError, ValueError, yaml.YAMLError):
+        return API_PORT
 
 
 def read_server_installation(usual: Distribution, unit: str, server: ServerState) -> Installation:
@@ -89,4 +107,5 @@ def read_server_installation(usual: Distribution, unit: str, server: ServerState
         kubeconfig=settings.get_path("write-kubeconfig") or found.kubeconfig,
         api_port=0 if settings.is_enabled("disable-apiserver") else int(port) if port.isdecimal() else API_PORT,
         node_name=server.node_name,
+        restore_obstacles=tuple(list_restore_obstacles(server)),
     )

@@ -98,7 +98,9 @@ def draft_inventory(given: DraftInput, met: tuple[VisitedNode, ...]) -> Inventor
         InventoryEntry("ssh", fields=(*build_ssh_entries(given.ssh), *build_forward_entries(given.ssh, met, rows))),
         InventoryEntry(
             "etcd",
-            fields=build_managed_etcd_entries(given.tls, own, tuple(known.values()))
+            fields=build_managed_etcd_entries(
+                given.tls, own, tuple(known.values()), f"{given.state_dir}/programs/{given.cluster.value}"
+            )
             if own
             else build_etcd_entries(given.tls, tuple(known.values())),
         ),
@@ -168,10 +170,20 @@ def mark_default(entry: InventoryEntry, comment: str) -> InventoryEntry:
 
 def check_has_etcd(met: VisitedNode, own: Distribution) -> None:
     """Raise Refusal if the server has no data of etcd, or if its members cannot be read."""
-    if met.there and not met.members and own.data_dir not in met.there.paths:
+    if met.there and not met.members and own.member_dir not in met.there.paths:
+        if own.sqlite_file in met.there.paths:
+            move = (
+                f". To move them into etcd, stop {own.unit}, copy {own.mark} to a safe place, add "
+                "`cluster-init: true` to /etc/rancher/k3s/config.yaml, start the unit, and run this command again"
+            )
+            raise Refusal(
+                f"{own.title} on {met.host} keeps its objects in SQLite ({own.sqlite_file}), and Quorate backs up "
+                f"only etcd{move if own.id == 'k3s' else ''}",
+                next=advise("page", "distributions"),
+            )
         raise Refusal(
             f"{met.host} has {own.title}, but no data of etcd in {own.data_dir}. If this server has lost its data or "
-            f"runs no etcd, name another server. If {own.title} keeps its objects in SQLite or another database, "
+            f"runs no etcd, name another server. If {own.title} keeps its objects in an external database, "
             "Quorate cannot back it up",
             next=advise("page", "distributions"),
         )
@@ -227,8 +239,8 @@ def list_draft_findings(met: tuple[VisitedNode, ...], who: MemberRoster) -> Iter
             yield f"{each.expected} ({each.host}) could not be inspected: {each.seen.reason}"
         elif isinstance(each.etcd, NoAnswer):
             yield f"{each.name} ({each.host}): etcd does not answer: {each.etcd.reason}"
-        if (installation := find_installation(each)) and not installation.api_port:
-            yield f"{each.name} runs etcd without an API server, and Quorate restores no cluster with such a server"
+        if installation := find_installation(each):
+            yield from (f"{each.name} {obstacle}" for obstacle in installation.restore_obstacles)
     if not who.proven:
         alone = "; if there are others, name them with --host MEMBER=ADDRESS" if len(who.members) == 1 else ""
         yield f"no member answers, so the member list is only known from {who.source}{alone}"

@@ -7,6 +7,7 @@ The values include the token. So they must not be part of a payload, and no mess
 """
 
 import posixpath
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
@@ -129,3 +130,12 @@ def add_config_files(settings: ServerSettings, contents: Mapping[str, str | byte
                 configured.pop(name, None)
     arguments = {name: each for name, each in settings.values.items() if each.source == ARGUMENTS_SOURCE}
     return replace(settings, values={**settings.values, **configured, **arguments}, problems=tuple(problems))
+
+
+def replace_setting_text(text: bytes, settings: ServerSettings, name: str, value: str) -> bytes:
+    """Replace the present value of a setting in a file: as an argument, as a variable, or as a key."""
+    forms = [rf"""(?<![\w-])--?{name}(?:=|["']?[\s\\]+)""", rf"""^["']?{name}["']?:\s*(?:-\s+)?"""]
+    if name in VARIABLE_ENDINGS:
+        forms.append(f"{settings.program.upper()}_{VARIABLE_ENDINGS[name]}=")
+    pattern = rf"""((?:{"|".join(forms)})["']?){re.escape(settings.get_value(name))}(?![^\s"'\\])""".encode()
+    return re.sub(pattern, lambda found: found[1] + value.encode(), text, flags=re.MULTILINE)

@@ -33,6 +33,7 @@ show ExecStart | sed -n 's/.*argv\[\]=\(.*\) ; ignore_errors=.*/\1/p' | row fact
 show Environment | row fact environment
 show NeedDaemonReload | row fact stale
 files $(show EnvironmentFiles | sed 's/ (ignore_errors=.*//')
+for f in $(show FragmentPath) $(show DropInPaths); do row unit "$f" <"$f"; done
 uname -n | row fact host
 { hostname -I || ip -o address | awk '{sub("/.*", "", $4); print $4}'; } 2>/dev/null | row fact addresses
 systemctl is-active -- "$2" | row fact rancher
@@ -60,6 +61,8 @@ class ServerState:
     addresses: frozenset[str] = frozenset()  # empty if unknown
     has_rancher_agent: bool = False
     keeps_tombstone: bool = False  # of a removed member, in a mount point, where a swap replaces only `member`
+    present_token: str = field(default="", repr=False)  # the configured one, if `token` is that of a backup
+    settings_files: Mapping[str, bytes] = field(default_factory=dict, repr=False)  # of the unit and the configuration
 
     @property
     def password(self) -> str:
@@ -68,19 +71,24 @@ class ServerState:
     @property
     def has_changed_token(self) -> bool:
         """Tell whether the server would start with another token than the one that it has used last."""
-        return parse_token_password(self.written_token) not in {"", self.password}
+        return parse_token_password(self.written_token) not in {
+            "",
+            parse_token_password(self.present_token or self.token.value),
+        }
 
 
 def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
     """Read the unit, then the configuration that it names, then the files that the configuration names."""
-    unit_rows = read_rows(read, _UNIT_SCRIPT, unit, RANCHER_AGENT_UNIT)
+    raw_rows = read_raw_rows(read, _UNIT_SCRIPT, unit, RANCHER_AGENT_UNIT)
+    unit_rows, files = decode_rows(raw_rows), raw_rows["unit"] | raw_rows["file"]
     facts = unit_rows["fact"]
     environment = parse_environment(facts["environment"])
     for text in unit_rows["file"].values():
         environment |= parse_environment_file(text)
     settings = parse_unit_settings(program, tuple(facts["words"].split()), environment)
     if settings.config_file:
-        settings = add_config_files(settings, read_raw_rows(read, _CONFIG_SCRIPT, settings.config_file)["file"])
+        config_files = read_raw_rows(read, _CONFIG_SCRIPT, settings.config_file)["file"]
+        settings, files = add_config_files(settings, config_files), files | config_files
     if facts["stale"].strip() == "yes" and settings.get_setting("token").source == ARGUMENTS_SOURCE:
         problem = "its unit has the token and may have been edited: run `systemctl daemon-reload` there"
         settings = replace(settings, problems=(*settings.problems, problem))
@@ -94,6 +102,7 @@ def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
         file_hashes={path: text.strip() for path, text in key_rows["hash"].items()},
         node_name=(settings.get_value("node-name") or facts["host"].strip()).lower(),
         addresses=frozenset(f"{facts['addresses']} {settings.get_value('node-ip')}".replace(",", " ").split()),
+        settings_files=files,
         keeps_tombstone="tombstone" in key_rows["fact"],
         has_rancher_agent=facts["rancher"].strip() in {"active", "activating", "reloading"},
     )
@@ -101,15 +110,19 @@ def read_server_state(read: ReadOutput, unit: str, program: str) -> ServerState:
 
 def read_rows(read: ReadOutput, script: str, *arguments: str) -> dict[str, dict[str, str]]:
     """Run a script, and return its texts by kind and name, in their order."""
+    return decode_rows(read_raw_rows(read, script, *arguments))
+
+
+def decode_rows(rows: Mapping[str, Mapping[str, bytes]]) -> dict[str, dict[str, str]]:
     return {
         kind: {name: content.decode(errors="replace") for name, content in contents.items()}
-        for kind, contents in read_raw_rows(read, script, *arguments).items()
+        for kind, contents in rows.items()
     }
 
 
 def read_raw_rows(read: ReadOutput, script: str, *arguments: str) -> dict[str, dict[str, bytes]]:
     output = read(Command(("sh", "-c", _ROW + script, "read-server", *arguments)))
-    rows: dict[str, dict[str, bytes]] = {"fact": {}, "file": {}, "hash": {}}
+    rows: dict[str, dict[str, bytes]] = {"fact": {}, "file": {}, "hash": {}, "unit": {}}
     for line in output.decode(errors="replace").splitlines():
         kind, _, rest = line.partition("\t")
         name, _, text = rest.rpartition("\t")

@@ -137,6 +137,17 @@ def check_rancher_agent(situation: StartSituation) -> Iterator[str]:
         yield f"{RANCHER_AGENT_UNIT} runs on {', '.join(names)}, and may change or restart the server at any time"
 
 
+def list_restore_obstacles(server: ServerState) -> Iterator[str]:
+    """List the lasting reasons for which every restore is refused. Each follows the name of the server."""
+    if server.settings.is_enabled("disable-apiserver"):
+        yield "runs etcd without an API server, and Quorate restores no cluster with such a server"
+    if server.has_rancher_agent:
+        yield (
+            f"runs {RANCHER_AGENT_UNIT}, and Quorate restores no cluster that Rancher manages; "
+            "`quorate page rancher-agent` says how to restore a backup by hand"
+        )
+
+
 # The id, the check, and whether a person may override the gate.
 SERVER_GATES: tuple[tuple[str, Callable[[StartSituation], Iterator[str]], bool], ...] = (
     ("rancher-agent", check_rancher_agent, False),

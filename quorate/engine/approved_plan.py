@@ -54,7 +54,7 @@ ADDED_TO_SNAPSHOT = ("recipients", "identities")
 ADDED_TO_REHEARSAL = ("release", "minor_version")
 ADDED_TO_SOURCE, ADDED_TO_SCRATCH = ("operation",), ("beside", "member", *ADDED_TO_REHEARSAL)
 ADDED_TO_REPLACEMENT = ("join_file",)
-ADDED_TO_SITE = ("held", "fetches", "leftovers")
+ADDED_TO_SITE = ("held", "fetches", "leftovers", "endpoint", "endpoint_pods", "endpoint_url")
 ADDED_TO_SHARE = (
     "mounted",
     "wal_dir",

@@ -122,6 +122,8 @@ class RequestPayload:
     undelete: UndeleteChoice | None = None
     moment: MomentChoice | None = None
     revert: Reversion | None = None
+    endpoint: str = ""
+    with_old_token: bool = False
 
 
 COMMON_FIELDS = tuple(each.name for each in fields(OperationRequest) if each.name != "options")

@@ -33,6 +33,8 @@ class RestoreOptions(Options):
     powered_off: tuple[str, ...] = ()  # NODE=EVIDENCE for each node that does not answer, and is off as a person says
     without: tuple[str, ...] = ()  # members that are gone for good; the restored cluster blocks their addresses
     moment: MomentChoice | None = None  # of the change log; if `snapshot` is an id, it is folded from that backup
+    endpoint: str = ""  # of a lost site: the host that takes the place of the one in front of its API servers
+    with_old_token: bool = False  # the servers get the token in the bundle of the backup
 
     def get_other_cluster(self, cluster: str) -> str:
         """Return the cluster whose backup `snapshot` names; "" if that is `cluster` itself."""

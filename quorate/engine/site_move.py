@@ -44,6 +44,10 @@ class SiteMove:
     held: tuple[str, ...] = ()  # the controllers that its settings switch off until a thaw
     fetches: tuple[tuple[str, str], ...] = ()  # missing credentials of Quorate: the reference, and the server's file
     leftovers: tuple[str, ...] = ()  # paths that do not exist yet, that the server writes, and that an undo removes
+    # The fields below are only for a cluster with a load balancer or a virtual IP.
+    endpoint: tuple[str, ...] = ()  # its old host and its new one, if it changes
+    endpoint_pods: tuple[str, ...] = ()  # the manifests that serve it, which the restore starts
+    endpoint_url: str = ""  # at which they answer then
 
     @property
     def stopped_controllers(self) -> tuple[str, ...]:

@@ -4,6 +4,8 @@ from dataclasses import dataclass, replace
 
 from quorate.inventory.distributions import DistributionId
 
+K0S_CONFIG = "/etc/k0s/k0s.yaml"
+
 
 @dataclass(frozen=True, slots=True)
 class DistributionFiles:
@@ -64,7 +66,7 @@ DEFAULT_FILES: dict[DistributionId | None, DistributionFiles] = {
         root="/var/lib/k0s",
         data_dir="/var/lib/k0s/etcd",
         kubeconfig="/var/lib/k0s/pki/admin.conf",
-        bundled=("/var/lib/k0s/pki", "/etc/k0s/k0s.yaml", "/var/lib/k0s/manifests"),
+        bundled=("/var/lib/k0s/pki", K0S_CONFIG, "/var/lib/k0s/manifests"),
         # Source in k0s: `Init` and `Start` in pkg/component/controller/etcd.go.
         etcd_program="/var/lib/k0s/bin/etcd",
         etcd_tls=(

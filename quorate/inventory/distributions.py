@@ -13,6 +13,11 @@ JOINING_RUNBOOKS = ("scale", "migrate", "replace-member", "update-member")  # by
 
 # The runbooks that Quorate runs on K3s, RKE2 and k0s, of those that change nodes. All others are refused.
 SERVER_RUNBOOKS = frozenset({"freeze", "maintain", "replace-member", "restore", "revert", "thaw", "tidy", "undelete"})
+# The installer of K3s writes the unit anew, without the options of its earlier run.
+UPGRADE_COMMANDS = {
+    "k3s": "install NEW_PROGRAM /usr/local/bin/k3s",
+    "rke2": "INSTALL_RKE2_VERSION=VERSION sh install.sh",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +40,16 @@ class Distribution:
     needs_root: bool = False  # it is stopped through files in its `data-dir`, which etcd's directory has to show
     has_site_restore: bool = False  # Quorate restores its backups onto new machines
     own_commands: Mapping[str, str] = field(default_factory=dict, hash=False)  # by runbook, other than `restore`
+
+    @property
+    def member_dir(self) -> str:
+        """The directory that only etcd makes. K3s makes `data_dir` with every datastore."""
+        return f"{self.data_dir}/member"
+
+    @property
+    def sqlite_file(self) -> str:
+        parent = self.data_dir.rpartition("/")[0]
+        return f"{parent}/db/state.db" if self.id == "k0s" else f"{parent}/state.db"
 
     def has_unit(self, name: str) -> bool:
         """Tell whether this is the name of a server's unit."""
@@ -77,7 +92,7 @@ def build_rancher_distribution(
             "start-member": f"systemctl start {unit}",
             "rotate-certificates": f"systemctl stop {unit} && {name} certificate rotate && systemctl start {unit}",
             "rotate-authority": f"{name} certificate rotate-ca --path DIRECTORY",
-            "upgrade": f"INSTALL_{name.upper()}_VERSION=VERSION sh install.sh && systemctl restart {unit}",
+            "upgrade": f"{UPGRADE_COMMANDS[name]} && systemctl restart {unit}",
             **dict.fromkeys(JOINING_RUNBOOKS, f"{name} server --server URL --token-file FILE"),
         },
     )
@@ -102,7 +117,7 @@ DISTRIBUTIONS = (
         restore="k0s restore FILE",
         unit="k0scontroller.service",
         agent_unit="k0sworker.service",
-        api_ports=(API_PORT, 9443),
+        api_ports=(API_PORT, 6444, 9443),  # k0s redirects its virtual IP to 6444
         runbooks=SERVER_RUNBOOKS,
         own_commands={
             "freeze": "k0s stop",

@@ -14,7 +14,7 @@ from quorate.converge import RemainingActs
 from quorate.etcd.members import compute_quorum
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.client_firewall import NFT_PATH
+from quorate.node.client_firewall import NFT_PATH, build_rule_load, build_rule_trial
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.supervised_processes import NodeServices, get_process
 from quorate.node.systemd import FENCE_DIRECTORY
@@ -66,7 +66,8 @@ class BlockRule:
             return ()
         else:
             acts = self._lay(
-                Command(("install", "-D", "-m", "0644", "/dev/stdin", BLOCK_RULES_FILE), stdin=self._rules())
+                Command(("install", "-D", "-m", "0644", "/dev/stdin", BLOCK_RULES_FILE), stdin=self._rules()),
+                build_rule_trial(BLOCK_RULES_FILE),
             )
         return (*self._set_aside(seen), *acts) if acts else ()
 
@@ -111,16 +112,16 @@ class BlockRule:
             Command(("systemctl", "daemon-reload")),
         )
 
-    def _lay(self, rules: Command) -> tuple[Command, ...]:
+    def _lay(self, *rules: Command) -> tuple[Command, ...]:
         drop_in = self.absent.drop_in
         return (
-            rules,
+            *rules,
             Command(
                 ("install", "-D", "-m", "0644", "/dev/stdin", drop_in),
-                stdin=f"[Service]\nExecStartPre=+{NFT_PATH} -f {BLOCK_RULES_FILE}\n",
+                stdin=f"[Service]\nExecStartPre=+{build_rule_load(BLOCK_RULES_FILE)}\n",
             ),
             build_file_sync(drop_in, BLOCK_RULES_FILE),
-            Command((NFT_PATH, "-f", BLOCK_RULES_FILE)),
+            build_rule_load(BLOCK_RULES_FILE),
             Command(("systemctl", "daemon-reload")),
         )
 

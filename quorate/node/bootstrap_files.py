@@ -32,7 +32,8 @@ BOOTSTRAP_FILES = {
     "EncryptionConfig": "cred/encryption-config.json",
     "EncryptionHash": "cred/encryption-state.json",
 }
-_FILE_NAMES = "|".join(re.escape(posixpath.basename(path)) for path in BOOTSTRAP_FILES.values())
+KEPT_FILES = (*BOOTSTRAP_FILES.values(), "token")
+_FILE_NAMES = "|".join(re.escape(posixpath.basename(path)) for path in KEPT_FILES)
 KEPT_BOOTSTRAP_NAME = re.compile(rf"/.+/(?:{_FILE_NAMES})\.before-(restore-[0-7][{ULID_LETTERS}]{{25}})")
 LIST_FILE = "set-aside.json"  # in the operation's directory on the node
 
@@ -89,4 +90,4 @@ class FilesAside:
 def list_bootstrap_paths(etcd_dir: str) -> tuple[str, ...]:
     """List the files of the server whose etcd has its data in `SERVER/db/etcd`."""
     server_dir = posixpath.dirname(posixpath.dirname(etcd_dir))
-    return tuple(f"{server_dir}/{name}" for name in BOOTSTRAP_FILES.values())
+    return tuple(f"{server_dir}/{name}" for name in KEPT_FILES)

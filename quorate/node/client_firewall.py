@@ -73,7 +73,7 @@ class ClientFirewall:
     def load(self, seen: NodeState) -> tuple[Command, ...]:
         """Load the rule if no start of a unit does it; nothing when it is loaded."""
         there = self.loaded_by_unit or not self.firewall or CLIENT_TABLE in seen.tables
-        return () if there else (Command((NFT_PATH, "-f", self.rules)),)
+        return () if there else (build_rule_load(self.rules),)
 
     def shut(self, seen: NodeState) -> None:
         """Raise Failed if etcd runs and its port is open to every client."""
@@ -96,22 +96,36 @@ class ClientFirewall:
             f'    oifname != "lo" tcp dport {{ {ports} }} tcp flags & (syn|ack) == syn reject with tcp reset\n  }}\n'
         )
 
-    def _close(self) -> tuple[Command, ...]:
+    def format_rules(self) -> str:
         ports = ", ".join(map(str, self.ports))
-        rules = (
+        return (
             f"table {CLIENT_TABLE}\ndelete table {CLIENT_TABLE}\ntable {CLIENT_TABLE} {{\n  chain clients {{\n"
             "    type filter hook input priority -10; policy accept;\n"
             f"{self._exceptions(ports)}"
             f'    iifname != "lo" tcp dport {{ {ports} }} reject with tcp reset\n  }}\n'
             f"{self._build_output_chain()}}}\n"
         )
-        text = f"[Service]\nExecStartPre={'' if self.loaded_by_unit else '-'}+{NFT_PATH} -f {self.rules}\n"
+
+    def _close(self) -> tuple[Command, ...]:
+        text = f"[Service]\nExecStartPre={'' if self.loaded_by_unit else '-'}+{build_rule_load(self.rules)}\n"
         return (
-            Command(("install", "-D", "-m", "0644", "/dev/stdin", self.rules), stdin=rules),
+            Command(("install", "-D", "-m", "0644", "/dev/stdin", self.rules), stdin=self.format_rules()),
+            build_rule_trial(self.rules),
             Command(("install", "-D", "-m", "0644", "/dev/stdin", self.drop_in), stdin=text),
             build_file_sync(self.drop_in, self.rules),
             Command(("systemctl", "daemon-reload")),
         )
+
+
+def build_rule_load(path: str) -> Command:
+    """Give nft the rules of a file as an argument. SELinux confines nft, which then may not read below /var/lib."""
+    return Command(("/usr/bin/xargs", "-0", "-a", path, NFT_PATH))
+
+
+def build_rule_trial(path: str, *rules: str) -> Command:
+    """Let systemd run the command of a drop-in, in a form that changes nothing. The journal has any error."""
+    run = ("systemd-run", "--quiet", "--collect", "--service-type=oneshot", "--property=SyslogIdentifier=quorate-nft")
+    return Command((*run, *build_rule_load(path).argv, "--check", *rules))
 
 
 def build_table_removal(seen: NodeState, *tables: str) -> tuple[Command, ...]:

@@ -41,6 +41,7 @@ class Probe:
     crons: bool = False  # find cron jobs that touch backups
     running: bool = False  # of `programs`, only running processes and manifests
     etcd_configs: tuple[tuple[str, str], ...] = ()  # (unit, file with the flags of the etcd that it runs)
+    keepalived: bool = False
 
     def __or__(self, other: "Probe") -> "Probe":
         return Probe(
@@ -52,6 +53,7 @@ class Probe:
             tables=self.tables or other.tables,
             pods=drop_repeats(self.pods + other.pods),
             programs=self.programs or other.programs,
+            keepalived=self.keepalived or other.keepalived,
             signs=self.signs or other.signs,
             dials=drop_repeats(self.dials + other.dials),
             directories=drop_repeats(self.directories + other.directories),
@@ -181,8 +183,12 @@ class NodeState:
     cpus: int = 0  # read together with spaces
     memory_bytes: int = 0
     habits: tuple[tuple[str, str], ...] = ()  # (file, command) of cron jobs that touch backups
-    stored: StoredTool | None = None  # restore tool in the store, for a node that has none
+    stored: StoredTool | None = None  # restore tool in the store or in `etcd.programs`, for a node that has none
     stored_problem: str = ""  # why it is unknown whether the store has one
+    release_problem: str = ""  # why `etcd.programs` gives none
+    keepalived_units: dict[str, str] = field(default_factory=dict)  # by pid
+    noexec_tools: frozenset[str] = frozenset()  # tools that lie on a file system with that mount option
+    has_broken_nft: bool = False  # systemd could not load a rule with it; only the survey of a plan tries that
     runtimes: dict[str, str] = field(default_factory=dict)  # of units that start a container; read with spaces
     unsupervised: frozenset[str] = frozenset()  # names of members whose etcd runs in no system unit and no pod
 
@@ -233,6 +239,8 @@ def parse_probe_output(output: str) -> NodeState:
         directories={r[1]: _parse_directory(*r[2:]) for r in rows if r[0] == "directory" and len(r) == 4},
         mentions=text_search.parse_search_results(rows),
         images=frozenset(r[1] for r in rows if r[0] == "image" and len(r) == 2),
+        keepalived_units={r[1]: processes.parse_service_name(r[2]) for r in rows if r[0] == "keepalived"},
+        noexec_tools=frozenset(r[1] for r in rows if r[0] == "noexec" and len(r) == 2),
         runtimes=containers.parse_runtimes(rows),
         unsupervised=running.list_unsupervised(),
     )

@@ -66,6 +66,8 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
         yield from (processes.build_program_script(UNIT_PROPERTIES), static_pod_state.IMAGES_SCRIPT)
     elif probe.running:
         yield processes.build_process_script()
+    if probe.keepalived:
+        yield processes.KEEPALIVED_SCRIPT
     if probe.signs:
         yield from _build_diagnostics_lines(probe.signs, dict(probe.etcd_configs))
     if probe.dials:
@@ -121,4 +123,6 @@ printf 'space\t%s\t%s\t' {quoted} "$(stat -c %d -- "$p")"; df -PB1 -- "$p" | awk
 
 def _build_tool_line(path: str) -> str:
     quoted = shlex.quote(path)
-    return rf"[ -x {quoted} ] && {{ printf 'tool\t%s\t' {quoted}; {quoted} version 2>/dev/null | head -n 1; }}"
+    return rf"""if [ -x {quoted} ]; then printf 'tool\t%s\t' {quoted}; {quoted} version 2>/dev/null | head -n 1
+elif [ -f {quoted} ] && findmnt -no OPTIONS -T {quoted} | grep -qw noexec
+then printf 'noexec\t%s\n' {quoted}; fi"""

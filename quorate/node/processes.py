@@ -25,6 +25,9 @@ for n in %s; do for p in $(pidof "$n"); do
   tr '\0' '\037' </proc/"$p"/cmdline; echo
 done; done
 """
+KEEPALIVED_SCRIPT = r"""
+for p in $(pidof keepalived); do printf 'keepalived\t%s\t%s\n' "$p" "$(tr '\n\t' '  ' </proc/"$p"/cgroup)"; done
+"""
 # Without a process, find units by the program in ExecStart. A name below *.wants is an instance of a template.
 _UNITS = r"""
 u=$(for d in /etc/systemd/system /run/systemd/system /usr/local/lib/systemd/system /usr/lib/systemd/system \

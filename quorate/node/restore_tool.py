@@ -4,13 +4,14 @@ kubeadm installs no tool on a node, and a cluster that is down runs no pod that 
 """
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from quorate.advice import Advice, advise
 from quorate.converge import RemainingActs
 from quorate.errors import CommandFailed, Refusal
 from quorate.etcd.members import get_minor_version, parse_version
-from quorate.inventory.distributions import find_unit_distribution
 from quorate.inventory.machines import EtcdSettings
 from quorate.node.free_space import MIB, RESERVE_BYTES, build_receive_command, build_space_check
 from quorate.node.probe import NodeState, Probe, UnitState
@@ -19,6 +20,7 @@ from quorate.remote.command import Command
 
 _SAME = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
 
+NOEXEC_REASON = "its file system is mounted with noexec; set `lock_dir` to a directory in which programs may run"
 IMAGE_ETCD = "etcd"
 IMAGE_PROGRAMS_DIRECTORY = "/usr/local/bin"  # its path in etcd's own images and in kubeadm's
 PROGRAM_BYTES = 32 * MIB  # more than any program needs: etcd 3.6 has 26 MiB, the tools have 17 to 20
@@ -84,6 +86,14 @@ def find_restore_tool(settings: EtcdSettings, node: NodeState) -> RestoreTool:
     return RestoreTool(path, node.stored.version, stored=node.stored) if node.stored else RestoreTool(path)
 
 
+def lacks_restore_tool(settings: EtcdSettings, nodes: Iterable[NodeState]) -> bool:
+    """Tell whether a node that was asked for its tools has none from any source."""
+    return any(
+        node.architecture and not node.stored_problem and not find_restore_tool(settings, node).version
+        for node in nodes
+    )
+
+
 def find_local_image(settings: EtcdSettings, node: NodeState) -> str:
     """Return the image of etcd's static pod if the node has it, else ""."""
     image = get_etcd_image(settings, node)
@@ -116,10 +126,12 @@ def get_image_tool_version(image: str) -> str:
 def describe_missing_tool(settings: EtcdSettings, node: NodeState) -> str:
     """Describe why a node has no tool."""
     image = get_etcd_image(settings, node)
+    if node.release_problem:
+        return f"no {settings.restore_tool}, and `etcd.programs` has no tool that fits ({node.release_problem})"
     if node.stored_problem:
         return f"no {settings.restore_tool}, and it is unknown whether the store has one ({node.stored_problem})"
     if not image:
-        return f"no {settings.restore_tool}{describe_tool_source(settings)}"
+        return f"no {settings.restore_tool}"
     if image not in node.images:
         return f"no {settings.restore_tool}, and containerd (`ctr --namespace k8s.io images ls`) has no {image}"
     if parse_image_version(image):
@@ -127,13 +139,14 @@ def describe_missing_tool(settings: EtcdSettings, node: NodeState) -> str:
     return f"no {settings.restore_tool}, and the image name {image} has no version"
 
 
-def describe_tool_source(settings: EtcdSettings) -> str:
-    """Say how the store gets a tool, as the end of a sentence about a node without one."""
-    if settings.programs:
-        return f" (the store has none either; a backup copies it there from {settings.programs})"
-    if settings.unit and find_unit_distribution(settings.unit):
-        return " (the store has none either; set `etcd.programs` to a release archive of etcd, and take a backup)"
-    return ""
+def advise_fetch(cluster: str, then: Advice | None = None) -> Advice:
+    comment = "downloads the release of etcd, and stores its restore tool"
+    return advise("fetch-etcd", cluster, comment=f"{comment}; then" if then else comment, then=then)
+
+
+def require_executable(seen: NodeState, path: str) -> None:
+    if path in seen.noexec_tools:
+        raise Refusal(f"{path} does not run: {NOEXEC_REASON}", next=advise("page", "needs"))
 
 
 def check_release_tool(source: str, output: str, etcd_version: str) -> str:
@@ -181,6 +194,7 @@ class ImagePrograms:
         """Copy the programs and rename them together; raise Refusal if the tool does not have the image's version."""
         if self.folder not in seen.paths:
             return self.list_copy_commands()
+        require_executable(seen, self.tool)
         told, named = seen.tools.get(self.tool, ""), parse_image_version(self.image)
         if self.tool and get_minor_version(told) != get_minor_version(named):
             says = f"is etcd {told}" if told else "does not run"
@@ -248,6 +262,7 @@ class UploadedTool:
         """Check the uploaded tool; raise Refusal if it does not run or has another version."""
         if self.path not in seen.paths:
             raise CommandFailed(f"{self.path} is missing after the upload")
+        require_executable(seen, self.path)
         told = seen.tools.get(self.path, "")
         if get_minor_version(told) != get_minor_version(self.tool.version):
             says = f"reports that it is etcd {told}" if told else "does not run"

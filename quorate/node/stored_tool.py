@@ -18,5 +18,10 @@ class StoredTool:
     stored_sha256: str
     unsigned: str = ""  # why no trusted key vouches for it; then it runs only if a person says so
 
+    @property
+    def is_local(self) -> bool:
+        """Whether `key` is the path of a release on Quorate's machine, and no key of the store."""
+        return not self.stored_sha256
+
     def may_run(self, overrides: Collection[str]) -> bool:
         return not self.unsigned or UNSIGNED_TOOL_GATE in overrides

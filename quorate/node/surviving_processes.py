@@ -16,3 +16,7 @@ def build_kill_commands(survivors: Iterable[NodeProcess]) -> tuple[Command, ...]
     """Build the command that kills the controllers, then the API server, then etcd; none if nothing is left."""
     ordered = sorted(survivors, key=lambda each: CLUSTER_PROGRAMS.index(each.program), reverse=True)
     return (Command(("sh", "-c", _KILL, "kill", *(str(each.pid) for each in ordered))),) if ordered else ()
+
+
+def build_termination(pids: Iterable[str]) -> Command:
+    return Command(("sh", "-c", _KILL.replace("KILL", "TERM"), "kill", *pids))

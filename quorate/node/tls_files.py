@@ -19,3 +19,17 @@ def list_certificate_files(unit: UnitState) -> tuple[str, ...]:
     flags = unit.host_flags
     paths = (get_tls_setting(flags, name, side) for side in (CLIENT_SIDE, PEER_SIDE) for name in CERTIFICATE_SETTINGS)
     return tuple(dict.fromkeys(path for path in paths if path.startswith("/")))
+
+
+def list_self_signed_files(unit: UnitState, data_dir: str) -> tuple[str, ...]:
+    """List the certificates that etcd makes for `auto-tls`. It makes a missing one anew, and renews none."""
+    return tuple(
+        f"{data_dir}/fixtures/{side}/cert.pem"
+        for side in (CLIENT_SIDE, PEER_SIDE)
+        if get_tls_setting(unit.flags, "auto-tls", side).lower() in {"true", "t", "1"}
+        and not get_tls_setting(unit.flags, "cert-file", side)
+    )
+
+
+def is_self_signed_file(path: str) -> bool:
+    return path.endswith((f"/fixtures/{CLIENT_SIDE}/cert.pem", f"/fixtures/{PEER_SIDE}/cert.pem"))

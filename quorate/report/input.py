@@ -42,7 +42,9 @@ COMMAND_TITLES = {  # of operations that are no runbook
     "browse": "Reading of a backup",
     "extract": "Reading of a backup",
     "fence": "Fence of a node that a restore left out",
+    "fetch": "Download of etcd's release",
     "mark": "Mark on a backup",
+    "renew": "Renewal of Quorate's own certificates",
 }
 CANARY_LEASE = ("lease", "kube-system/quorate-canary")
 UNKNOWN_PROVENANCE, UNKNOWN_LOSS = SnapshotProvenance(), DataLoss()

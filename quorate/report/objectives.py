@@ -15,6 +15,8 @@ from quorate.runbooks.drill import DataLoss, DrillResult
 COMMAND_SENTENCES = {  # outcomes of commands that do their work themselves; all of them are successes
     "protected": "The backup is kept, whatever the retention is.",
     "unprotected": "Retention may remove the backup again.",
+    "fetched": "The release has its checksum, and its restore tool runs on a node.",
+    "renewed": "Quorate has the certificates that a server has renewed.",
     "paused": "The schedule does not run until it is resumed.",
     "resumed": "The schedule runs again.",
     "triggered": "A run of the schedule was requested before its time.",

@@ -24,6 +24,13 @@ SET_ASIDE_STEP = Step(
     undo="servers.put_back",
     patience_s=30,
 )
+TOKEN_STEP = Step(
+    "token", "Give the servers the token of the backup", "servers.lay_token", undo="servers.put_token_back"
+)
+OLD_TOKEN_NOTICE = (
+    "with this restore, the token of the backup's time is valid again, and a newer one is not. If it had leaked, "  # noqa: S105
+    "rotate it again. Give the agents the valid token before they restart"
+)
 
 
 def add_bootstrap_steps(steps: tuple[Step, ...], overrides: Collection[str]) -> tuple[Step, ...]:

@@ -37,6 +37,10 @@ def describe_unit_risks(settings: Cluster, source: MemberSource | None, seen: Cl
         f"{distribution.title} start together with etcd: a rollback brings the previous data back, "
         "but does not undo what they did outside it"
     )
+    yield (
+        "if a load balancer such as HAProxy runs on a server, its clients reach the API before etcd is verified, and "
+        "a rollback discards their writes"
+    )
     join_ports = seen.bootstrap.join_ports if seen.bootstrap else ()
     if ports := [str(each) for each in join_ports if each not in distribution.api_ports]:
         yield (

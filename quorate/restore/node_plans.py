@@ -71,7 +71,7 @@ def build_node_plan(
         clients=build_client_firewall(
             settings,
             (*list_client_ports(member, unit), *list_api_ports(settings, member)),
-            firewall=NFT_PATH in seen.paths and reached,
+            firewall=NFT_PATH in seen.paths and not seen.has_broken_nft and reached,
             lets_in=direct,
             outgoing=list_join_ports(settings, member, whole),
         ),

@@ -42,7 +42,7 @@ def measure_restore(receipts: Mapping[str, Sequence[Receipt]]) -> RestoreMeasure
     disarmed, uncounted = facts.get("disarmed", ""), facts.get("uncounted", "")
     distribution = next((each for each in DISTRIBUTIONS if each.id == api.get("distribution")), None)
     released = (*receipts.get("undo-claim", ()), *receipts.get("release", ()))
-    corrections = (*receipts.get("record", ()), *receipts.get("roles", ()))
+    corrections = [each for key in ("endpoint", "record", "roles", "retire") for each in receipts.get(key, ())]
     listed, differs = merge_facts(receipts.get("list", ())), merge_facts(receipts.get("differ", ()))
     down = "; ".join(receipt.facts["down"] for receipt in released if "down" in receipt.facts)
     return RestoreMeasurements(

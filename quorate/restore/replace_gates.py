@@ -75,8 +75,11 @@ class ReplaceContext:
 
     @property
     def left_out(self) -> frozenset[str]:
-        """Other members that a restore has left out. They do not belong to the cluster."""
-        return frozenset(self.seen.left_out_by) - {self.name}
+        """Other members that a restore has left out, or that a reset has dropped. The cluster does not list them."""
+        rows = get_member_list(self.seen.answering) if self.joins_itself and self.seen.has_quorum else ()
+        silent = (each for each in self.settings.members if each.name not in self.seen.answering)
+        dropped = {each.name for each in silent if rows and not find_member_row(rows, each.name, each.peer_urls)}
+        return frozenset({*self.seen.left_out_by, *dropped}) - {self.name}
 
     @property
     def members(self) -> tuple[Member, ...]:

@@ -1,5 +1,6 @@
 """The runbook `lay`: replace a node's missing files from a backup's bundle, and start its control plane."""
 
+import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from urllib.parse import urlsplit
@@ -16,10 +17,13 @@ from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
 from quorate.errors import NoAnswer, Refusal
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
+from quorate.inventory.same_cluster import is_loopback
+from quorate.node.certificates import normalize_address
 from quorate.node.missing_files import get_lay_path, list_parent_directories
 from quorate.node.probe import NodeState, Probe, UnitState
 from quorate.node.process_kind import FROZEN_STATE
 from quorate.remote.command import Node, build_node
+from quorate.restore.former_members import list_url_hosts
 from quorate.restore.node_plans import build_node_plan
 from quorate.runbooks.freeze import build_fence_plan, find_frozen_processes, require_unclaimed
 from quorate.runbooks.restore import build_snapshot_ref
@@ -128,6 +132,26 @@ def list_bundle_files(manifest: Manifest, node: str) -> tuple[str, ...]:
     )
 
 
+def find_foreign_address(manifest: Manifest, member: Member, node: NodeState) -> str:
+    """Return an address in the member's files that its machine no longer has; "" if there is none."""
+    urls = [url for each in manifest.members if each.name == member.name for url in each.peer_urls]
+    foreign = set(list_url_hosts(urls)) - set(member.hosts)
+    if node.signs.addresses and (listened := manifest.flags.get(member.name, {}).get("listen-peer-urls")):
+        addresses = filter(None, map(normalize_address, list_url_hosts(listened.split(","))))
+        foreign |= set(addresses) - node.signs.addresses
+    return min((each for each in foreign if not is_loopback(each)), default="")
+
+
+def advise_new_address(cluster: str, seen: ClusterState, name: str) -> Advice:
+    """Advise the way for a blank machine that has another address than the member whose place it takes."""
+    if not seen.has_quorum:
+        return advise(
+            "page", "restore-without-node", comment=f"restore without {name}, and add the machine afterwards"
+        )
+    comment = f"in the inventory, give {name} its old addresses, and add this machine under a new name; then"
+    return advise("page", "migrate", comment=comment, then=advise("migrate", cluster, "--remove", name))
+
+
 def build_lay_probe(request: OperationRequest[LayOptions], manifest: Manifest) -> Probe:
     """Probe each path where a file of the node would be laid, and the folders above it."""
     held = list_bundle_files(manifest, request.options.member)
@@ -154,6 +178,9 @@ def plan_lay(request: OperationRequest[LayOptions], seen: ClusterState, manifest
         why = node.reason if isinstance(node, NoAnswer) else "it was not asked"
         message = f"{member.name} cannot be inspected: {why}; nothing was changed"
         raise Refusal(message, next=advise("inspect", request.cluster))
+    if address := find_foreign_address(manifest, member, node):
+        message = f"the files of {member.name} in {manifest.id} are made for {address}, which this machine is not"
+        raise Refusal(f"{message}; nothing was changed", next=advise_new_address(request.cluster, seen, member.name))
     own = build_node_plan(request, member, seen)
     if member.name in find_frozen_processes(request.settings, seen) and own.etcd.before == FROZEN_STATE:
         message = f"{member.name} is frozen, but its control plane would have to start; nothing was changed"
@@ -181,6 +208,11 @@ def plan_lay(request: OperationRequest[LayOptions], seen: ClusterState, manifest
         whole,
         chosen=chosen,
         losses=("nothing: existing files are neither overwritten nor removed",),
+        changes=tuple(
+            f"{path} is not started; start it with `mv {shlex.join((place, path))}`"
+            for place, path in lays
+            if place != path and path not in list_pod_manifests(request.settings)
+        ),
         afterwards=tuple(list_lay_followups(request, seen, node)),
     )
 

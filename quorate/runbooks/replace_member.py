@@ -281,6 +281,10 @@ def describe_quorum_changes(context: ReplaceContext) -> Iterator[str]:
     yield f"after it is removed: {context.left}"
     yield "after it is added and joins: the same, since a learner has no vote"
     yield f"after it is promoted: {after}"
+    if context.settings.distribution == "k0s":
+        early = VoteCount(after.voters, context.left.up)
+        effect = str(early) if early.holds else "until then, the cluster has NO quorum"
+        yield f"k0s 1.36.1 and later may promote it before k0s runs there again: {effect}"
 
 
 def describe_replace_costs(context: ReplaceContext) -> Iterator[str]:

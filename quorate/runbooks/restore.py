@@ -27,12 +27,12 @@ from quorate.cluster.state import ClusterState
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
 from quorate.continuous.moment_text import describe_moment_in_utc
-from quorate.engine.approved_plan import ApprovedPlan, NodePlan, SnapshotRef, Step
+from quorate.engine.approved_plan import ApprovedPlan, BundleRef, NodePlan, SnapshotRef, Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan, split_gates
 from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
-from quorate.errors import BadInput, NoAnswer, Unreachable
+from quorate.errors import BadInput, NoAnswer, Refusal, Unreachable
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.members import compute_revision_bump
 from quorate.inventory.machines import Member
@@ -59,7 +59,13 @@ from quorate.node.supervised_processes import (
 from quorate.node.v2_keys import V2_FLAG, serves_v2_api
 from quorate.remote.disk_sync import get_parent
 from quorate.restore import distribution_notes, environment_gates, moments
-from quorate.restore.bootstrap_steps import add_bootstrap_steps, describe_key_changes, list_agent_followups
+from quorate.restore.bootstrap_steps import (
+    OLD_TOKEN_NOTICE,
+    TOKEN_STEP,
+    add_bootstrap_steps,
+    describe_key_changes,
+    list_agent_followups,
+)
 from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
@@ -148,6 +154,8 @@ MEMBER_SNAPSHOT_STEPS = (
     ),
     Step("forget", "Remove the copy", "nodes.forget", "source", patience_s=60),
 )
+# Added on a distribution, whose server ends and starts again and again while it has no quorum.
+STOP_SOURCE_STEP = replace(FENCE_STEP, key="stop-source", title="Stop the server that has the data", place="source")
 # Added if authentication is enabled: runs before anything is stopped.
 REHEARSAL_STEPS = (
     Step(
@@ -252,6 +260,16 @@ class RestoreContext:
     def member_changes(self) -> MemberChanges:
         return compare_members(self.origin, self.settings.members)
 
+    @property
+    def token_bundle(self) -> BundleRef | None:
+        """The bundle whose token the servers get; None if they keep theirs."""
+        backup = self.seen.moment_survey.backup if self.seen.moment_survey else self.origin
+        if not self.request.options.with_old_token or not isinstance(backup, Manifest):
+            return None
+        if backup.bundle is None:
+            raise Refusal(f"{backup.id} has no bundle, and so no token: omit --with-old-token; nothing was changed")
+        return BundleRef(backup.bundle.key, backup.bundle.sha256, backup.bundle.stored_sha256)
+
 
 def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) -> Plan:
     """Plan one request on an observed cluster. The digest leaves out what was only measured."""
@@ -285,6 +303,7 @@ def plan_restore(request: OperationRequest[RestoreOptions], seen: ClusterState) 
             ),
             *control_plane.list_external_api_followups(aim.settings),
             *distribution_notes.list_unit_followups(aim.settings, aim.gone),
+            *([OLD_TOKEN_NOTICE] if aim.token_bundle else []),
             *list_agent_followups(seen.bootstrap),
             *environment_gates.list_certificate_renewals(aim.settings, aim.seen),
         ),
@@ -323,6 +342,8 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         steps = add_fold_steps(steps)
     if settings.has_server_token:
         steps = add_bootstrap_steps(steps, request.overrides)
+    if aim.token_bundle:
+        steps = insert_before("start", TOKEN_STEP, steps)
     for step in list_correction_steps(aim):
         steps = insert_before("differ", step, steps)
     return ApprovedPlan(
@@ -344,6 +365,7 @@ def approve_restore_plan(aim: RestoreContext) -> ApprovedPlan:
         source=aim.source,
         without=tuple(sorted(member.name for member in aim.gone)),
         rehearsal=trial,
+        bundle=aim.token_bundle,
         absent=build_blocked_addresses(settings, aim.gone, shares, lifts=has_earlier_block(aim)),
         moment=moments.build_moment_source(seen.moment_survey) if seen.moment_survey else None,
     )
@@ -552,6 +574,8 @@ def select_restore_steps(
     if settings.kubernetes and get_etcd_process(settings).runs_control_plane:
         about -= {"verify-api"}
     steps = order_restore_steps(tuple(step for step in RESTORE_STEPS if step.key not in about), source)
+    if source and source.scratch and not source.operation and get_etcd_process(settings).distribution:
+        steps = insert_before("replay", STOP_SOURCE_STEP, steps)
     if lifts:  # nodes that are let in are fenced first
         steps = insert_after("fence", BLOCK_STEP if any(list_member_addresses(gone)) else UNBLOCK_STEP, steps)
     elif any(list_member_addresses(gone)):
@@ -640,6 +664,11 @@ def describe_open_ports(members: tuple[Member, ...], seen: ClusterState) -> Iter
         node = seen.nodes.get(member.name)
         if isinstance(node, NodeState) and NFT_PATH not in node.paths:
             yield f"{member.name} has no {NFT_PATH}: its clients can write before the restore is verified"
+        elif isinstance(node, NodeState) and node.has_broken_nft:
+            yield (
+                f"systemd cannot load a firewall rule on {member.name} (see `journalctl -t quorate-nft` there): its "
+                "clients can write before the restore is verified"
+            )
 
 
 def describe_members(seen: ClusterState) -> Iterator[str]:

@@ -14,6 +14,9 @@ from quorate.node.certificates import normalize_address
 from quorate.node.flag_edit import find_settings, replace_values
 from quorate.ports import KubeNode
 
+TOKEN_ISSUER = r"service-account-issuer(?:=|\s+value: +|: +)\S+"  # noqa: S105 - it stays, or all tokens would be void
+PROVIDER_ID = re.compile(r"""(provider-id=["']?|providerID: *["']?)[\w./:@-]+(?![^\s"',\]])""")
+
 
 def describe_machine(member: Member, *, node_name: str = "", template: str = "") -> SiteMachine:
     return SiteMachine(member.name, member.host, member.peer_urls, member.client_urls, node_name, template)
@@ -49,11 +52,19 @@ class AddressRewrite:
     move: SiteMove
     own: SiteMachine
 
-    def rewrite_text(self, text: str) -> str:
+    def replace_addresses(self, text: str) -> str:
+        """Replace only addresses, in a text that is meant for all machines."""
         replacements = dict(reversed(tuple(self._list_replacements())))  # the first one counts
-        patterns = map(build_host_pattern, sorted(replacements, key=len, reverse=True))
-        if replacements:
-            text = re.sub("|".join(patterns), lambda found: replacements[found[0]], text)
+        hosts = sorted(replacements, key=len, reverse=True)
+        patterns = (
+            TOKEN_ISSUER,
+            *(build_host_pattern(each, is_endpoint=each in self.move.endpoint) for each in hosts),
+        )
+        return re.sub("|".join(patterns), lambda found: replacements.get(found[0], found[0]), text)
+
+    def rewrite_text(self, text: str) -> str:
+        """Rewrite the settings of this machine. The id of the lost instance goes, since a Node cannot change it."""
+        text = PROVIDER_ID.sub(r"\1", self.replace_addresses(text))
         for flag in ("name", "hostname-override", "initial-cluster", "etcd-servers"):
             for setting in reversed(find_settings(text, flag)):
                 text = replace_values(text, [setting], self._choose_value(flag, setting["value"]))
@@ -64,6 +75,8 @@ class AddressRewrite:
 
     def _list_replacements(self) -> Iterator[tuple[str, str]]:
         """List `host:port` of each URL too, since peers and clients may get different addresses."""
+        if self.move.endpoint:
+            yield self.move.endpoint[0], self.move.endpoint[1]
         for old in self.move.old:
             new = self.move.find_successor(old, self.own)
             for old_urls, new_urls in ((old.peer_urls, new.peer_urls), (old.client_urls, new.client_urls)):
@@ -92,11 +105,11 @@ def get_kind(host: str) -> str:
     return "name" if not normalize_address(host) else "IPv6" if ":" in host else "IPv4"
 
 
-def build_host_pattern(host: str) -> str:
+def build_host_pattern(host: str, *, is_endpoint: bool = False) -> str:
     """Build the pattern of a host or of `host:port`. It matches no part of a longer address or name."""
     text, start, end = re.escape(host), r"(?<![\w.-])", r"(?![\w-]|\.\w)"
     if get_kind(host) == "IPv6":
         return rf"(?<![\w:]){text}(?![\w:])"
-    if get_kind(host) == "IPv4" or ":" in host:
+    if get_kind(host) == "IPv4" or ":" in host or (is_endpoint and "." in host):
         return f"{start}{text}{end}"
     return rf"(?<=://){text}{end}|{start}{text}(?=:\d)"

@@ -88,7 +88,7 @@ class CertificateRewrite:
         names, user = choose_names(old, self.move, self.own), NODE_USER_PREFIX + self.own.node_name
         is_other_node = f"CN={NODE_USER_PREFIX}" in old.subject and f"CN={user}" not in old.subject.split(",")
         hosts = (host for new in list_successors(old, self.move, self.own) for host in new.hosts)
-        must_change = is_other_node or not all(map(old.covers, hosts))
+        must_change = is_other_node or not all(map(old.covers, (*hosts, *list_new_endpoint(old, self.move))))
         if not must_change and not old.expired(self.authorities.now + RENEWAL_S):
             return pem
         new = self.authorities.issue_like(pem, names, user if is_other_node else "")
@@ -105,8 +105,13 @@ def list_successors(certificate: Certificate, move: SiteMove, own: SiteMachine) 
     return tuple(move.find_successor(old, own) for old in named)
 
 
+def list_new_endpoint(certificate: Certificate, move: SiteMove) -> tuple[str, ...]:
+    return move.endpoint[1:] if any(map(certificate.covers, move.endpoint[:1])) else ()
+
+
 def choose_names(certificate: Certificate, move: SiteMove, own: SiteMachine) -> tuple[str, ...]:
-    """Replace the names and addresses of old machines; keep all others, such as that of a load balancer."""
-    former = move.list_former_names()
-    added = (name for new in list_successors(certificate, move, own) for name in new.names if name.isascii())
+    """Replace the names and addresses of old machines, and an endpoint that changes. All others stay."""
+    former = (*move.list_former_names(), *move.endpoint[:1])
+    added = [name for new in list_successors(certificate, move, own) for name in new.names if name.isascii()]
+    added += list_new_endpoint(certificate, move)
     return tuple(dict.fromkeys((*(name for name in certificate.names if name not in former), *added)))

@@ -18,7 +18,15 @@ KUBELET_PKI = "/var/lib/kubelet/pki"
 KUBELET_PAIR_LINK = f"{KUBELET_PKI}/kubelet-client-current.pem"
 KUBELET_PAIR = f"{KUBELET_PKI}/kubelet-client-restored.pem"
 # Files that describe a machine or come with its packages. The new machine keeps its own, if it has them.
-MACHINE_FILES = ("/etc/resolv.conf", "/etc/hosts", "/etc/hostname", "/etc/machine-id", "/etc/ssl/certs/", "/usr/")
+MACHINE_FILES = (
+    "/etc/resolv.conf",
+    "/etc/hosts",
+    "/etc/hostname",
+    "/etc/machine-id",
+    "/etc/localtime",
+    "/etc/ssl/certs/",
+    "/usr/",
+)
 
 
 @dataclass(frozen=True, slots=True)

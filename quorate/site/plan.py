@@ -30,6 +30,8 @@ from quorate.runbooks import restore
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.site.addresses import choose_templates, describe_machine
 from quorate.site.bundle_contents import BundleContents, BundledNode
+from quorate.site.endpoint import find_old_endpoint, list_endpoint_pods, pair_endpoints
+from quorate.site.followups import describe_site_changes, list_followups
 from quorate.site.gates import (
     SHARED_GATE_IDS,
     SOURCE_GATE_IDS,
@@ -60,6 +62,14 @@ SITE_STEPS = (
     replace(_RESTORE_STEPS["start-api"], title="Start the API servers"),
     Step(
         "ready", "Wait until the API servers are ready", "kubernetes.ready", "cluster", patience_s=180, expected_s=5
+    ),
+    Step(
+        "endpoint",
+        "Start the pods of the virtual IP",
+        "site.start_endpoint",
+        patience_s=120,
+        expected_s=8,
+        may_skip=True,
     ),
     Step("record", "Write the new addresses into kubeadm's configuration", "site.record", "cluster", may_skip=True),
     restore.ROLES_STEP,
@@ -107,7 +117,9 @@ def require_supported(settings: Cluster) -> None:
         )
 
 
-def build_site_move(settings: Cluster, bundle: BundleContents, hostnames: Mapping[str, str]) -> SiteMove:
+def build_site_move(
+    settings: Cluster, bundle: BundleContents, hostnames: Mapping[str, str], endpoint: str = ""
+) -> SiteMove:
     """Pair the machines. A kubelet registers under its host name, unless the old one was given a name."""
     templates = choose_templates(bundle.nodes, [each.name for each in settings.members])
     new = []
@@ -119,6 +131,7 @@ def build_site_move(settings: Cluster, bundle: BundleContents, hostnames: Mappin
         old=tuple(map(describe_machine, bundle.settings.members)),
         new=tuple(new),
         authority=(authority.cert, authority.key) if authority else (),
+        endpoint=pair_endpoints(settings, bundle, endpoint),
     )
 
 
@@ -166,10 +179,11 @@ def plan_site_restore(request: OperationRequest[RestoreOptions], survey: SiteSur
         plan,
         chosen=replace(plan.chosen, shares=shares, steps=steps, bundle=bundle),
         losses=(*plan.losses, *describe_server_risks(survey)),
+        changes=tuple(describe_site_changes(survey)),
         seen=(*plan.seen, *describe_old_site(survey)),
         added_members=tuple(each.name for each in settings.members),
         former_hosts=survey.move.list_former_names(),
-        afterwards=tuple(list_followups(request.cluster, survey)),
+        afterwards=tuple(list_followups(request.cluster, survey, shares)),
     )
 
 
@@ -272,8 +286,11 @@ def build_site_share(share: NodePlan, survey: SiteSurvey, node: NewNode) -> Node
     lays = tuple((place, path) for place, path in pairs if place not in there and path not in there)
     folders = list_parent_directories((*(path for pair in lays for path in pair), *settings.etcd.directories))
     control = tuple(map(mark_stopped, share.control))
+    pods = tuple(list_endpoint_pods(settings, node.template)) if survey.may_start_endpoint else ()
     move = replace(
         survey.move,
+        endpoint_pods=pods,
+        endpoint_url=node.addresses.replace_addresses(find_old_endpoint(survey.bundle)) if pods else "",
         controllers=tuple(each for each in control if each.role != API_SERVER_PROGRAM),
         enables=tuple(list_units_to_enable(settings, node)),
         has_kubelet=KUBELET_UNIT in node.template.units,
@@ -312,6 +329,8 @@ def list_units_to_enable(settings: Cluster, node: NewNode) -> Iterator[str]:
 def is_step_needed(step: Step, settings: Cluster, shares: tuple[NodePlan, ...]) -> bool:
     if step.key == "kubelet":
         return any(share.site and share.site.has_kubelet for share in shares)
+    if step.key == "endpoint":
+        return any(share.site and share.site.endpoint_pods for share in shares)
     if step.key == "record":
         return bool(settings.control_plane) and may_any_be_from_kubeadm(restore.list_processes(settings))
     return has_control_plane(settings) or step.key not in KUBERNETES_STEP_KEYS
@@ -328,38 +347,3 @@ def describe_old_site(survey: SiteSurvey) -> Iterator[str]:
             f"{survey.manifest.cluster}: nothing answers at {', '.join(silent)}; it is unknown whether these "
             "machines are off or only cut off, and Quorate does not change them"
         )
-
-
-def list_followups(cluster: str, survey: SiteSurvey) -> Iterator[str]:
-    """List what stays a person's work, in its order."""
-    settings, old = survey.settings, survey.manifest.cluster
-    hosts = ", ".join(each.hosts[0] if each.hosts else each.host for each in survey.move.new)
-    yield f"old machines: make sure that those of {old} cannot start again, and remove {old} from the inventory"
-    yield f"load balancer and DNS: point every name and address that led to {old} to {hosts}"
-    if distribution := settings.own_distribution:
-        yield (
-            "agents: install new ones, and delete the Node of each lost one with `kubectl delete node NAME`; an "
-            f"agent that has survived needs a new address in `server` or {distribution.id.upper()}_URL, unless that "
-            f"names the load balancer, and then `systemctl restart {distribution.agent_unit}`"
-        )
-        yield "volumes: the backup has no data of volumes on the old machines' own disks, such as those of local-path"
-    elif not settings.control_plane:
-        urls = ",".join(each.client_urls[0] for each in settings.members)
-        yield f"clients of etcd, such as API servers on other machines: give them the endpoints {urls}"
-    else:
-        yield (
-            "workers: join new ones, and delete the Node of each lost one with `kubectl delete node NAME`; a worker "
-            "that has survived needs the new address in its kubelet's kubeconfig, unless that names the load balancer"
-        )
-    handled_units = {*restore.list_processes(settings), KUBELET_UNIT}
-    manifests = list_pod_manifests(settings)
-    others = {name for node in survey.nodes for name in node.template.units}
-    others |= {path for node in survey.nodes for path in node.files.paths if get_lay_path(path, manifests) != path}
-    if others := others - handled_units:
-        yield f"other processes: {', '.join(sorted(others))} get their files, but no data, and are not started"
-    if settings.backup.continuous:
-        yield f"protection: writes to {cluster} can be restored only after its first backup, which the daemon takes"
-    if survey.made_credentials:
-        yield f"credentials: the restore writes {', '.join(survey.made_credentials)}; keep a copy in another place"
-    if settings.distribution or any(each.role != API_SERVER_PROGRAM for each in settings.control_plane):
-        yield f"controllers: they stay stopped, also after a reboot, until you run `{advise('thaw', cluster)}`"

@@ -1,13 +1,12 @@
 """The files that a new server of K3s gets. It needs no certificate: it signs its own with the keys in the data."""
 
 import json
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from urllib.parse import urlsplit
 
 from quorate.distributions.rejoin import JOIN_FILE_NAME
-from quorate.distributions.server_settings import VARIABLE_ENDINGS, ServerSettings
+from quorate.distributions.server_settings import ServerSettings, replace_setting_text
 from quorate.distributions.server_token import parse_token_password
 from quorate.engine.site_move import SiteMachine, SiteMove
 from quorate.inventory.distribution_files import locate_files
@@ -67,7 +66,9 @@ def build_server_files(bundle: BundleContents, move: SiteMove, own: SiteMachine)
     """Build the files with the new addresses, the machine's name and the newest token, and with the hold."""
     addresses, old = AddressRewrite(move, own), read_old_server(bundle, own.template)
     files = {
-        path: replace(each, data=each.data and rewrite_data(each.data, addresses))
+        path: replace(
+            each, data=each.data and rewrite_data(each.data, addresses, is_shared="/server/manifests/" in path)
+        )
         for path, each in select_server_files(bundle, own.template).items()
     }
     if token := find_newest_token(bundle):
@@ -89,9 +90,10 @@ def build_server_files(bundle: BundleContents, move: SiteMove, own: SiteMachine)
     }
 
 
-def rewrite_data(data: bytes, addresses: AddressRewrite) -> bytes:
+def rewrite_data(data: bytes, addresses: AddressRewrite, *, is_shared: bool) -> bytes:
+    rewrite = addresses.replace_addresses if is_shared else addresses.rewrite_text
     try:
-        return addresses.rewrite_text(data.decode()).encode()
+        return rewrite(data.decode()).encode()
     except UnicodeDecodeError:
         return data
 
@@ -118,20 +120,11 @@ def replace_stale_token(
 def replace_setting(
     files: Mapping[str, PackedFile], server: BundledServer, name: str, value: str
 ) -> dict[str, PackedFile]:
-    """Return the files in which a setting gets another value: as an argument, as a variable, or as a key."""
-    if not (old_value := server.settings.get_value(name)):
+    """Return the files in which a setting gets another value."""
+    if not server.settings.get_value(name):
         return {}
-    forms = [rf"""(?<![\w-])--?{name}(?:=|["']?[\s\\]+)""", rf"""^["']?{name}["']?:\s*(?:-\s+)?"""]
-    if name in VARIABLE_ENDINGS:
-        forms.append(f"{server.settings.program.upper()}_{VARIABLE_ENDINGS[name]}=")
-    pattern = rf"""((?:{"|".join(forms)})["']?){re.escape(old_value)}(?![^\s"'\\])""".encode()
     return {
-        path: replace(
-            files[path],
-            data=re.sub(
-                pattern, lambda found: found[1] + value.encode(), files[path].data or b"", flags=re.MULTILINE
-            ),
-        )
+        path: replace(files[path], data=replace_setting_text(files[path].data or b"", server.settings, name, value))
         for path in server.settings_paths
     }
 
@@ -147,7 +140,7 @@ def list_site_settings(
     settings = old.settings
     if not settings.get_value("node-ip") and not is_dual_stack(settings, own):
         yield "node-ip", get_peer_host(own)
-    yield "tls-san+", own.hosts
+    yield "tls-san+", (*own.hosts, *move.endpoint[1:])
     founders = [each for each in move.new if not read_old_server(bundle, each.template).settings.get_value("server")]
     if own in founders[1:]:
         yield "server", format_join_url(founders[0], settings)

@@ -140,3 +140,11 @@ def test_handshake_tells_whom_a_client_port_trusts(tmp_path: Path, minor: str, g
         assert not is_accepted()
     finally:
         cluster.kill()
+
+
+def test_survey_reads_the_certificate_that_etcd_has_made_itself(tmp_path):
+    make(tmp_path, "root ca; pair server ca; mkdir -p fixtures/peer; cp server.crt fixtures/peer/cert.pem")
+    cluster = CLUSTER.model_copy(update={"etcd": CLUSTER.etcd.model_copy(update={"data_dir": str(tmp_path)})})
+    seen = etcd_node("a", flags=("--peer-auto-tls", "--auto-tls"))
+    signs = add_unread_certificates(LocalNodes(), NODE, cluster, seen).signs
+    assert (list(signs.pems), signs.absent) == ([f"{tmp_path}/fixtures/peer/cert.pem"], ())

@@ -39,7 +39,7 @@ class RestoredApiServer(FakeApiServer):
     def nodes(self) -> tuple[KubeNode, ...]:
         return self.registered
 
-    def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...]) -> None:
+    def mark_node(self, name: str, labels: Mapping[str, str], taints: tuple[str, ...], _cri_socket: str) -> None:
         self.marked[name] = labels, taints
 
     def read_kubeadm_config(self) -> str:

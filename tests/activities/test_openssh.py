@@ -5,6 +5,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -14,13 +15,14 @@ import pytest
 from activities.adapters.local_secrets import LocalSecrets
 from activities.adapters.ssh import SshHosts, ignore_tick
 from deploy.lab.process import poll_until
-from quorate.errors import HostKeyChanged, NotForwarded, Unreachable
+from quorate.errors import CommandFailed, HostKeyChanged, NotForwarded, Unreachable
 from quorate.inventory.machines import Jump
 from quorate.node.probe import Probe
 from quorate.remote.command import Command, Node, Ticket, format_root_ssh, format_ssh_command, quote_script
 from tests.support.openssh import OpenSsh, openssh
 from tests.support.repository import ROOT
 from worker.runtime.temporal_server import find_free_port
+from worker.service.doctor.node import check_sudo
 
 pytestmark = pytest.mark.server
 PAGE = ROOT / "runbooks" / "guides" / "needs.md"
@@ -382,3 +384,30 @@ def typed(line: str) -> str:
     done = subprocess.run(["bash", "-c", line], check=False, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
+
+
+@pytest.mark.parametrize(("setting", "is_logged"), [("log_input", True), ("log_output", True), ("use_pty", False)])
+@pytest.mark.parametrize("is_documented_rule", [False, True])
+def test_doctor_warns_exactly_if_sudo_writes_session_logs(hosts, tmp_path, setting, is_logged, is_documented_rule):
+    rule = {"rule": PAGE.read_text().partition("```sudoers\n")[2].partition("```")[0]} if is_documented_rule else {}
+    with openssh(tmp_path, sudoers=f"Defaults {setting}, iolog_dir={tmp_path}/io", **rule) as there:
+        check = check_sudo(hosts, there.node)
+    assert check.is_warning == (tmp_path / "io").exists() == (is_logged and not is_documented_rule), check
+
+
+def test_commands_run_side_by_side_with_one_session_for_each_connection(hosts, tmp_path):
+    with openssh(tmp_path, "MaxSessions 1") as there, ThreadPoolExecutor(4) as pool:
+        assert list(pool.map(lambda _: said(hosts, there.node, "id -u"), range(24))) == ["0"] * 24
+
+
+def test_node_that_refuses_every_session_is_not_called_dead(hosts, tmp_path):
+    with openssh(tmp_path, "MaxSessions 0") as there, pytest.raises(Unreachable, match=r"runs and.*MaxSessions"):
+        hosts.survey(there.node, Probe())
+
+
+def test_program_on_a_noexec_mount_is_reported_with_that_option(hosts, tmp_path):
+    with openssh(tmp_path) as there:  # its mounts end with it
+        said(hosts, there.node, "sh -c 'mkdir /run/d; mount -t tmpfs -o noexec tmpfs /run/d; cp /bin/true /run/d'")
+        assert hosts.survey(there.node, Probe(tools=("/run/d/true", "/etc/passwd"))).noexec_tools == {"/run/d/true"}
+        with pytest.raises(CommandFailed, match=r"(?s)Permission denied.*noexec.*lock_dir"):
+            hosts.tried(replace(there.node, lock_dir="/run/d/quorate"), (), iter([b"#!/bin/sh\n"]))

@@ -7,12 +7,11 @@ from pathlib import Path
 import pytest
 import zstandard
 
+from activities.adapters.release_files import LocalReleases
 from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import find_stored_tool
-from quorate.inventory.machines import EtcdSettings
-from quorate.node.probe import NodeState
-from quorate.node.restore_tool import describe_missing_tool
-from tests.support.backup_with_tool import TOOL_PATH, BackupWithTool, find_tool_manifest
+from quorate.errors import BadInput
+from tests.support.backup_with_tool import BackupWithTool, find_tool_manifest
 
 
 @dataclass
@@ -69,11 +68,9 @@ def test_unusable_release_is_a_note_and_stores_nothing(tmp_path: Path, content: 
     assert find_stored_tool(backup_run.store, "3.6.7", "x86_64") is None
 
 
-@pytest.mark.parametrize(
-    ("programs", "advice"), [(None, "set `etcd.programs`"), ("/opt/etcd", "a backup copies it there from /opt/etcd")]
-)
-def test_missing_tool_of_a_distribution_says_what_to_do(programs: str | None, advice: str) -> None:
-    settings = EtcdSettings(unit="k3s.service", data_dir="/data", programs=programs)
-    message = describe_missing_tool(settings, NodeState())
-    assert message.startswith(f"no {TOOL_PATH}")
-    assert advice in message
+@pytest.mark.parametrize(("version", "architecture"), [("3.5.21", "x86_64"), ("3.6.7", "aarch64")])
+def test_restore_takes_no_tool_for_another_version_or_machine(tmp_path, version, architecture):
+    (tmp_path / "etcdutl").write_bytes(b"\x7fELF".ljust(18) + b"\x3e\0\ndep\tgo.etcd.io/etcd/api/v3\tv3.6.4\n")
+    assert LocalReleases().find_restore_tool(str(tmp_path), "3.6.7", "x86_64").version == "3.6.4"
+    with pytest.raises(BadInput, match=r"has etcdutl 3\.6\.4 for x86_64"):
+        LocalReleases().find_restore_tool(str(tmp_path), version, architecture)

@@ -157,3 +157,15 @@ def test_match_exec_needs_ssh(tmp_path: Path) -> None:
     assert SshConfig({}, tmp_path / "config").resolve("cp1").port == 23
     with pytest.raises(BadInput, match="ssh is not installed.*Match exec"):
         SshConfig(NO_SSH, tmp_path / "config").resolve("cp1")
+
+
+@pytest.mark.parametrize(
+    "line", ["ProxyCommand ssh -W %h:%p bastion", "RevokedHostKeys HERE/keys", "BindAddress ::1"]
+)
+def test_setting_that_the_daemon_would_miss_gets_a_warning(configure, line):
+    (warning,) = configure(line).resolve("cp1").warnings
+    assert line.split()[0] in warning
+
+
+def test_brackets_in_a_host_pattern_are_no_wildcard(configure):
+    assert configure("Host cp[0-9]\n Port 23").resolve("cp1").port == 22

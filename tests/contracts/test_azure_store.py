@@ -280,9 +280,9 @@ class TestVersionsAndLocks:
         version, until = Version("q/a", "1"), datetime.now(UTC) + timedelta(days=2)
         with open_stand_in(VersionedContainer([version]).answer_request) as store:
             for each in (until - timedelta(days=1), until, until):
-                store.lock("a", each, mode)
-            with pytest.raises(Denied, match="locked for longer"):
-                store.lock("a", until - timedelta(days=1), mode)
+                store.lock("a", each, "governance")
+            for each in (mode, "governance"):
+                store.lock("a", until - timedelta(days=1), each)
             with pytest.raises(Denied, match=f"locked until {until:%Y-%m-%d %H:%M}Z"):
                 store.remove_many(["a"])
         assert (version.is_current, version.lock_headers["x-ms-immutability-policy-mode"]) == (True, policy)

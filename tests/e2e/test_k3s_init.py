@@ -18,7 +18,7 @@ from worker.inventory_file import load_settings
 pytestmark = K3S_MARKS
 UNIT, MOVED_ROOT, TOKEN = "k3s-edge.service", "/srv/k3s", "a-token-among-the-arguments"
 AUDIT_POLICY, AUDIT_LOG = "/srv/audit-policy.yaml", "/srv/audit.log"
-KUBECTL = """bash -c 'exec -a kubectl k3s "$@"' bash"""  # the lab's program is kubectl only under that name
+KUBECTL = "k3s kubectl"
 # A new cluster in the other directory. The token is an argument of the unit, as the installer may write it.
 REINSTALL = f"""set -e
 systemctl disable --now k3s.service

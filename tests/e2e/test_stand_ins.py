@@ -6,12 +6,15 @@ from pathlib import Path
 import pytest
 
 from deploy.lab import rke2 as rke2_files
+from deploy.lab.checks import api_ready
 from deploy.lab.lab import READY_S, Lab
+from deploy.lab.virtual_ip import get_virtual_ip
 from tests.support.e2e.inventory_edits import write_fields
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.new_machine import set_up_machine
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.stand_ins import HEALTHY, UNTRIED, add_secret, list_readable
+from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
@@ -56,9 +59,9 @@ def test_rke2_with_another_data_dir_is_found_and_restored(single_rke2: Lab, tmp_
     assert run_on_node(lab, f"set +e; {traces}") == ""
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def single_k0s() -> Iterator[QuorateCli]:
-    for lab in run_lab("m", shape="k0s", control_plane="distribution", members=1):
+    for lab in run_lab("m0", shape="k0s", control_plane="distribution", members=1):
         yield from run_daemon(lab)
 
 
@@ -68,3 +71,10 @@ def test_single_controller_of_k0s_is_restored_from_its_backup(single_k0s: Quorat
     younger = add_secret(single_k0s.lab)
     result = single_k0s.restore(*HEALTHY, *UNTRIED)
     assert (result["outcome"], list_readable(single_k0s.lab, older, younger)) == ("restored", [older])
+
+
+def test_stopped_controller_of_k0s_gives_up_the_virtual_ip(single_k0s):
+    lab, address = single_k0s.lab, get_virtual_ip(single_k0s.lab.nodes[0])
+    wait_until(lambda: api_ready(lab, f"https://{address}:6443"), poll_s=0.5)
+    single_k0s.json("freeze", lab.name, "--confirm", lab.name, *HEALTHY, *UNTRIED)
+    assert address not in run_on_node(lab, "ip address; nft list ruleset")

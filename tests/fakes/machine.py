@@ -270,8 +270,9 @@ def perform(machine: Machine, argv: tuple[str, ...], stdin: str) -> int:
         "systemctl": systemctl, "rmdir": rmdir, "chcon": sync,
         "cp": copy, "mkdir": make, "systemd-run": transient, "sh": shell, "journalctl": silent, "/usr/sbin/nft": nft,
         "unshare": take_out, "sed": edit, "tar": unpack, "ln": link, "find": silent, "sleep": silent,
+        "/usr/bin/xargs": nft,
     }  # fmt: skip
-    if argv[1:] == ("--version",):
+    if argv[1:] == ("--version",) or argv[-1] == "--check":
         return 0
     if argv[1:3] == ("snapshot", "restore"):
         return restore(machine, argv)
@@ -419,8 +420,8 @@ def systemctl(machine: Machine, argv: tuple[str, ...], _: str) -> int:
 
 
 def nft(machine: Machine, argv: tuple[str, ...], _: str) -> int:
-    if argv[1] == "-f":
-        machine.tables |= set(re.findall(r"^table (\S+ \S+) {", machine.files[argv[2]], re.MULTILINE))
+    if argv[-1] == "/usr/sbin/nft":
+        machine.tables |= set(re.findall(r"^table (\S+ \S+) {", machine.files[argv[-2]], re.MULTILINE))
         return 0
     machine.tables.remove(" ".join(argv[-2:]))
     return 0

@@ -3,18 +3,20 @@
 import pytest
 
 from deploy.lab.k3s import list_pod_processes
-from deploy.lab.quorate_yaml import build_tool_entry
+from deploy.lab.k3s_program import ETCD_VERSION
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.k3s_lab import run_k3s_lab
+from tests.support.etcd_mirror import serve_etcd_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
 
 
 @pytest.fixture(scope="module")
 def journey(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("k3s")
     for lab in run_k3s_lab("j3", spares=1):
-        programs = build_tool_entry(lab.spec)  # K3s has no etcdutl
-        with begin_journey(lab, tmp_path_factory.mktemp("k3s"), etcd=programs) as journey:
+        with serve_etcd_release(folder, ETCD_VERSION) as mirror, begin_journey(lab, folder) as journey:
+            journey.init_options = mirror.options  # K3s has no etcdutl
             yield journey
 
 

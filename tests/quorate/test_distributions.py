@@ -27,7 +27,7 @@ SILENT = NoAnswer("it does not answer")
 
 
 def node(name: str, own: Distribution, etcd: EtcdStatus | NoAnswer, *, with_etcd: bool = True) -> VisitedNode:
-    paths = dict.fromkeys((own.mark, *((own.data_dir,) if with_etcd else ())), DIRECTORY)
+    paths = dict.fromkeys((own.mark, own.data_dir, *((own.member_dir,) if with_etcd else ())), DIRECTORY)
     credential = (
         ClientCredential(node_address(name), "/ca", "/cert", "/key", own.title)
         if isinstance(etcd, EtcdStatus)
@@ -69,8 +69,16 @@ def test_stopped_distribution_etcd_points_to_its_own_restore(own: Distribution) 
 
 @pytest.mark.parametrize("own", DISTRIBUTIONS, ids=lambda own: own.id)
 def test_server_without_data_may_be_wiped_or_use_another_database(own: Distribution) -> None:
-    with pytest.raises(Refusal, match=r"has lost its data.*name another server.*SQLite"):
+    with pytest.raises(Refusal, match=r"has lost its data.*name another server.*external database"):
         drafted(node("a", own, SILENT, with_etcd=False))
+
+
+def test_k3s_on_sqlite_is_told_how_to_move_to_etcd():
+    server = node("a", next(each for each in DISTRIBUTIONS if each.id == "k3s"), SILENT, with_etcd=False)
+    server.there.paths["/var/lib/rancher/k3s/server/db/state.db"] = DIRECTORY
+    with pytest.raises(Refusal, match=r"in SQLite.*cluster-init: true") as refused:
+        drafted(server)
+    assert "reset" not in str(refused.value)
 
 
 def test_leftover_files_do_not_identify_a_distribution() -> None:

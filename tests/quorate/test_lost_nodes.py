@@ -100,7 +100,7 @@ def words(acts: object) -> list[str]:
 
 
 BOTH_FILES, LOADED = (BLOCK_RULES_FILE, ABSENT.drop_in), frozenset({BLOCK_TABLE})
-LAID = ["install", "install", "sync", "nft", "systemctl"]
+LAID = ["install", "systemd-run", "install", "sync", "xargs", "systemctl"]
 LIFTED = ["nft", "rm", "sync", "systemctl"]
 
 
@@ -127,7 +127,7 @@ def test_undo_puts_back_block_rule_of_earlier_restore() -> None:
     earlier = seen(*BOTH_FILES, tables=LOADED, rules="old")
     assert words(EXCLUSION.shut_out(earlier, 0)) == ["cp", "sync", "nft", *LAID]
     assert EXCLUSION.shut_out(seen(*BOTH_FILES, tables=LOADED, former="old"), 0) == ()
-    assert words(EXCLUSION.let_in(seen(*BOTH_FILES, tables=LOADED, former="old"), 0)) == ["nft", *LAID]
+    assert words(EXCLUSION.let_in(seen(*BOTH_FILES, tables=LOADED, former="old"), 0)) == ["nft", "install", *LAID[2:]]
     assert EXCLUSION.let_in(seen(*BOTH_FILES, tables=LOADED, rules="old", former="old"), 0) == ()
 
 
@@ -135,7 +135,7 @@ def test_block_rule_is_removed_when_all_are_members_again() -> None:
     nobody = replace(EXCLUSION, absent=replace(ABSENT, addresses=()))
     assert words(nobody.shut_out(seen(*BOTH_FILES, tables=LOADED), 0)) == ["cp", "sync", *LIFTED]
     assert nobody.shut_out(seen(loaded=False, former="now"), 0) == ()
-    assert words(nobody.let_in(seen(loaded=False, former="now"), 0)) == LAID
+    assert words(nobody.let_in(seen(loaded=False, former="now"), 0)) == ["install", *LAID[2:]]
 
 
 def test_restore_of_all_members_removes_old_block_rule_after_fence(tmp_path: Path) -> None:

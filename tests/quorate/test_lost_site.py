@@ -31,11 +31,12 @@ from quorate.node.probe import NodeState, PathState, UnitState
 from quorate.node.tar_archive import PackedFile
 from quorate.site.addresses import AddressRewrite, choose_templates
 from quorate.site.bundle_contents import BundleContents, parse_bundle
-from quorate.site.certificates import Authorities, list_authority_texts
+from quorate.site.certificates import Authorities, CertificateRewrite, list_authority_texts
 from quorate.site.credentials import make_credentials
 from quorate.site.gates import NewNode, SiteSurvey, list_old_ports, list_site_gates
 from quorate.site.node_files import KUBELET_PAIR, build_site_files
 from quorate.site.plan import build_site_move, plan_site_restore, plan_source_refusal, require_new_machines
+from quorate.site.volumes import describe_tied_volumes
 from tests.support.lost_site import (
     AUTHORITY,
     KUBELET_CONFIG,
@@ -323,3 +324,51 @@ resources: [{resources: [secrets], providers: [aescbc: {keys: [{name: old, secre
         nodes=(replace(node, template=replace(node.template, files=files)),),
     )
     assert ("encryption-key-missing" in {gate.id for gate in list_site_gates(survey)}) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("--provider-id=aws:///eu-1a/i-0a --v=2", "--provider-id= --v=2"),
+        ('providerID: "hcloud://17"\n', 'providerID: ""\n'),
+        ("kubelet-arg: [provider-id=hcloud://17, v=2]", "kubelet-arg: [provider-id=, v=2]"),
+        ("--provider-id=aws:///$(instance)", "--provider-id=aws:///$(instance)"),
+    ],
+)
+def test_id_of_the_lost_instance_is_not_copied(survey, old, new):
+    assert survey.nodes[0].addresses.rewrite_text(old) == new
+
+
+def test_manifest_for_all_nodes_gets_only_new_addresses(survey):
+    text = "--hostname-override=$(NODE_NAME) --master=https://{}:6443"
+    assert survey.nodes[0].addresses.replace_addresses(text.format(OLD["a"])) == text.format(survey.move.new[0].host)
+
+
+def test_new_endpoint_replaces_the_old_one_in_files_and_certificates(bundle, survey):
+    move = replace(survey.move, endpoint=("10.0.0.100", "10.9.0.100"))
+    assert AddressRewrite(move, move.new[0]).rewrite_text("10.0.0.100/24 10.0.0.1000") == "10.9.0.100/24 10.0.0.1000"
+    old = AUTHORITY.sign("api", hosts=("10.0.0.100", "kubernetes")).cert.decode()
+    new = CertificateRewrite(move, move.new[0], collect_authorities(bundle)).rewrite_text(old)
+    assert set(read_certificate(new).names) == {"10.9.0.100", "kubernetes"}
+
+
+def test_endpoint_is_refused_for_a_cluster_that_had_none(bundle, survey):
+    with pytest.raises(BadInput, match="omit --endpoint"):
+        build_site_move(survey.settings, bundle, {name: name for name in NEW}, "10.9.0.100")
+
+
+@pytest.mark.parametrize("endpoint", ["10.9.0.100:6443", "https://api", "10.9.0.300", "a b"])
+def test_endpoint_must_be_a_bare_host(survey, endpoint):
+    with pytest.raises(BadInput, match="is not an IP address or a host name"):
+        check_restore_options(RestoreOptions("demo/latest", endpoint=endpoint), "new", survey.settings)
+
+
+def test_only_volumes_that_no_new_node_can_use_are_listed():
+    def build_volume(name, key, value):
+        term = {"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]}
+        return {"metadata": {"name": name}, "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}
+
+    volumes = [build_volume(name, "kubernetes.io/hostname", node) for name, node in (("lost", "a"), ("kept", "x"))]
+    listing, commands = describe_tied_volumes([*volumes, build_volume("zonal", "zone", "eu")], ["x"])
+    assert listing == "volumes that are tied to a: lost"
+    assert commands.index("Retain") < commands.index("delete")

@@ -126,7 +126,11 @@ def test_plan_checks_the_token_before_the_start_and_waits_for_no_controller() ->
     assert keys[:4] == ["claim", "lay", "bootstrap", "stage"]
     assert keys[keys.index("start") :][:7] == ["start", "fetch", "verify", "admit", "ready", "retire", "verify-api"]
     assert [share.elections for share in plan.chosen.shares] == [()] * 3
-    assert [each.partition(":")[0] for each in plan.afterwards][2:] == ["agents", "volumes", "controllers"]
+    assert [each.partition(":")[0] for each in plan.afterwards][2:] == [
+        "volumes",
+        "controllers",
+        "agents, after the thaw",
+    ]
 
 
 def test_rollback_removes_the_data_and_only_those_paths_that_the_machine_did_not_have() -> None:

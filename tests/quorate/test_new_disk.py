@@ -221,3 +221,11 @@ class TestReplacing:
     def test_replacement_starts_no_other_control_plane(self, request_: OperationRequest) -> None:
         for node in (BARE, replace(NODE, paths={}), replace(LAID, paths=DB)):
             assert "start-api" not in [step.key for step in self.plan(request_, node).chosen.steps]
+
+
+def test_files_for_another_address_are_not_laid_and_the_advice_is_a_migration(cluster, request_):
+    backup = WHOLE.model_copy(update={"flags": {"b": {"listen-peer-urls": "https://10.0.0.13:2380"}}})
+    state = seen(replace(BARE, signs=NodeDiagnostics(addresses=frozenset({"10.0.0.15", "127.0.0.2"}))), backup)
+    assert str(advised(cluster, state).advice.then) == "quorate migrate demo --remove b"
+    with pytest.raises(Refusal, match=r"are made for 10\.0\.0\.13"):
+        lay.plan_lay(request_, state, backup, NodeState())

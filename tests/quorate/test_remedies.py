@@ -11,6 +11,7 @@ from quorate.diagnosis.remedies import find_remedies
 from quorate.diagnosis.remedy_guards import REMEDY_GUARDS, RemedyContext, RemedyRun, Sighting
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.engine.options import MemberOptions
+from quorate.errors import NoAnswer
 from quorate.inventory.remedy_policy import FaultKind, Remedies
 from quorate.node.certificates import DAY_S, Certificate
 from quorate.rolling.rolling_gates import list_gates
@@ -136,3 +137,9 @@ def test_new_members_of_the_inventory_are_not_reported_as_lost(new: str, command
 def test_other_address_and_deciding_zone_are_advice() -> None:
     members = [entry("a", zone="x"), entry("b", zone="x"), entry("c", peer_urls=[url("i", 2380)])]
     assert {"member-moved", "zone-majority"} <= {each.id for each in collect_advice(case(observe(), members=members))}
+
+
+def test_dead_node_and_a_new_machine_lead_to_a_migration():
+    seen = observe(new="d", down="c", nodes={"c": NoAnswer("no route")})
+    advice = {each.id: str(each.advice) for each in collect_findings(case(seen))}
+    assert advice == dict.fromkeys(("member-lost", "not-a-member"), "quorate migrate demo --remove c")

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
@@ -23,6 +24,7 @@ from worker.service.doctor.credentials import advise_rotation
 from worker.service.doctor.node import check_node as checks
 from worker.service.doctor.run import check_backups
 
+ROOT_LOGIN = replace(node("a"), ssh=node("a").ssh.model_copy(update={"sudo": False}))
 ETCD, IMAGE = "/etc/kubernetes/manifests/etcd.yaml", "registry.k8s.io/etcd:3.6.14-0"
 
 
@@ -32,7 +34,9 @@ def test_doctor_skips_tool_and_space_checks_for_distributions(
 ) -> None:
     cluster = inventory(tmp_path).clusters["demo"].model_copy(update={"distribution": distribution})
     seen = ClusterState(nodes={"a": NodeState(spaces={LIVE: 10**12})}, etcd={"a": etcd_status("1")})
-    asked = {each.id for each in checks(cast(Wiring, None), node("a"), cluster, seen, NO_ADVICE)}
+    asked = {
+        each.id for each in checks(cast(Wiring, SimpleNamespace(hosts=None)), ROOT_LOGIN, cluster, seen, NO_ADVICE)
+    }
     assert {"ssh", "sudo", "clock"} <= asked
     assert ({"restore-tool", "space"} <= asked, "restore-tool" in asked) == (restores, restores)
 
@@ -44,7 +48,9 @@ def test_slow_survey_is_not_taken_for_a_wrong_clock(off_s: int, ok: bool, tmp_pa
         nodes={"a": NodeState(now=time.time() + off_s)}, etcd={"a": etcd_status("1")}, asked_at=time.time() - 100
     )
     assert [
-        each.ok for each in checks(cast(Wiring, None), node("a"), cluster, seen, NO_ADVICE) if each.id == "clock"
+        each.ok
+        for each in checks(cast(Wiring, SimpleNamespace(hosts=None)), ROOT_LOGIN, cluster, seen, NO_ADVICE)
+        if each.id == "clock"
     ] == [ok]
 
 
@@ -89,7 +95,15 @@ def test_doctor_requires_crictl_on_nodes_with_static_pods(tmp_path: Path) -> Non
 )
 def test_doctor_distinguishes_broken_shell_from_sudo_password(tmp_path: Path, why: str, id_: str) -> None:
     seen = ClusterState(nodes={"a": NoAnswer(why, "command-failed")}, etcd={"a": etcd_status("1")})
-    found = list(checks(cast(Wiring, None), node("a"), inventory(tmp_path).clusters["demo"], seen, NO_ADVICE))
+    found = list(
+        checks(
+            cast(Wiring, SimpleNamespace(hosts=None)),
+            ROOT_LOGIN,
+            inventory(tmp_path).clusters["demo"],
+            seen,
+            NO_ADVICE,
+        )
+    )
     assert [(each.id, each.ok) for each in found] == [("ssh", True), (id_, False)]
 
 

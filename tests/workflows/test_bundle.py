@@ -19,8 +19,8 @@ from temporalio.testing import WorkflowEnvironment
 
 from activities.adapters.directory_store import DirectoryStore
 from activities.adapters.x509 import X509Reader
-from activities.backup.bundle_reader import bundle_defect, read_bundle
 from activities.backup.snapshot_copy import copy_snapshot
+from activities.cluster.bundle_reader import bundle_defect, read_bundle
 from quorate.backup.bundle import (
     NodeFile,
     StoredBundle,

@@ -8,10 +8,11 @@ import typer
 
 from quorate.advice import Advice
 from quorate.errors import BadInput, QuorateError
+from quorate.etcd.published_release import ReleaseSource
 from worker.cli.common.command_line import is_given
 from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.init_questions import TerminalDialog
-from worker.cli.common.options import ActorOption, OutputOption
+from worker.cli.common.options import ActorOption, EtcdChecksumOption, EtcdReleaseOption, OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, make_operation_id
@@ -99,6 +100,12 @@ CaKeysOption = Annotated[
         show_default=False,
         help="Put the keys of the certificate authorities into the backups, which a restore onto new machines needs."
         " The default is to ask, or without a terminal to leave them out.",
+    ),
+]
+FetchEtcdOption = Annotated[
+    bool,
+    typer.Option(
+        "--fetch-etcd", help="If the nodes have no restore tool, download etcd's release without a question."
     ),
 ]
 SshConfigOption = Annotated[
@@ -232,6 +239,9 @@ def init(
     age_key: AgeKeyOption = None,
     trust: TrustOption = None,
     ca_keys: CaKeysOption = None,
+    fetch_etcd: FetchEtcdOption = False,
+    etcd_release: EtcdReleaseOption = "",
+    etcd_sha256: EtcdChecksumOption = None,
     ssh_config: SshConfigOption = None,
     identity: IdentityOption = "",
     certificate: CertificateOption = None,
@@ -260,6 +270,7 @@ def init(
     from worker.service.setup.store import StoreFlags
 
     ssh = build_ssh_flags(ctx, address, port, ssh_config, jump=jump, identity=identity, certificate=certificate)
+    release = ReleaseSource(etcd_release, tuple(etcd_sha256 or ()))
     flags = InitFlags(
         store=StoreFlags(store, s3_endpoint, s3_region, azure_endpoint, azure_identity),
         cluster=cluster,
@@ -279,6 +290,7 @@ def init(
         etcd=etcd,
         ca_keys=ca_keys,
         lost_cluster=lost_cluster,
+        release=release if fetch_etcd or release != ReleaseSource() else None,
     )
     return run_setup(get_cli_context(ctx), flags, ssh, get_actor(actor_option), output)
 

@@ -5,8 +5,10 @@ import typer
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import (
+    EndpointOption,
     FromKeptOption,
     FromMemberOption,
+    OldTokenOption,
     PoweredOffOption,
     SharedOptions,
     SnapshotOption,
@@ -29,6 +31,8 @@ def restore(
     from_kept: FromKeptOption = "",
     powered_off: PoweredOffOption = None,
     without: WithoutOption = None,
+    endpoint: EndpointOption = "",
+    with_old_token: OldTokenOption = False,
     store: StoreName = "",
     shared: SharedOptions,
 ) -> int:
@@ -50,7 +54,14 @@ def restore(
             read_moment_choice(at, revision) if is_source_named(ctx) else choose_default_moment(settings, cluster)
         )
         return RestoreOptions(
-            snapshot, from_member, from_kept, tuple(powered_off or ()), tuple(without or ()), moment
+            snapshot,
+            from_member,
+            from_kept,
+            tuple(powered_off or ()),
+            tuple(without or ()),
+            moment,
+            endpoint,
+            with_old_token,
         )
 
     return run_planned_command(ctx, "restore", cluster, shared, read_options, store=store)

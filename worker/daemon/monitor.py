@@ -40,6 +40,7 @@ from quorate.monitoring.notifications import (
 from quorate.monitoring.obstacles import OVERDUE_CAUSE
 from quorate.schedule.temporal_names import BACKUP_TASK, parse_schedule_task
 from worker.daemon.cluster_monitor import ClusterMonitor, build_cluster_monitor
+from worker.daemon.credential_renewal import RENEW_EVERY_S, renew_own_credentials
 from worker.daemon.daily_log_proof import LOOK_EVERY_S, DailyLogProof
 from worker.daemon.fleet_watch import FleetWatch
 from worker.daemon.health import DaemonReadiness
@@ -459,6 +460,9 @@ def list_cluster_checks(
     yield PeriodicCheck(
         f"credentials of {name}", monitor.check_credentials, CREDENTIALS_S, f"credentials of {name}", spread=True
     )
+    if monitor.cluster.has_server_token:
+        renew = partial(renew_own_credentials, monitor.wiring, name)
+        yield PeriodicCheck(f"renewal of the credentials of {name}", renew, RENEW_EVERY_S, "renewals")
     if monitor.cluster.backup.continuous:
         yield PeriodicCheck(f"closed ports of {name}", monitor.check_closed_ports, SAMPLE_EVERY_S, "closed ports")
     if remedies:  # one target, so that surveys never take all threads

@@ -308,6 +308,7 @@ class Wiring:
             read_own_key=self.read_own_key,
             read_samples=self.revision_samples.since,
             read_follower=lambda name: read_follower_states(self.settings.state).get(name),
+            releases=self.releases,
             read_removed=self.removed_members.read,
             plan_other_cluster=self._plan_site_restore,
             fold_directory=self.fold_directory,

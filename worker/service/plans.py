@@ -9,6 +9,7 @@ from quorate.cluster.late_answers import advise_longer_look
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_input import NodeStepInput
+from quorate.node.restore_tool import advise_fetch
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.undelete.exact_gates import CONTROLLERS_GATE, RECORDS_GATE
@@ -57,6 +58,8 @@ def advise_after_refused_restore(plan: Plan) -> NextCommand:
     if any(gate.id == "impostor" for gate in plan.refusals):
         comment = "the serving members are not the original cluster"
         return NextCommand(advise("inspect", plan.chosen.cluster, comment=comment))
+    if any(gate.id == "no-tool" for gate in plan.refusals) and not any(each.site for each in plan.chosen.shares):
+        return NextCommand(advise_fetch(plan.chosen.cluster))
     earlier = next((way for way in plan.ways if way.id == BEFORE_SHRINK_OPTION), None)
     if earlier and any(gate.id == "suspect" for gate in plan.refusals):
         if any(gate.id == "quorum-healthy" for gate in plan.refusals):

@@ -31,6 +31,7 @@ from quorate.errors import BadInput
 from quorate.inventory.machines import Authority
 from quorate.inventory.models import Cluster
 from quorate.inventory.remedy_policy import FaultKind
+from quorate.node.certificates import normalize_address
 from quorate.node.supervised_processes import (
     get_etcd_process,
 )
@@ -39,6 +40,7 @@ from worker.inventory_file import Settings
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.requester import Requester, check_break_glass, check_gates
 
+HOST_NAME = re.compile(r"([a-z0-9][a-z0-9-]*\.)*[a-z][a-z0-9-]*")
 RUNBOOKS_WITHOUT_BACKUP = frozenset(
     {"restore", "replace-member", "freeze", "thaw", "lay", "tidy", "undelete", "revert"}
 )
@@ -151,6 +153,12 @@ def check_restore_options(options: RestoreOptions, cluster: str, entry: Cluster)
         raise BadInput(f"use either {other} or {flag}: a restore has one source")
     if other_cluster := options.get_other_cluster(cluster):
         check_site_options(options, cluster, other_cluster)
+    elif options.endpoint:
+        raise BadInput("--endpoint is only for a restore onto new machines, with --snapshot OLD/latest")
+    if options.with_old_token and (
+        other_cluster or options.from_member or options.from_kept or not entry.has_server_token
+    ):
+        raise BadInput("--with-old-token is only for K3s and RKE2, and for a backup or a moment of the same cluster")
     if options.from_member:
         entry.member(options.from_member, cluster)
     members = [member.name for member in entry.members]
@@ -169,6 +177,9 @@ def check_site_options(options: RestoreOptions, cluster: str, other_cluster: str
     """Raise BadInput for options that a restore of another cluster's backup does not have."""
     if not re.fullmatch(r"\w[\w.-]*", other_cluster, re.ASCII):
         raise BadInput(f"{cluster} has no snapshot {options.snapshot}", next=advise("snapshots ls", cluster))
+    for host in options.endpoint.split("=", 1) if options.endpoint else ():
+        if not host or not (normalize_address(host) == host or HOST_NAME.fullmatch(host)):
+            raise BadInput(f"--endpoint {host!r} is not an IP address or a host name in lower case, without a port")
     if options.without or options.powered_off:
         raise BadInput(
             f"a backup of {other_cluster} is restored onto all members of {cluster}: omit --without and "

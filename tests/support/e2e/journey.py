@@ -33,6 +33,7 @@ class Journey:
     journal: WriteJournal
     settings: dict[str, Any]
     ca_keys: bool = True
+    init_options: str = ""
     console_url: str = ""
 
     @property
@@ -74,6 +75,7 @@ class Journey:
         ca_keys = " --ca-keys" * self.ca_keys
         written = self.type(
             f"quorate init {self.machine.node} --cluster prod --store {self.store}{ca_keys}{kubeconfig}"
+            f" {self.init_options}"
         )
         self.console_url = move_console(self.machine)
         write_fields(self.machine.cli, {"clusters": {"prod": self.settings}})

@@ -48,7 +48,7 @@ class WriteLoad:
     def check(self, trail: list[dict[str, Any]]) -> None:
         """It wrote before the data was swapped and after the clients were admitted, and not between."""
         swapped = max(parse_time(record) for record in trail if record.get("step") == "swap")
-        admitted = min(parse_time(record) for record in trail if "/usr/sbin/nft" in record.get("argv", ()))
+        admitted = min(parse_time(record) for record in trail if record.get("argv", [])[:1] == ["/usr/sbin/nft"])
         assert [each for each in self.written if swapped < each < admitted] == []
         assert min(self.written) < swapped < admitted < max(self.written)
 

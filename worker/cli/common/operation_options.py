@@ -101,6 +101,18 @@ WithoutOption = Annotated[
         "such node.",
     ),
 ]
+EndpointOption = Annotated[
+    str,
+    typer.Option(
+        "--endpoint",
+        metavar="[OLD=]HOST",
+        help="After the loss of a site, put this virtual IP or name in front of the API servers. The port stays.",
+    ),
+]
+OldTokenOption = Annotated[
+    bool,
+    typer.Option("--with-old-token", help="Give the servers of K3s or RKE2 the token of the backup's time again."),
+]
 ReplacedMemberArgument = Annotated[
     str,
     typer.Argument(

@@ -84,3 +84,20 @@ SnapshotId = Annotated[
 def check_one_scope(namespace: str, prefix: str, *, cluster_scoped: bool) -> None:
     if bool(namespace) + bool(prefix) + cluster_scoped != 1:
         raise BadInput("give either --namespace NAME or --cluster-scoped or --prefix PREFIX")
+
+
+EtcdReleaseOption = Annotated[
+    str,
+    typer.Option(
+        "--etcd-release", metavar="URL|FILE", help="Take etcd's release from this mirror or archive, not from GitHub."
+    ),
+]
+EtcdChecksumOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--etcd-sha256",
+        metavar="HEX",
+        help="Require this checksum of the archive, in place of the one that etcd publishes on GitHub. Repeat the "
+        "option for each architecture.",
+    ),
+]

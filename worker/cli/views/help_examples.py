@@ -45,7 +45,7 @@ GROUPS: dict[str, dict[str, tuple[str, ...]]] = {
             "preflight",
             "tidy",
         ),
-        "Set up": ("init", "up", "down", "reload", "config", "hosts", "keys", "kit", "help", "version"),
+        "Set up": ("init", "up", "down", "reload", "config", "hosts", "keys", "kit", "fetch-etcd", "help", "version"),
     },
     "snapshots": {
         "Look at backups": ("ls", "show", "verify"),
@@ -272,6 +272,10 @@ EXAMPLES: dict[str, tuple[tuple[str, str], ...]] = {
     "preflight": (
         ("Measure all members.", "quorate preflight prod"),
         ("Measure a new machine for 30 seconds.", "quorate preflight prod --host 10.0.0.4 --duration 30s"),
+    ),
+    "fetch-etcd": (
+        ("Get the restore tool from GitHub.", "quorate fetch-etcd prod"),
+        ("Get it from a mirror.", "quorate fetch-etcd prod --etcd-release https://mirror.example.com/etcd"),
     ),
     "tidy": (
         ("List the kept data.", "quorate tidy prod"),

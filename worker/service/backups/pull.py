@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from activities.backup.bundle_reader import read_bundle
+from activities.cluster.bundle_reader import read_bundle
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice

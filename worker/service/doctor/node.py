@@ -1,6 +1,7 @@
 """Checks of a node and its member, from one survey."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from activities.streams.checksums import verify_sha256
@@ -12,15 +13,22 @@ from quorate.errors import NoAnswer, QuorateError
 from quorate.etcd.members import get_minor_version
 from quorate.inventory.models import Cluster
 from quorate.node.probe import NodeState
-from quorate.node.restore_tool import RestoreTool, check_release_tool, describe_missing_tool, find_restore_tool
+from quorate.node.restore_tool import (
+    RestoreTool,
+    advise_fetch,
+    check_release_tool,
+    describe_missing_tool,
+    find_restore_tool,
+)
 from quorate.node.stored_tool import StoredTool
-from quorate.remote.command import Node, format_root_shell, format_ssh_address, format_ssh_command
+from quorate.ports import RemoteNodes
+from quorate.remote.command import Command, Node, format_root_shell, format_ssh_address, format_ssh_command
 from quorate.restore.disk_space import compute_space_needs, list_tool_space, sum_space
 from quorate.restore.environment_gates import is_crictl_missing, list_static_pods
 from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, build_warning, run_check
-from worker.service.doctor.supervision import check_distribution_unit, check_supervision
+from worker.service.doctor.supervision import check_distribution_unit, check_server, check_supervision
 
 KEY_KINDS = {"host-key-changed", "host-key-unknown"}
 SSH_KINDS = {"unreachable", "denied", *KEY_KINDS}
@@ -57,15 +65,11 @@ def check_node(
             yield build_no_root_check(node, node_state.reason)
         return
     yield DoctorCheck("ssh", name, ok=True, evidence=format_ssh_address(node))
-    sudo = "sudo works without a password" if node.ssh.sudo else "sudo is not needed"
-    yield DoctorCheck("sudo", name, ok=True, evidence=sudo)
+    yield check_sudo(wiring.hosts, node)
     yield check_forwarding(node, survey)
     yield from check_distribution_unit(cluster, name, node_state)
     if cluster.is_managed("restore"):  # else the distribution restores with its own program
-        yield from check_supervision(cluster, name, node_state)
-        yield check_restore_tool(wiring, node, cluster, survey)
-        yield from check_crictl_installed(node, cluster, survey)
-        yield from check_node_disk_space(cluster, name, survey)
+        yield from check_restore_needs(wiring, node, cluster, survey)
     now = datetime.now(UTC).timestamp()  # the node has read its clock at some moment since it was asked
     skew_s = max(node_state.now - now, 0.0) + min(node_state.now - (survey.asked_at or now), 0.0)
     ok = abs(skew_s) <= SKEW_S_MAX
@@ -76,6 +80,32 @@ def check_node(
         evidence=f"the clock is {abs(skew_s):.0f} s {'ahead of' if skew_s > 0 else 'behind'} this machine",
         advice=NO_ADVICE if ok else advise_login(node, "timedatectl"),
     )
+
+
+def check_restore_needs(wiring: Wiring, node: Node, cluster: Cluster, survey: ClusterState) -> Iterator[DoctorCheck]:
+    """Check what a restore needs of a node that answers."""
+    yield from check_supervision(cluster, node.name, survey.reachable[node.name])
+    yield from check_server(wiring.hosts, node, cluster)
+    yield check_restore_tool(wiring, node, cluster, survey)
+    yield from check_crictl_installed(node, cluster, survey)
+    yield from check_node_disk_space(cluster, node.name, survey)
+
+
+def check_sudo(hosts: RemoteNodes, node: Node) -> DoctorCheck:
+    """Look whether sudo records input or output. For that it gives a command pipes of its own."""
+    if not node.ssh.sudo:
+        return DoctorCheck("sudo", node.name, ok=True, evidence="sudo is not needed")
+    as_user = replace(node, ssh=node.ssh.model_copy(update={"sudo": False}))
+    listing = "readlink /proc/self/fd/0 /proc/self/fd/1"
+    command = Command(("sh", "-c", f"true | {{ {listing}; sudo -n sh -c '{listing}'; }}"))
+    try:
+        streams = b"".join(hosts.read(as_user, command)).split()
+    except QuorateError as error:
+        return build_warning("sudo", node.name, f"it is unknown whether sudo records input and output: {error}")
+    if streams[:2] == streams[2:]:
+        return DoctorCheck("sudo", node.name, ok=True, evidence="sudo works without a password")
+    evidence = "sudo passes input or output through its logs, which then get the keys and the whole database"
+    return build_warning("sudo", node.name, evidence, advise("page", "needs", comment="has the lines for sudoers"))
 
 
 def build_no_root_check(node: Node, reason: str) -> DoctorCheck:
@@ -135,15 +165,11 @@ def check_restore_tool(wiring: Wiring, node: Node, cluster: Cluster, survey: Clu
         etcd_version = survey.manifests[-1].source.version
     install = f"install the etcdutl of etcd {get_minor_version(etcd_version) or '(its version)'} there as {path}"
     remedy = advise_login(node, "uname -m", install)
-    if not version and (source := cluster.etcd.programs) and etcd_version:
-        return check_release(wiring, node, source, etcd_version)
-    if not version and cluster.distribution:
-        release = f"the release archive of etcd {get_minor_version(etcd_version) or '(its version)'}"
-        remedy = advise("backup", node.cluster, comment=f"after you set etcd.programs to {release} on this machine")
     if not version:
-        return DoctorCheck(
-            "restore-tool", name, ok=False, evidence=describe_missing_tool(cluster.etcd, node_state), advice=remedy
-        )
+        evidence = describe_missing_tool(cluster.etcd, node_state)
+        return DoctorCheck("restore-tool", name, ok=False, evidence=evidence, advice=advise_fetch(node.cluster))
+    if tool.stored and tool.stored.is_local:
+        return check_release(wiring, node, tool.stored.key, etcd_version)
     if tool.stored:
         return check_stored_tool(wiring, node, tool.stored)
     if tool.image:
@@ -162,10 +188,10 @@ def check_release(wiring: Wiring, node: Node, source: str, etcd_version: str) ->
         output = wiring.hosts.tried(node, ("version",), wiring.releases.read_program(source, program))
         version = check_release_tool(source, output, etcd_version)
     except QuorateError as error:
-        release = f"the release of etcd {get_minor_version(etcd_version)} for the architecture of {node.name}"
-        remedy = advise("backup", node.cluster, comment=f"after you put {release} at {source}")
-        return DoctorCheck("restore-tool", node.name, ok=False, evidence=str(error), advice=remedy)
-    evidence = f"{program.name} {version} from {source} runs here, but a restore has it only after the next backup"
+        return DoctorCheck(
+            "restore-tool", node.name, ok=False, evidence=str(error), advice=advise_fetch(node.cluster)
+        )
+    evidence = f"{program.name} {version} from {source} runs here, but the store has it only after the next backup"
     return build_warning("restore-tool", node.name, evidence)
 
 

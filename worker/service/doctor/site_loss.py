@@ -1,12 +1,21 @@
 """The check that says whether a cluster would survive the loss of all its machines."""
 
+from collections.abc import Iterator
+from contextlib import suppress
+from urllib.parse import urlsplit
+
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup import site_loss
 from quorate.backup.catalogue import Manifest, find_newest_backup
 from quorate.cluster.state import ClusterState
+from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import format_scalar
-from quorate.node.restore_tool import describe_missing_tool, find_restore_tool
+from quorate.kubernetes.kubeconfig import find_server_url
+from quorate.node.certificates import normalize_address
+from quorate.node.restore_tool import advise_fetch, describe_missing_tool, find_restore_tool
+from quorate.ports import SecretResolver
+from quorate.site.endpoint import find_endpoint
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
 from worker.service.doctor.protection import build_backup_lines
 
@@ -39,6 +48,17 @@ def check_site_loss(name: str, cluster: Cluster, survey: ClusterState) -> Doctor
     return describe_survival(name, cluster, survey, newest)
 
 
+def check_site_endpoint(secrets: SecretResolver, name: str, cluster: Cluster) -> Iterator[DoctorCheck]:
+    """Note an endpoint that is tied to its network. kubeadm writes it into the kubeconfig that Quorate has."""
+    if not (cluster.kubernetes and cluster.control_plane):
+        return
+    with suppress(QuorateError):  # another check reports the kubeconfig
+        url = find_endpoint(cluster, [find_server_url(secrets.resolve(cluster.kubernetes.kubeconfig))])
+        if address := normalize_address(urlsplit(url).hostname or ""):
+            message = f"the endpoint {address} is an IP address: a restore into another network needs --endpoint"
+            yield DoctorCheck(CHECK_ID, name, True, message, is_note=True)
+
+
 def describe_survival(name: str, cluster: Cluster, survey: ClusterState, newest: Manifest) -> DoctorCheck:
     """Describe a backup that has the keys, and what new machines need beside it."""
     condition = "the store and a key of `backup.identities` survive" if newest.encryption else "the store survives"
@@ -51,7 +71,7 @@ def describe_survival(name: str, cluster: Cluster, survey: ClusterState, newest:
         contents += f". Quorate does not restore {distribution.title} onto new machines, so that is work by hand"
     elif distribution and (problem := find_missing_tool(cluster, survey)):
         message = f"after {EVENT}, this cluster would come back only if the new ones have etcdutl: {problem}"
-        return build_warning(CHECK_ID, name, message, advise("page", "no-restore-tool"))
+        return build_warning(CHECK_ID, name, message, advise_fetch(name))
     message = f"this cluster would survive {EVENT} if {condition}: {contents}"
     return DoctorCheck(CHECK_ID, name, True, message, is_note=is_by_hand)
 

@@ -9,6 +9,7 @@ from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.discovery import InitOptions, InitResult, create_inventory
 from worker.service.setup.lost_site import create_site_inventory
 from worker.service.setup.options import InitFlags, settle_options
+from worker.service.setup.restore_tool import provide_restore_tool
 
 
 def set_up_cluster(
@@ -20,10 +21,11 @@ def set_up_cluster(
     options = settle_options(flags, dialog)
     create = create_site_inventory if options.is_lost_site else create_inventory
     try:
-        return options, create(options, destinations, dialog, operation, actor)
+        result = create(options, destinations, dialog, operation, actor)
     except QuorateError as error:
         error.advice = advise_on_node_error(error, destinations.first, options)
         raise
+    return options, provide_restore_tool(options, result, flags.release, dialog, actor)
 
 
 def advise_on_node_error(error: QuorateError, first: SshDestination, options: InitOptions) -> Advice:

@@ -8,7 +8,7 @@ from typing import Any
 
 from activities.adapters.age import PyrageCipher
 from activities.adapters.local_secrets import LocalSecrets
-from activities.backup.bundle_reader import read_bundle
+from activities.cluster.bundle_reader import read_bundle
 from quorate.advice import advise
 from quorate.backup.site_loss import explain_missing_keys
 from quorate.discovery.backup_settings import Protection, build_trust_entries

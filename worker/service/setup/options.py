@@ -8,6 +8,7 @@ from activities.user_files import read_user_file
 from quorate.discovery.credential_files import DraftValue
 from quorate.discovery.inventory_addition import check_extensible
 from quorate.errors import BadInput, QuorateError
+from quorate.etcd.published_release import ReleaseSource
 from quorate.inventory.models import Inventory
 from worker.inventory_file import find_inventory_path, parse_edited_inventory
 from worker.service.setup.dialog import SetupDialog, advise_repeat
@@ -50,6 +51,7 @@ class InitFlags:
     ca_keys: bool | None = None
     lost_cluster: str = ""  # `--from`
     unnamed_addresses: tuple[str, ...] = ()  # `--host` without the name of a member
+    release: ReleaseSource | None = None  # None if no flag allows a download
 
 
 def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
@@ -66,6 +68,8 @@ def settle_options(flags: InitFlags, dialog: SetupDialog) -> InitOptions:
     store = choose_store(flags.store, inventory.stores if inventory else {}, dialog)
     if store is None and (flags.age_keys or flags.trust):
         raise BadInput("--age-key and --trust need --store; nothing was done")
+    if flags.release and (store is None or flags.lost_cluster):
+        raise BadInput("etcd's release is fetched only with --store, and not with --from; nothing was done")
     if flags.lost_cluster:
         check_lost_cluster(store, old=flags.lost_cluster, new=name)
     if existing and store and store.is_new:

@@ -112,7 +112,8 @@ def describe_restore_actions(plan: Plan, share: NodePlan) -> Iterator[str]:
         yield f"Quorate stops {', '.join(unit.unit for unit in (share.etcd, *share.control))}."
         yield f"It renames and keeps {data_dir}, and puts the restored data in its place."
     if tool := share.pushed:
-        yield f"temporarily gets {tool.program} {tool.version} from the store: {tool.key}"
+        origin = "Quorate's machine" if tool.is_local else "the store"
+        yield f"temporarily gets {tool.program} {tool.version} from {origin}: {tool.key}"
     if share.image:
         yield f"temporarily copied from {share.image}: {', '.join(share.programs)}"
 

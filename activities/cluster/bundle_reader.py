@@ -7,9 +7,11 @@ from activities.streams.compression import decompress_zstd
 from activities.streams.encryption import decrypt_stream
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, ManifestBundle
-from quorate.engine.approved_plan import BundleRef
-from quorate.errors import BadInput, QuorateError
+from quorate.engine.approved_plan import BundleRef, SnapshotRef
+from quorate.errors import BadInput, QuorateError, Refusal
 from quorate.ports import Cipher, ObjectStore
+from quorate.site.bundle_contents import BundleContents, parse_bundle
+from quorate.site.server_files import find_newest_token
 
 
 def hash_bundle(
@@ -69,3 +71,19 @@ def get_bundle(manifest: Manifest) -> ManifestBundle:
     if manifest.bundle is None:
         raise BadInput(f"{manifest.id} has no bundle", next=advise("snapshots show", manifest.id))
     return manifest.bundle
+
+
+def open_bundle(
+    store: ObjectStore, cipher: Cipher, bundle: ManifestBundle | BundleRef, snapshot: SnapshotRef
+) -> BundleContents:
+    # The snapshot of a moment may be encrypted although its backup is not.
+    recipients = snapshot.recipients if bundle.key.endswith(".age") else ()
+    chunks = read_verified_bundle(store, cipher, bundle, recipients, snapshot.identities)
+    return parse_bundle(b"".join(chunks), bundle.key)
+
+
+def read_bundled_token(store: ObjectStore, cipher: Cipher, bundle: BundleRef, snapshot: SnapshotRef) -> str:
+    file = find_newest_token(open_bundle(store, cipher, bundle, snapshot))
+    if not (file and file.data):
+        raise Refusal(f"{bundle.key} has no token: omit --with-old-token; nothing was changed")
+    return file.data.decode(errors="replace").strip()

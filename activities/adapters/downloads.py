@@ -1,0 +1,26 @@
+"""Download a file over HTTP (urllib3)."""
+
+from collections.abc import Iterator
+
+import urllib3
+
+from activities.adapters.webhooks import open_pool
+from quorate.errors import Unreachable
+
+DOWNLOAD_BYTES_MAX = 256 << 20  # ten times a release of etcd
+RETRIES = urllib3.Retry(total=6, connect=1, read=1, redirect=5, respect_retry_after_header=False)
+
+
+def download_file(url: str, *, proxy: str) -> Iterator[bytes]:
+    try:
+        with open_pool(proxy) as pool:
+            answer = pool.request("GET", url, retries=RETRIES, preload_content=False)
+            if answer.status != 200:
+                raise Unreachable(f"{url} answered {answer.status}")
+            size_bytes = 0
+            for chunk in answer.stream(1 << 20, decode_content=False):
+                if (size_bytes := size_bytes + len(chunk)) > DOWNLOAD_BYTES_MAX:
+                    raise Unreachable(f"{url} sends more than {DOWNLOAD_BYTES_MAX >> 20} MiB")
+                yield chunk
+    except (urllib3.exceptions.HTTPError, OSError) as error:
+        raise Unreachable(f"{url} cannot be downloaded: {getattr(error, 'reason', error)}") from error

@@ -1,0 +1,82 @@
+"""What the plan of a lost site tells a person: settings that change, and the work that follows."""
+
+import shlex
+from collections.abc import Iterator
+from urllib.parse import urlsplit
+
+from quorate.advice import advise
+from quorate.engine.approved_plan import NodePlan
+from quorate.node.certificates import normalize_address
+from quorate.node.processes import API_SERVER_PROGRAM, KUBELET_UNIT
+from quorate.runbooks.restore import list_processes
+from quorate.site.addresses import PROVIDER_ID
+from quorate.site.endpoint import find_old_endpoint, list_endpoint_pods
+from quorate.site.gates import SiteSurvey
+
+
+def describe_site_changes(survey: SiteSurvey) -> Iterator[str]:
+    pods = ", ".join(list_endpoint_pods(survey.settings, survey.nodes[0].template))
+    if pods and not survey.may_start_endpoint:
+        yield f"warning: {pods} are not started while the old site may run, so the endpoint does not lead here"
+    if survey.move.endpoint:
+        yield f"the endpoint {' becomes '.join(survey.move.endpoint)} in all files and certificates"
+    elif address := normalize_address(urlsplit(find_old_endpoint(survey.bundle)).hostname or ""):
+        yield (
+            f"warning: the endpoint stays {address}, an address of the old site. If it cannot lead to the new "
+            "machines, no worker can join: add --endpoint HOST"
+        )
+    elif pods:
+        yield f"warning: a virtual IP in {pods} stays as it was; in another network, add --endpoint OLD=NEW"
+    files = (each for node in survey.nodes for each in node.template.files.values())
+    if paths := sorted({each.path for each in files if PROVIDER_ID.search((each.data or b"").decode("latin-1"))}):
+        yield f"the provider id of the lost machine is removed from {', '.join(paths)}"
+
+
+def list_followups(cluster: str, survey: SiteSurvey, shares: tuple[NodePlan, ...]) -> Iterator[str]:
+    """List what stays a person's work, in its order. A machine can join only while the controllers run."""
+    settings, old = survey.settings, survey.manifest.cluster
+    hosts = ", ".join(each.hosts[0] if each.hosts else each.host for each in survey.move.new)
+    yield f"old machines: make sure that those of {old} cannot start again, and remove {old} from the inventory"
+    if url := next((each.site.endpoint_url for each in shares if each.site and each.site.endpoint_url), ""):
+        yield f"DNS and kubeconfigs: let the clients of {old} use {url}, and point its names to the new site"
+    else:
+        endpoint = "".join(f"{each} and " for each in survey.move.endpoint[1:])
+        yield f"load balancer and DNS: point {endpoint}every name and address that led to {old} to {hosts}"
+    if settings.distribution:
+        yield "volumes: the backup has no data of volumes on the old machines' own disks, such as those of local-path"
+    if settings.backup.continuous:
+        yield f"protection: writes to {cluster} can be restored only after its first backup, which the daemon takes"
+    if survey.made_credentials:
+        yield f"credentials: the restore writes {', '.join(survey.made_credentials)}; keep a copy in another place"
+    if settings.distribution or any(each.role != API_SERVER_PROGRAM for each in settings.control_plane):
+        yield f"controllers: they stay stopped, also after a reboot, until you run `{advise('thaw', cluster)}`"
+    yield describe_clients(survey)
+    yield from describe_other_processes(survey, shares)
+
+
+def describe_clients(survey: SiteSurvey) -> str:
+    settings = survey.settings
+    if distribution := settings.own_distribution:
+        return (
+            "agents, after the thaw: delete the Node of each lost one with `kubectl delete node NAME`, and install "
+            f"new ones; an agent that has survived needs a new address in `server` or {distribution.id.upper()}_URL, "
+            f"unless that names the load balancer, and then `systemctl restart {distribution.agent_unit}`"
+        )
+    if settings.control_plane:
+        return (
+            "workers, after the thaw: delete the Node of each lost one with `kubectl delete node NAME`, and join new "
+            "ones; a worker that has survived needs the new address in its kubelet's kubeconfig, unless that names "
+            "the load balancer"
+        )
+    urls = ",".join(each.client_urls[0] for each in settings.members)
+    return f"clients of etcd, such as API servers on other machines: give them the endpoints {urls}"
+
+
+def describe_other_processes(survey: SiteSurvey, shares: tuple[NodePlan, ...]) -> Iterator[str]:
+    started = {*list_processes(survey.settings), KUBELET_UNIT}
+    started |= {path for each in shares if each.site for path in each.site.endpoint_pods}
+    if units := {name for node in survey.nodes for name in node.template.units} - started:
+        yield f"other processes: {', '.join(sorted(units))} get their files, but no data, and are not started"
+    if parked := {pair for each in shares for pair in each.lays if pair[0] != pair[1] and pair[1] not in started}:
+        commands = ", ".join(f"`mv {shlex.join(pair)}`" for pair in sorted(parked))
+        yield f"other static pods: they get their files, but no data; start each on its machine with {commands}"

@@ -1,0 +1,28 @@
+"""kubeadm behind a virtual IP loses its site, and kubeadm itself judges the new one."""
+
+import pytest
+
+from deploy.lab.node_access import run_checked
+from deploy.year.run import begin_run
+from deploy.year.sequence import Step
+from tests.support.e2e.labs import run_lab
+
+pytestmark = [pytest.mark.lab, pytest.mark.kubeadm, pytest.mark.long]
+
+
+@pytest.fixture
+def year():
+    for lab in run_lab("vip", members=1, etcd="3.5", control_plane="static-pods", variant="virtual-ip"):
+        run = begin_run(lab)
+        yield run
+        run.site.product.down()
+
+
+def test_new_worker_runs_a_pod_behind_the_new_endpoint(year):
+    assert year.check_quorate(), year.site.flaws
+    assert year.run_step(Step("lose-site")), year.site.flaws
+    year.check_cluster()
+    year.check_quorate()
+    lab = year.site.lab
+    assert year.site.flaws == []
+    assert lab.virtual_ip in run_checked(lab, lab.agents[0], "grep", "server:", "/etc/kubernetes/kubelet.conf")

@@ -1,0 +1,44 @@
+"""`quorate fetch-etcd`: get the restore tool of a cluster from etcd's release."""
+
+import typer
+
+from quorate.advice import advise
+from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.options import ActorOption, ClusterName, EtcdChecksumOption, EtcdReleaseOption, OutputOption
+from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.views.terminal import format_next, join_lines
+from worker.service.exit_codes import FINDINGS
+from worker.service.inputs import get_actor
+from worker.service.json.values import success_json
+
+FETCH_FIELDS = ("operation", "cluster", "archives", "programs", "findings")
+
+
+def fetch_etcd(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    *,
+    etcd_release: EtcdReleaseOption = "",
+    etcd_sha256: EtcdChecksumOption = None,
+    actor_option: ActorOption = "",
+    output: OutputOption = OutputForm.TABLE,
+) -> int:
+    """Download etcd's release, and store its restore tool.
+
+    Quorate takes the release for the version and the architecture of the nodes, and compares it with the published
+    checksum. Nothing stays on the nodes.
+    """
+    from quorate.etcd.published_release import ReleaseSource
+    from worker.service.setup.etcd_fetch import fetch_release
+
+    cli = get_cli_context(ctx)
+    with json_errors(cli, output, dict.fromkeys(FETCH_FIELDS)) as fields:
+        source, actor = ReleaseSource(etcd_release, tuple(etcd_sha256 or ())), get_actor(actor_option)
+        fetch_release(cli.build_wiring(), cluster, source, actor=actor, fields=fields, report=print_warning)
+    if output is OutputForm.JSON:
+        print_json(success_json(fields))
+    else:
+        fetched = (f"fetched  {each['source']}, SHA-256 {each['sha256']}" for each in fields["archives"])
+        print_text(join_lines((*fetched, *(f"finding  {each}" for each in fields["findings"]))))
+        print_text(format_next(cli.format_advice(advise("inspect", cluster))))
+    return FINDINGS if fields["findings"] else 0

@@ -1,0 +1,131 @@
+"""Fetch the release of etcd that a cluster runs, check it, and keep its programs for a restore."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from activities.adapters.downloads import download_file
+from activities.adapters.release_files import unpack_programs
+from activities.backup.tool_upload import RestoreToolUpload
+from activities.cluster.survey import get_running_version
+from quorate.advice import advise
+from quorate.backup.restore_tools import NodeTool
+from quorate.errors import BadInput, Corrupt, QuorateError, Unreachable
+from quorate.etcd.published_release import PublishedArchive, ReleaseSource
+from quorate.node.restore_tool import RestoreTool, check_release_tool
+from quorate.remote.command import Node, Ticket, build_node
+from worker.runtime.proxies import find_proxy
+from worker.runtime.wiring import Wiring
+from worker.service.inputs import make_operation_id
+from worker.service.record_lookup import record_outcome
+from worker.service.setup.files import map_file_errors
+
+OFFLINE_ADVICE = advise("page", "restore-tool", comment="says how to use a mirror or a file")
+
+
+def fetch_release(
+    wiring: Wiring,
+    cluster: str,
+    source: ReleaseSource,
+    *,
+    actor: str,
+    fields: dict[str, Any],
+    report: Callable[[str], None],
+) -> None:
+    """Fetch an archive for each architecture of the nodes, in this process. `fields` gets the result."""
+    settings = wiring.settings.get_cluster(cluster)
+    seen = wiring.surveyor.survey(cluster, settings, wiring.settings.get_store(cluster))
+    nodes = {
+        seen.reachable[each.name].architecture: build_node(cluster, settings, each)
+        for each in settings.members
+        if each.name in seen.reachable
+    }
+    if not nodes or not (version := get_running_version(seen)):
+        unknown = "no member and no backup tells the version of etcd" if nodes else "no node answers"
+        raise Unreachable(f"{unknown}; nothing was fetched", next=advise("doctor", cluster))
+    ticket = Ticket(make_operation_id("fetch"), 1, 1, "fetch", actor)
+    fields.update(operation=ticket.operation, cluster=cluster, archives=[], findings=[])
+    with record_outcome(wiring, ticket.operation, "fetched", fields), TemporaryDirectory() as directory:
+        fetch = ReleaseFetch(wiring, source, ticket, fields)
+        for architecture, node in nodes.items():
+            archive, copy = PublishedArchive(version, architecture), Path(directory) / architecture
+            report(f"fetching {archive.locate(source)}")
+            fetch.copy_archive(archive, copy)
+            fetch.keep_programs(archive, str(copy), node)
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseFetch:
+    wiring: Wiring
+    source: ReleaseSource
+    ticket: Ticket
+    fields: dict[str, Any]
+
+    def copy_archive(self, archive: PublishedArchive, copy: Path) -> None:
+        """Copy the archive, also a local one, so that it cannot change after its checksum was compared."""
+        location = archive.locate(self.source)
+        try:
+            wanted = [each.lower() for each in self.source.checksums] or [read_published_checksum(archive)]
+            content = read_url(location) if "://" in location else Path(location).read_bytes()
+        except Unreachable as error:
+            raise Unreachable(str(error), next=OFFLINE_ADVICE) from error
+        except OSError as error:
+            raise BadInput(f"--etcd-release {location}: {error.strerror}") from error
+        with map_file_errors(copy):
+            copy.write_bytes(content)
+        if (sha256 := self.wiring.releases.hash_archive(str(copy))) not in wanted:
+            raise Corrupt(f"{location} has the SHA-256 {sha256}, not {' or '.join(wanted)}; it was not used")
+        self.fields["archives"].append({"source": location, "sha256": sha256, "architecture": archive.architecture})
+
+    def keep_programs(self, archive: PublishedArchive, copy: str, node: Node) -> None:
+        """Try the restore tool on a node, and keep it. In an incident, `etcd.programs` alone is enough."""
+        wiring, location, releases = self.wiring, archive.locate(self.source), self.wiring.releases
+        program = releases.find_program(copy, RestoreTool("", archive.version).program)
+        read = partial(releases.read_program, copy, program)
+        output = wiring.services.hosts.try_program(node, ("version",), read(), self.ticket)
+        version = check_release_tool(location, output, archive.version)
+        tool, upload = (
+            NodeTool(node.name, location, version, archive.architecture),
+            RestoreToolUpload(wiring.services),
+        )
+        store = wiring.open_audited_store(node.cluster, "", self.ticket)
+        places = {"the store": partial(upload.store_fetched_tool, store, tool, read, node.cluster, self.ticket)}
+        if directory := self._choose_directory(node.cluster):
+            places[directory] = partial(self._unpack_programs, copy, directory)
+        errors: dict[str, QuorateError] = {}
+        for place, keep in places.items():
+            try:
+                keep()
+            except QuorateError as error:
+                errors[place] = error
+        if len(errors) == len(places):
+            raise errors["the store"]
+        self.fields["findings"] += [f"{place} has not got the programs: {error}" for place, error in errors.items()]
+
+    def _choose_directory(self, cluster: str) -> str:
+        """Return `etcd.programs`, unless it is an archive, or has an etcd that another cluster may need."""
+        entries = self.wiring.settings.inventory.clusters
+        if not (directory := entries[cluster].etcd.programs) or self.fields.get("programs"):
+            return ""
+        is_shared = sum(each.etcd.programs == directory for each in entries.values()) > 1
+        return "" if Path(directory).is_file() or (is_shared and Path(directory, "etcd").exists()) else directory
+
+    def _unpack_programs(self, copy: str, directory: str) -> None:
+        self.wiring.record_action(
+            self.ticket, "local", ("unpack", directory), lambda: unpack_programs(copy, directory)
+        )
+        self.fields["programs"] = directory
+
+
+def read_url(url: str) -> bytes:
+    return b"".join(download_file(url, proxy=find_proxy(url)))
+
+
+def read_published_checksum(archive: PublishedArchive) -> str:
+    try:
+        return archive.find_checksum(read_url(archive.checksums_url).decode(errors="replace"))
+    except Unreachable as error:
+        raise Unreachable(f"{error}; give the checksum of {archive.name} with --etcd-sha256") from error
