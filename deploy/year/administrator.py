@@ -19,6 +19,7 @@ from deploy.lab.pki import Pair, load_authority
 from deploy.lab.quorate_yaml import CONTROL_PLANE
 from deploy.lab.ready import api_identity
 from deploy.lab.units import etcd_flags
+from deploy.lab.virtual_ip import list_endpoint_files
 from deploy.lab.wreck import run_checked
 from deploy.year.observer import read_certificates, read_files
 
@@ -77,6 +78,10 @@ def follow_members(lab: Lab, removed: tuple[Node, ...]) -> None:
         for node in removed:
             run_checked(lab, node, "sh", "-c", RESET_KUBEADM)
             delete_node(lab, node)
+    if lab.virtual_ip:
+        for node in lab.nodes:
+            put_files(lab, node, list_endpoint_files(lab.virtual_ip, lab.nodes))
+            run_checked(lab, node, "sh", "-c", "pkill --exact haproxy || true")  # the kubelet starts it again
     if lab.spec.control_plane == "systemd" and lab.kubeconfig:  # it stands for the load balancer
         path = Path(lab.kubeconfig)
         path.write_text(re.sub(r"server: \S+", f"server: {lab.nodes[0].api_url}", path.read_text()))
@@ -114,6 +119,8 @@ def follow_restore(lab: Lab, advice: str) -> None:
     for node in lab.agents:
         if AGENT_UNIT.removesuffix(".service") in advice:
             run_checked(lab, node, "systemctl", "restart", "--no-block", AGENT_UNIT)
+        elif node.name in advice and "kubelet" in advice:
+            run_checked(lab, node, "systemctl", "restart", "kubelet")
     for node in lab.spares:
         if re.search(rf"kubectl delete node [\w -]*{node.name}\b", advice):
             delete_node(lab, node)

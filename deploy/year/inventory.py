@@ -28,6 +28,8 @@ def complete_inventory(lab: Lab, *, continuous: bool) -> None:
         if continuous:
             cluster["backup"]["continuous"] = True
         cluster["objectives"]["rpo"] = "2d"
+        if lab.virtual_ip:
+            cluster["backup"]["bundle"] = {"ca_keys": True}
         if lab.outside:
             cluster["kubernetes"]["api_servers"] = [
                 {"name": each.name, "host": each.address, "unit": "kube-apiserver.service"} for each in lab.outside

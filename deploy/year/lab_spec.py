@@ -26,4 +26,5 @@ def build_spec(name: str, lab: str, steps: Iterable[Step]) -> LabSpec:
         spares=SPARES if kinds & {"scale", "migrate"} else 0,
         sandbox="upgrade" in kinds,
         next_etcd=NEXT_ETCD if "upgrade" in kinds else None,
+        variant="virtual-ip" if lab == "kubeadm" else "",
     )

@@ -10,8 +10,9 @@ LABS = {
     "cfssl": ("cfssl", "none"),
     "k3s": ("k3s", "distribution"),
 }
+INSTALLED_LABS = ("kubeadm", "k3s")  # they have a worker, and their installer runs in the lab
 
 
 def count_fixed_members(control_plane: str) -> int:
-    """Count the first members, which cannot leave: under kubeadm the first is the `controlPlaneEndpoint`."""
+    """Count the first members, which cannot leave: under kubeadm the first has the volume."""
     return 1 if control_plane == "static-pods" else 0

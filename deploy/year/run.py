@@ -11,10 +11,12 @@ from deploy.lab.errors import LabError
 from deploy.lab.etcd_release import get_release
 from deploy.lab.https import NoAnswerError
 from deploy.lab.process import poll_until
+from deploy.lab.workloads import create_volume
 from deploy.robustness.product import Product
 from deploy.robustness.writers import load_base_keys
 from deploy.year.checker import judge_cluster
 from deploy.year.client_data import write_changes
+from deploy.year.installer import ask_installer
 from deploy.year.inventory import complete_inventory
 from deploy.year.observations import Data, Expected
 from deploy.year.observer import observe_cluster
@@ -79,7 +81,7 @@ class Run:
         return True
 
     def check_cluster(self) -> bool:
-        """Judge the cluster until it has settled. Tell whether nothing new is wrong."""
+        """Judge the cluster until it has settled, and then ask its installer. Tell whether nothing new is wrong."""
         before = self.before
 
         def judge() -> list[str]:
@@ -87,6 +89,8 @@ class Run:
             return judge_cluster(self.site.expected, before, self.before)
 
         flaws = poll_flaws(judge, SETTLE_S, self.reported)
+        if not flaws and self.site.lab.agents:
+            flaws = ask_installer(self.site.lab, self.site.number)
         self.site.flaws += flaws
         return not flaws
 
@@ -115,6 +119,8 @@ def begin_run(lab: Lab, record: Path | None = None, *, continuous: bool = False)
     """Fill a new lab, start the daemon, and note what works."""
     complete_inventory(lab, continuous=continuous)
     product, release = Product(lab, COMMAND_S), get_release(lab.spec)
+    if lab.agents:
+        create_volume(lab, lab.nodes[0])
     product.up()
     data = write_changes(lab, Data(load_base_keys(lab)), 0)
     first = observe_cluster(lab)

@@ -6,7 +6,7 @@ import random
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from deploy.year.labs import LABS, MEMBERS, SPARES, count_fixed_members
+from deploy.year.labs import INSTALLED_LABS, LABS, MEMBERS, SPARES, count_fixed_members
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -27,6 +27,7 @@ KINDS = (
     "restore",
     "moment",
     "deletion",
+    "lose-site",
 )
 LEFT_TO_K3S = ("certificates", "authority", "upgrade", "scale", "migrate")  # Quorate refuses them there
 LOG_KINDS = ("moment", "deletion")  # they need continuous backup
@@ -56,6 +57,7 @@ class Situation:
     steps_done: int = 0
     members: int = MEMBERS
     upgraded: bool = False
+    site_lost_at: int = 0  # the number of that step; earlier backups are those of another cluster
 
     def list_steps(self, kind: str) -> list[Step]:
         """List the steps of one kind that are possible now."""
@@ -72,7 +74,8 @@ class Situation:
             "migrate": positions[fixed:] if self.members < MEMBERS + SPARES else (),
             "lose-member": positions if self.members > 1 else (),
             "lose-quorum": ("backup", "member") if self.members > 1 else ("backup",),
-            "restore": range(self.steps_done + 1),
+            "restore": range(self.site_lost_at, self.steps_done + 1),
+            "lose-site": () if self.site_lost_at else ("",),
             "deletion": ("",) if self.members >= MEMBERS else (),
         }
         return by_kind.get(kind, ("",))
@@ -83,6 +86,7 @@ class Situation:
             steps_done=self.steps_done + 1,
             members=int(step.argument) if step.kind == "scale" else self.members,
             upgraded=self.upgraded or step.kind == "upgrade",
+            site_lost_at=self.steps_done + 1 if step.kind == "lose-site" else self.site_lost_at,
         )
 
 
@@ -90,12 +94,12 @@ def list_kinds(lab: str) -> tuple[str, ...]:
     """List the kinds of a lab. A deletion is undone on a member's node, which needs an API server there."""
     if lab == "k3s":
         return tuple(kind for kind in KINDS if kind not in LEFT_TO_K3S)
-    has_api_server = LABS[lab][1] in ("static-pods", "systemd")
-    return tuple(kind for kind in KINDS if kind != "deletion" or has_api_server)
+    is_possible = {"deletion": LABS[lab][1] in ("static-pods", "systemd"), "lose-site": lab in INSTALLED_LABS}
+    return tuple(kind for kind in KINDS if is_possible.get(kind, True))
 
 
 def draw_sequence(lab: str, seed: int, length: int = LENGTH) -> tuple[Step, ...]:
-    """Draw steps that are possible one after another. A sequence of 14 or more has every kind of its lab."""
+    """Draw steps that are possible one after another. A sequence of 15 or more has every kind of its lab."""
     chance = random.Random(f"{lab} {seed}")
     while len(steps := tuple(draw_steps(lab, draw_kinds(list_kinds(lab), chance, length), chance))) < length:
         continue
@@ -106,7 +110,7 @@ def draw_kinds(possible: tuple[str, ...], chance: random.Random, length: int) ->
     """Draw every kind once, then a second restore and a second scaling, since those depend most on the past."""
     if length <= len(possible):
         return chance.sample(possible, length)
-    repeatable = [kind for kind in possible if kind != "upgrade"]
+    repeatable = [kind for kind in possible if kind not in {"upgrade", "lose-site"}]
     second = [kind for kind in ("restore", "scale") if kind in possible]
     kinds = [*possible, *second, *chance.choices(repeatable, k=length)][:length]
     return chance.sample(kinds, length)

@@ -26,6 +26,7 @@ from deploy.year.inventory import add_members, format_distant_cron
 from deploy.year.labs import NEXT_ETCD, count_fixed_members
 from deploy.year.restores import judge_restore
 from deploy.year.site import POLL_S, Backup, poll_flaws
+from deploy.year.site_loss import lose_site
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -205,6 +206,7 @@ STEPS: dict[str, Callable[[Site, str], None]] = {
     "migrate": migrate_member,
     "lose-member": lose_member,
     "lose-quorum": lose_quorum,
+    "lose-site": lose_site,
     "edit": edit_inventory,
     "restart": restart_daemon,
     "restore": restore_backup,

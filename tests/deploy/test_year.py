@@ -45,7 +45,9 @@ def test_drawn_sequence_has_seventeen_possible_steps_of_every_kind(lab: str) -> 
     for seed in range(30):
         steps = draw_sequence(lab, seed)
         assert len(steps) == 17
-        assert {each.kind for each in steps} == set(KINDS) - LEFT_OUT.get(lab, set())
+        assert {each.kind for each in steps} == set(KINDS) - LEFT_OUT.get(lab, set()) - (
+            set() if lab in {"kubeadm", "k3s"} else {"lose-site"}
+        )
         assert set(KINDS) == set(STEPS)
         assert parse_sequence(lab, format_sequence(steps)) == steps
 
